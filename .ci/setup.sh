@@ -1,0 +1,141 @@
+# shellcheck shell=bash
+# What a build needs: packages, the toolchain, RocksDB and jemalloc, and tools from crates.
+# Sourced by ./ci.
+: "${cache:?}" "${target:?}"
+
+have_cxx() { command -v c++ >/dev/null || command -v g++ >/dev/null; }
+
+# bindgen needs the library and the compiler headers that come with it. libclang-cpp is another library.
+have_libclang() {
+    [ -n "${LIBCLANG_PATH:-}" ] && return
+    [ -n "$(find /usr/lib* \( -name 'libclang.so*' -o -name 'libclang-[0-9]*.so*' \) -print -quit 2>/dev/null)" ] &&
+        [ -n "$(find /usr/lib* -path '*/clang/*/include/stdbool.h' -print -quit 2>/dev/null)" ]
+}
+
+install_packages() {
+    local missing=()
+    have_cxx || missing+=(g++)
+    have_libclang || missing+=(libclang-dev)
+    command -v make >/dev/null || missing+=(make)
+    install_missing "${missing[@]}"
+}
+
+install_missing() { # PACKAGE...
+    local missing=("$@")
+    [ $# -eq 0 ] && return
+    local install="apt-get update && apt-get install -y --no-install-recommends ${missing[*]}"
+    if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
+        say "installing ${missing[*]}"
+        DEBIAN_FRONTEND=noninteractive bash -c "$install" >&2
+    else
+        die "missing: ${missing[*]}. As root: $install"
+    fi
+}
+
+# In a subshell, so that its trap also runs if somebody interrupts the installation.
+install_from_debian() (
+    [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null || exit
+    say "installing $*"
+    # Keeps packages such as redis-server from starting a service.
+    policy=/usr/sbin/policy-rc.d
+    if [ ! -e "$policy" ]; then
+        trap 'rm -f "$policy"' EXIT
+        printf '#!/bin/sh\nexit 101\n' >"$policy"
+        chmod +x "$policy"
+    fi
+    DEBIAN_FRONTEND=noninteractive bash -c "apt-get update -qq && apt-get install -y -qq --no-install-recommends $*" >&2
+)
+
+install_toolchain() {
+    command -v cargo >/dev/null || PATH=$HOME/.cargo/bin:$PATH
+    command -v cargo >/dev/null || die "cargo is missing; install Rust with https://rustup.rs"
+    # rustup fetches the toolchain of rust-toolchain.toml by itself, unless told not to.
+    cargo --version >/dev/null 2>&1 || rustup toolchain install >&2
+}
+
+# The version of a crate in the lock file.
+version_of() { # CRATE
+    local version
+    version=$(awk -v name="\"$1\"" '$1 == "name" { found = $3 == name } found && $1 == "version" { gsub(/"/, "", $3); print $3; exit }' Cargo.lock)
+    [ -n "$version" ] || die "Cargo.lock names no $1"
+    printf '%s' "$version"
+}
+
+rocksdb_dir() { printf '%s/rocksdb-%s' "$cache" "$(version_of librocksdb-sys)"; }
+jemalloc_archive() { printf '%s/jemalloc-%s/libjemalloc_pic.a' "$cache" "$(version_of tikv-jemalloc-sys)"; }
+
+# Other processes may want the same archives at the same time: one makes them, the others wait.
+build_archives() {
+    local rocksdb jemalloc
+    rocksdb=$(rocksdb_dir)/librocksdb.a
+    jemalloc=$(jemalloc_archive)
+    [ -f "$rocksdb" ] && [ -f "$jemalloc" ] && return
+    mkdir -p "$cache"
+    exec 9>"$cache/lock"
+    flock 9
+    # Beside each other: configuring jemalloc keeps one core half busy for most of its time.
+    local building=
+    if [ ! -f "$jemalloc" ]; then
+        node/build-jemalloc.sh "$jemalloc" >&2 &
+        building=$!
+    fi
+    if [ ! -f "$rocksdb" ]; then
+        say "compiling RocksDB and jemalloc once into $cache: about 7 minutes on two cores"
+        raft-store/build-rocksdb.sh "$rocksdb" >&2 || build_rocksdb_by_cargo "$rocksdb"
+    fi
+    [ -z "$building" ] || wait "$building" || say "jemalloc failed; cargo will compile it, for each profile"
+    exec 9>&-
+}
+
+# The crate's own build script: slower, and at home on more systems.
+build_rocksdb_by_cargo() { # ARCHIVE
+    local work=$cache/rocksdb-build built
+    say "that failed; compiling RocksDB as its crate does: about 25 minutes on two cores"
+    # While cargo is told of an archive, the crate compiles none.
+    rm -f .cargo/config.toml
+    env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CARGO_TARGET_DIR="$work" CARGO_PROFILE_RELEASE_DEBUG=false \
+        cargo build --locked --release -p librocksdb-sys >&2
+    built=$(find "$work/release/build" -path '*/out/librocksdb.a' -print -quit)
+    [ -n "$built" ] || die "the build left no librocksdb.a below $work"
+    mkdir -p "$(dirname "$1")"
+    cp "$built" "$1.new"
+    mv "$1.new" "$1"
+    rm -rf "$work"
+}
+
+# Editors and plain cargo commands read it. It names places outside of the tree, so git does not know it.
+configure_cargo() {
+    local jemalloc
+    jemalloc=$(jemalloc_archive)
+    mkdir -p .cargo
+    {
+        echo '# Written by ./ci setup.'
+        echo '[env]'
+        printf 'ROCKSDB_LIB_DIR = "%s"\n' "$(rocksdb_dir)"
+        echo 'ROCKSDB_STATIC = "1"'
+        echo 'PCRE2_SYS_STATIC = "1"'
+        [ ! -f "$jemalloc" ] || printf 'JEMALLOC_OVERRIDE = "%s"\n' "$jemalloc"
+    } >.cargo/config.new
+    mv .cargo/config.new .cargo/config.toml
+}
+
+setup() {
+    install_packages
+    install_toolchain
+    build_archives
+    configure_cargo
+}
+
+# One command for the demonstration and the tests: cargo compiles a crate anew for each set of features it is asked for.
+build_programs() {
+    [ -x "$target/debug/troop" ] || say "building troop: about 7 minutes on two cores"
+    cargo build --locked -p troop -p troop-jepsen -p troop-cli --bins --example echo
+}
+
+# Few commands need these tools, so they are installed on first use and not by `setup`.
+install_tool() { # NAME VERSION
+    "$cache/tools/bin/$1" --version 2>/dev/null | grep -qF "$2" && return
+    say "installing $1 $2 into $cache/tools; this takes some minutes"
+    CARGO_TARGET_DIR=$cache/tools/target cargo install --quiet --locked --root "$cache/tools" "$1@$2" >&2 || return
+    rm -rf "$cache/tools/target"
+}
