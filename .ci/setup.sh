@@ -132,6 +132,12 @@ build_programs() {
     cargo build --locked -p troop -p troop-jepsen -p troop-cli --bins --example echo
 }
 
+install_venv() { # DIRECTORY ARGUMENTS OF PIP INSTALL...
+    python3 -c 'import ensurepip, venv' 2>/dev/null || install_from_debian python3-venv || return
+    rm -rf "$1"
+    python3 -m venv "$1" && "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}" >&2
+}
+
 # Few commands need these tools, so they are installed on first use and not by `setup`.
 install_tool() { # NAME VERSION
     "$cache/tools/bin/$1" --version 2>/dev/null | grep -qF "$2" && return

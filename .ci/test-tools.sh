@@ -4,6 +4,7 @@
 : "${cache:?}" "${target:?}"
 
 cargo_deb_version=3.8.0
+minio_version=2025.01.20.14.49.07
 # The examples of the manual use these; a minimal Debian has neither.
 install_test_tools() {
     local missing=()
@@ -12,43 +13,69 @@ install_test_tools() {
     install_missing "${missing[@]}"
 }
 
-# Tests of plugins and of the console use real servers and a real browser, and skip where there are none.
-install_test_servers() {
-    local missing=()
-    command -v redis-server >/dev/null || missing+=(redis-server)
-    command -v slapd >/dev/null || [ -x /usr/sbin/slapd ] || missing+=(slapd)
-    [ ${#missing[@]} -eq 0 ] || install_from_debian "${missing[@]}" ||
-        say "tests with ${missing[*]} are skipped: not here, and could not be installed"
-    command -v chromedriver >/dev/null || install_from_debian chromium chromium-driver ||
-        say "tests of the console in a browser are skipped: chromium-driver is not here, and could not be installed"
+# Installs what tests marked #[ignore = "needs NAME"] need. Fails, and says why, if it cannot be had.
+provide() { # NAME
+    case $1 in
+        Redis) need_command redis-server redis-server ;;
+        OpenLDAP) PATH=$PATH:/usr/sbin && need_command slapd slapd ;;
+        Chromium) need_command chromedriver chromium chromium-driver ;;
+        decK) need_command deck deck ;;
+        pebble) need_command pebble pebble ;;
+        Postgres) compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || need_packages postgresql ;;
+        MinIO) install_minio ;;
+        'the Python clients') install_clients ;;
+        oidc-provider) install_openid ;;
+        'oidc-provider and Chromium') provide oidc-provider && provide Chromium ;;
+        podman) prepare_containers ;;
+        'podman and cargo-deb') provide podman && install_cargo_deb ;;
+        'the earlier releases') build_releases ;;
+        *) missing "$1" "\`provide\` in .ci/test-tools.sh does not know it" ;;
+    esac
 }
 
-# decK comes from Debian; the Python clients go into a venv of their own, at the versions that are written down.
-# What cannot be had here is not worth failing a run for, but it is said.
+missing() { # WHAT HINT
+    say "$1 is missing: $2"
+    return 1
+}
+
+need_command() { # COMMAND PACKAGE...
+    command -v "$1" >/dev/null || need_packages "${@:2}"
+}
+
+need_packages() { # PACKAGE...
+    install_from_debian "$@" || missing "$1" "as root, run: apt-get install $*"
+}
+
+# Debian has no server for S3.
+install_minio() {
+    local prefix=$cache/minio-$minio_version
+    export MINIO=${MINIO:-$(command -v minio || echo "$prefix/bin/minio")}
+    [ ! -x "$MINIO" ] || return 0
+    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "minio-server=$minio_version" >&2 ||
+        missing MinIO "put minio or micromamba on the PATH"
+}
+
+# The Python clients go into a venv of their own, at the versions that are written down.
 install_clients() {
     local wanted=$PWD/tests/clients/requirements.txt venv=$cache/clients
-    command -v deck >/dev/null || install_from_debian deck || return
     if ! cmp -s "$wanted" "$venv/requirements.txt"; then
         say "installing the Python clients into $venv"
-        python3 -c 'import ensurepip, venv' 2>/dev/null || install_from_debian python3-venv || return
-        rm -rf "$venv"
-        python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$wanted" >&2 || return
+        install_venv "$venv" -r "$wanted" || return
         cp "$wanted" "$venv/requirements.txt"
     fi
     export TROOP_CLIENTS_PYTHON=$venv/bin/python
 }
 
-# A certified identity provider, and a browser that logs in there.
+# A certified identity provider.
 install_openid() {
     local wanted=$PWD/tests/clients/openid modules=$cache/openid
-    command -v npm >/dev/null || install_from_debian nodejs npm || return
-    command -v chromedriver >/dev/null || install_from_debian chromium chromium-driver || return
+    need_command npm nodejs npm || return
     if ! cmp -s "$wanted/package-lock.json" "$modules/package-lock.json"; then
         say "installing the identity provider into $modules"
         rm -rf "$modules"
         mkdir -p "$modules"
-        cp "$wanted"/package*.json "$modules" && npm ci --prefix "$modules" --silent --no-audit --no-fund >&2 ||
-            { rm -rf "$modules"; return 1; }
+        cp "$wanted"/package*.json "$modules"
+        npm ci --prefix "$modules" --silent --no-audit --no-fund >&2 || { rm -rf "$modules"; return 1; }
     fi
     export TROOP_NODE_MODULES=$modules/node_modules
 }
@@ -57,18 +84,24 @@ install_openid() {
 container_tools=(podman podman-compose runc iptables netavark aardvark-dns mmdebstrap)
 
 install_container_tools() {
-    [ "$(id -u)" -eq 0 ] || return
+    [ "$(id -u)" -eq 0 ] || missing root "containers need it" || return
     local tool PATH=$PATH:/usr/lib/podman
     for tool in "${container_tools[@]}"; do
-        command -v "$tool" >/dev/null || install_from_debian "${container_tools[@]}" || return
+        need_command "$tool" "${container_tools[@]}" || return
     done
 }
 
 # cargo-deb finds the libraries that the program needs with dpkg-shlibdeps.
 install_cargo_deb() {
-    command -v dpkg-shlibdeps >/dev/null || install_from_debian dpkg-dev || return
+    need_command dpkg-shlibdeps dpkg-dev || return
     install_tool cargo-deb "$cargo_deb_version" || return
     export CARGO_DEB=$cache/tools/bin/cargo-deb
+}
+
+prepare_containers() {
+    install_container_tools || return
+    can_run_containers && make_image_base && return
+    missing "a podman that can run containers" "$(tail -n 1 "$cache/containers.log")"
 }
 
 # A chroot, or a machine without cgroups or network namespaces, has podman and cannot use it. Tried with one small
@@ -97,23 +130,33 @@ make_image_base() {
     CONTAINERS_CONF=$PWD/tests/compose/containers.conf timeout 600 node/package/base.sh >"$cache/containers.log" 2>&1
 }
 
-# The version that upgrades are tested from. A release sets it to its predecessor.
-previous_commit=3b029674
+# The binary of every release in tests/released/, for the upgrade tests. Each is built once, from the history of this
+# clone, and kept.
+build_releases() {
+    local release
+    export TROOP_RELEASES=${TROOP_RELEASES:-$cache/releases}
+    for release in tests/released/*/; do
+        release=$(basename "$release")
+        [ -x "$TROOP_RELEASES/troop-$release" ] || build_release "$release" || return
+    done
+}
 
-# Built once, from the history of this clone, and kept. The other crates are the same, so cargo does not compile them again.
-build_previous() { # PROGRAM
-    local source
-    [ "${BUILD_PREVIOUS:-yes}" = yes ] || return
-    git cat-file -e "$previous_commit^{commit}" 2>/dev/null || return
-    say "building the previous version ($previous_commit) once: some minutes"
+# In the same target directory, so that dependencies are not compiled again. Without debug information, cargo keeps the
+# release's own crates apart from those of this tree.
+build_release() { # COMMIT
+    local source status=0
+    git cat-file -e "$1^{commit}" 2>/dev/null || missing "the commit $1" "run git fetch --unshallow" || return
+    say "building the release $1 once: some minutes"
     source=$(mktemp -d)
-    git archive "$previous_commit" | tar --extract --directory "$source"
-    mkdir -p "$source/.cargo" "$(dirname "$1")"
+    mkdir -p "$source/.cargo" "$TROOP_RELEASES"
     cp .cargo/config.toml "$source/.cargo/"
-    (cd "$source" && CARGO_TARGET_DIR=$target cargo build --locked -p troop) || { rm -rf "$source"; return 1; }
-    cp "$target/debug/troop" "$1.new"
-    mv "$1.new" "$1"
+    git archive "$1" | tar --extract --touch --directory "$source" &&
+        (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+            cargo build --quiet --locked --workspace --bin troop --example echo) &&
+        cp "$target/debug/troop" "$TROOP_RELEASES/new" &&
+        mv "$TROOP_RELEASES/new" "$TROOP_RELEASES/troop-$1" || status=1
     rm -rf "$source"
     # It was linked to the same place.
-    build_programs
+    build_programs || status=1
+    return "$status"
 }

@@ -1,94 +1,98 @@
 # shellcheck shell=bash
-# Runs the tests.
+# Runs the tests, and ends with one line: how many passed, failed and did not run.
 # Sourced by ./ci.
+#
+# A test that needs another program is marked #[ignore = "needs NAME"], so that cargo never calls it "ok" unless it
+# ran. `provide` installs NAME, and then such tests run too. With CI=true, a test that did not run fails the run.
 : "${cache:?}" "${target:?}"
 
-run_tests() {
+run_tests() { # [ARGUMENTS OF CARGO TEST]
+    local passed=0 failed=0 ignored=0 skipped log notes=() runnable=() cargo_arguments=() argument
     install_test_tools
-    install_test_servers
     setup
     # The integration tests start the real program, which `cargo test` alone does not build for them.
     build_programs
-    # One failing program does not hide what others would say.
-    cargo test --locked --workspace --no-fail-fast "$@"
-    # Who asks for certain tests does not wait for the rest.
-    [ $# -eq 0 ] || return 0
-    test_with_clients
-    test_with_openid
-    test_with_acme
-    test_with_postgres
-    test_with_containers
-    test_upgrades
-    # Two minutes of faults on a real cluster; with root more kinds of them.
-    "$target/debug/troop-jepsen" run --nodes 3 --minutes 2
-}
+    log=$(mktemp)
 
-# Compose files, Helm's pods and the Kubernetes manifest, with the image in place of Kong's. Containers need root here.
-test_with_containers() {
-    if ! install_container_tools; then
-        say "containers NOT run: podman is not here and could not be installed (as root: apt-get install" \
-            "${container_tools[*]})"
-    elif ! can_run_containers; then
-        say "containers NOT run: podman cannot run one on this machine: $(tail -n 1 "$cache/containers.log")"
-    elif ! make_image_base; then
-        say "containers NOT run: mmdebstrap cannot make their Debian: $(tail -n 1 "$cache/containers.log")"
-    else
-        cargo test --locked -p troop-tests --test it containers:: -- --ignored
-        test_debian_package
+    run_part "$log" cargo test --locked --workspace --no-fail-fast "$@"
+    skipped=$ignored
+    provide_for_ignored_tests "$log"
+    if [ ${#runnable[@]} -gt 0 ]; then
+        for argument in "$@"; do
+            [ "$argument" != -- ] || break
+            cargo_arguments+=("$argument")
+        done
+        [ ${#cargo_arguments[@]} -gt 0 ] || cargo_arguments=(--tests)
+        run_part "$log" run_ignored_tests "${cargo_arguments[@]}" -- "${runnable[@]}"
+        skipped=$((skipped - $(total passed "$log") - $(total failed "$log")))
     fi
-}
+    rm -f "$log"
+    # Whoever asks for certain tests does not wait for the rest.
+    [ $# -gt 0 ] || run_fault_test
 
-# The Debian package and its service, in containers with systemd.
-test_debian_package() {
-    if install_cargo_deb; then
-        cargo test --locked -p troop-tests --test it debian_package:: -- --ignored
-    else
-        say "Debian package NOT tested: cargo-deb is not here and could not be installed"
+    for argument in "${notes[@]}"; do say "$argument"; done
+    if [ "${CI:-}" = true ] && [ "$skipped" -gt 0 ]; then
+        say "FAILED: with CI=true every test must run"
     fi
+    echo "$passed passed, $failed failed, $skipped skipped"
+    [ "$failed" -eq 0 ] && { [ "${CI:-}" != true ] || [ "$skipped" -eq 0 ]; }
 }
 
-# Imports of Kong's database, from a Postgres that the tests start.
-test_with_postgres() {
-    if [ -n "$(ls /usr/lib/postgresql 2>/dev/null)" ] || install_from_debian postgresql; then
-        cargo test --locked -p troop-tests --test it import_from_postgres:: -- --ignored
-    else
-        say "imports from Postgres NOT run: it is not here and could not be installed (as root: apt-get install postgresql)"
+# Adds the results of a cargo command to the totals. Its failure does not end the run.
+run_part() { # LOG COMMAND...
+    local log=$1 status=0 failures name
+    shift
+    "$@" | tee "$log" || status=$?
+    failures=$(total failed "$log")
+    while read -r name; do
+        notes+=("FAILED: $name")
+    done < <(sed -n 's/^test \(.*\) \.\.\. FAILED$/\1/p' "$log")
+    if [ "$status" -ne 0 ] && [ "$failures" -eq 0 ]; then
+        notes+=("FAILED: the tests did not compile, or a test program crashed (exit code $status)")
+        failures=1
     fi
+    passed=$((passed + $(total passed "$log")))
+    ignored=$((ignored + $(total ignored "$log")))
+    failed=$((failed + failures))
 }
 
-# Real clients against a real cluster.
-test_with_clients() {
-    if install_clients; then
-        cargo test --locked -p troop-tests --test it clients:: -- --ignored --skip clients::openid::
-    else
-        say "decK and the Python clients NOT run: they are not here and could not be installed (apt-get install deck" \
-            "python3-venv, and a way to PyPI)"
-    fi
+total() { # passed|failed|ignored LOG
+    awk -v word="$1;" '/^test result: / { for (i = 2; i <= NF; i++) if ($i == word) sum += $(i - 1) }
+        END { print sum + 0 }' "$2"
 }
 
-test_upgrades() {
-    local previous=${TROOP_PREVIOUS_BIN:-$cache/previous/troop-$previous_commit}
-    if [ -x "$previous" ] || build_previous "$previous"; then
-        TROOP_PREVIOUS_BIN=$previous cargo test --locked -p troop-tests --test it upgrades:: -- --ignored
-    else
-        say "upgrades NOT tested: the version before ($previous_commit) was not built; TROOP_PREVIOUS_BIN can name its program"
-    fi
+# Fills `runnable` with the ignored tests whose programs are here or could be installed.
+provide_for_ignored_tests() { # LOG
+    local wanted needs need names
+    wanted=$(sed -n 's/^test \([^ ]*\) .*\.\.\. ignored, needs \(.*\)$/\2\t\1/p' "$1")
+    [ -n "$wanted" ] || return 0
+    mapfile -t needs < <(cut -f 1 <<<"$wanted" | sort -u)
+    for need in "${needs[@]}"; do
+        mapfile -t names < <(awk -F '\t' -v need="$need" '$1 == need { print $2 }' <<<"$wanted")
+        if provide "$need"; then
+            runnable+=("${names[@]}")
+        else
+            notes+=("NOT RUN: ${#names[@]} tests that need $need")
+        fi
+    done
 }
 
-# Let's Encrypt's test authority gives a cluster certificates.
-test_with_acme() {
-    if command -v pebble >/dev/null || install_from_debian pebble; then
-        cargo test --locked -p troop-tests --test it acme:: -- --ignored
-    else
-        say "acme NOT run with a real authority: pebble is not here and could not be installed (apt-get install pebble)"
-    fi
+# Most test programs have none of these tests, and are left out of the output.
+run_ignored_tests() { # ARGUMENTS OF CARGO TEST -- NAME...
+    cargo test --quiet --locked --workspace --no-fail-fast "$@" --ignored --exact --format pretty |
+        sed -u -e '/^$/d' -e '/^running 0 tests$/d' -e '/^test result: ok. 0 passed; 0 failed/d'
 }
 
-test_with_openid() {
-    if install_openid; then
-        cargo test --locked -p troop-tests --test it clients::openid:: -- --ignored
+# Two minutes of faults on a real cluster; root can inject more kinds of them.
+run_fault_test() {
+    local network=auto
+    [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.ext4 e2fsprogs; } || true
+    # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
+    [ "${CI:-}" != true ] || network=on
+    if "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --network "$network"; then
+        passed=$((passed + 1))
     else
-        say "OpenID Connect with a certified provider NOT run: oidc-provider or Chromium is not here and could not be" \
-            "installed (apt-get install chromium chromium-driver nodejs npm, and a way to npm's registry)"
+        failed=$((failed + 1))
+        notes+=("FAILED: the fault test")
     fi
 }

@@ -138,7 +138,7 @@ fn serial(node: &Node, name: &str) -> Result<String, String> {
 }
 
 #[test]
-#[ignore = "needs pebble; ./ci test runs it"]
+#[ignore = "needs pebble"]
 fn a_certificate_is_proven_by_one_node_ordered_by_another_and_used_by_all() {
     let api = api_certificate();
     let trusted = api.path("authorities.pem").display().to_string();
@@ -187,7 +187,7 @@ fn a_certificate_is_proven_by_one_node_ordered_by_another_and_used_by_all() {
 }
 
 #[test]
-#[ignore = "needs pebble; ./ci test runs it"]
+#[ignore = "needs pebble"]
 fn without_port_80_a_node_proves_the_name_over_tls() {
     let api = api_certificate();
     let trusted = api.path("authorities.pem").display().to_string();
@@ -204,7 +204,7 @@ fn without_port_80_a_node_proves_the_name_over_tls() {
 }
 
 #[test]
-#[ignore = "needs pebble; ./ci test runs it"]
+#[ignore = "needs pebble"]
 fn an_authority_that_refuses_or_is_down_delays_nobody_else() {
     let api = api_certificate();
     let trusted = api.path("authorities.pem").display().to_string();

@@ -1,8 +1,7 @@
 //! Real client programs against a node: decK, aio-kong, schemathesis, grpcio, sslyze and Chromium.
 //!
 //! Admin API clients talk to a follower, so their writes are forwarded to the leader. The tests are ignored
-//! by default because the programs may be missing. `./ci test` installs them and runs these tests, or reports
-//! that they were not run.
+//! by default because the programs may be missing. `./ci test` installs them and runs these tests.
 
 mod aio_kong;
 mod deck;

@@ -1,4 +1,4 @@
-//! The console in Chromium, with three nodes, one of which dies. Where there is no Chromium, the tests are skipped.
+//! The console in Chromium, with three nodes, one of which dies.
 //! `TROOP_PICTURES=1` makes the pictures of the documentation.
 
 use serde_json::json;
@@ -53,9 +53,7 @@ impl Console {
 
 /// The console is that of the first node.
 fn with_console(test: impl FnOnce(&mut Cluster, &Console)) {
-    let Some(browser) = Browser::start_if_installed() else {
-        return;
-    };
+    let browser = Browser::start();
     browser.resize(1100, 800);
     let address = ports::free();
     let listen = address.to_string();
@@ -67,9 +65,7 @@ fn with_console(test: impl FnOnce(&mut Cluster, &Console)) {
 
 /// The console of a node without others.
 fn with_node(test: impl FnOnce(&mut Node, &Console)) {
-    let Some(browser) = Browser::start_if_installed() else {
-        return;
-    };
+    let browser = Browser::start();
     let address = ports::free();
     let listen = address.to_string();
     let mut node = Node::single(&[("admin_gui_listen", &listen)]);
@@ -77,6 +73,7 @@ fn with_node(test: impl FnOnce(&mut Node, &Console)) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn an_open_page_goes_on_after_a_restart_of_its_node_and_tells_when_its_record_is_gone() {
     with_node(|node, console| {
         let browser = &console.browser;
@@ -108,6 +105,7 @@ fn an_open_page_goes_on_after_a_restart_of_its_node_and_tells_when_its_record_is
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_second_click_sends_nothing_and_the_focus_stays_on_its_row() {
     with_node(|node, console| {
         let (admin, browser) = (node.admin(), &console.browser);
@@ -151,6 +149,7 @@ fn a_second_click_sends_nothing_and_the_focus_stays_on_its_row() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_first_route_is_made_used_and_undone() {
     with_console(|cluster, console| {
         let (service, browser) = (Origin::start("service"), &console.browser);
@@ -186,6 +185,7 @@ fn the_first_route_is_made_used_and_undone() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn changes_and_dead_nodes_appear_on_open_pages_and_a_new_node_takes_the_place() {
     with_console(|cluster, console| {
         let browser = &console.browser;
@@ -259,6 +259,7 @@ fn send_traffic(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn records_are_made_found_and_changed_while_a_node_is_dead() {
     with_console(|cluster, console| {
         let (service, browser) = (Origin::start("service"), &console.browser);

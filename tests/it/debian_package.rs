@@ -173,7 +173,7 @@ impl Drop for Machine {
 }
 
 #[test]
-#[ignore = "needs root, podman and cargo-deb"]
+#[ignore = "needs podman and cargo-deb"]
 fn the_package_is_installed_upgraded_removed_and_purged() {
     let machine = Machine::start("package");
     // A node that started by itself would create a cluster before it could join one.
@@ -224,7 +224,7 @@ fn the_package_is_installed_upgraded_removed_and_purged() {
 }
 
 #[test]
-#[ignore = "needs root, podman and cargo-deb"]
+#[ignore = "needs podman and cargo-deb"]
 fn a_rotated_access_log_is_continued_in_a_new_file() {
     const LOG: &str = "/var/log/troop/access.log";
     let machine = Machine::start("logrotate");
@@ -250,7 +250,7 @@ fn a_rotated_access_log_is_continued_in_a_new_file() {
 }
 
 #[test]
-#[ignore = "needs root, podman and cargo-deb"]
+#[ignore = "needs podman and cargo-deb"]
 fn the_service_finishes_requests_keeps_its_configuration_and_reads_files_again() {
     let machine = Machine::start("service");
     machine.start_service();
@@ -307,7 +307,7 @@ fn wait_for_route(proxy: SocketAddr, path: &str) {
 }
 
 #[test]
-#[ignore = "needs root, podman and cargo-deb"]
+#[ignore = "needs podman and cargo-deb"]
 fn a_removed_node_is_not_started_again() {
     let machine = Machine::start("removed");
     let (admin, listeners) = (

@@ -39,7 +39,7 @@ fn order(cluster: &mut Cluster) -> Vec<usize> {
 }
 
 #[test]
-#[ignore = "needs the program of the version before this one"]
+#[ignore = "needs the earlier releases"]
 fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
     let origin = Origin::start("origin");
     with_cluster_of(program::previous(), 3, |cluster| {
@@ -92,7 +92,7 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 }
 
 #[test]
-#[ignore = "needs the program of the version before this one"]
+#[ignore = "needs the earlier releases"]
 fn a_cluster_that_was_encrypted_can_go_back() {
     let key = ("encryption_key", "b2xk/5T5HqVnQ0yC8mZ1pXk7sQe9wRtLcD5nVaHoIuY=");
     let origin = Origin::start("origin");
@@ -121,7 +121,7 @@ fn a_cluster_that_was_encrypted_can_go_back() {
 }
 
 #[test]
-#[ignore = "needs the program of the version before this one"]
+#[ignore = "needs the earlier releases"]
 fn a_node_of_an_older_version_does_not_join_a_newer_cluster() {
     with_cluster(1, |cluster| {
         let host = cluster.node(1);

@@ -36,19 +36,6 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None` if there is no Chromium on this machine.
-    #[allow(clippy::print_stdout, reason = "the test runner shows it with the test")]
-    #[track_caller]
-    pub fn start_if_installed() -> Option<Self> {
-        let mut version = Command::new("chromedriver");
-        let version = version.arg("--version").stdout(Stdio::null()).status();
-        if version.is_ok_and(|status| status.success()) {
-            return Some(Browser::start());
-        }
-        println!("skipped: chromium-driver is not installed");
-        None
-    }
-
     #[track_caller]
     pub fn start() -> Self {
         let address = ports::free();

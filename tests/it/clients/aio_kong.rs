@@ -3,7 +3,7 @@
 use super::{file, python, run, with_follower};
 
 #[test]
-#[ignore = "needs aio-kong; ./ci test runs it"]
+#[ignore = "needs the Python clients"]
 fn aio_kong_works_as_with_kong() {
     with_follower(|_, url| {
         let mut flows = python();

@@ -67,7 +67,7 @@ fn other_node(cluster: &Cluster, url: &str) -> Admin {
 }
 
 #[test]
-#[ignore = "needs decK; ./ci test runs it"]
+#[ignore = "needs decK"]
 fn deck_syncs_changes_dumps_and_resets_without_drift() {
     with_follower(|cluster, url| {
         let deck = Deck { url };
@@ -120,7 +120,7 @@ fn deck_syncs_changes_dumps_and_resets_without_drift() {
 }
 
 #[test]
-#[ignore = "needs decK; ./ci test runs it"]
+#[ignore = "needs decK"]
 fn deck_with_a_select_tag_changes_only_tagged_entities() {
     with_follower(|cluster, url| {
         let deck = Deck { url };

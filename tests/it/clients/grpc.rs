@@ -4,7 +4,7 @@ use super::{file, python, run};
 use troop_tests::{node::Node, ports};
 
 #[test]
-#[ignore = "needs grpcio; ./ci test runs it"]
+#[ignore = "needs the Python clients"]
 fn every_kind_of_grpc_call_passes_the_proxy() {
     let (plain, tls) = (ports::free(), ports::free());
     let listen = format!("{plain} http2, {tls} ssl http2");

@@ -110,7 +110,7 @@ fn log_in(browser: &Browser, url: &str) {
 }
 
 #[test]
-#[ignore = "needs oidc-provider and Chromium; ./ci test runs it"]
+#[ignore = "needs oidc-provider and Chromium"]
 fn nodes_that_renew_the_same_token_at_once_do_not_log_the_user_out() {
     let origin = Origin::start("shop");
     with_cluster(3, |cluster| {
@@ -151,7 +151,7 @@ fn nodes_that_renew_the_same_token_at_once_do_not_log_the_user_out() {
 }
 
 #[test]
-#[ignore = "needs oidc-provider and Chromium; ./ci test runs it"]
+#[ignore = "needs oidc-provider and Chromium"]
 fn a_browser_logs_in_once_for_all_nodes() {
     let origin = Origin::start("shop");
     with_cluster(3, |cluster| {
@@ -192,7 +192,7 @@ fn a_browser_logs_in_once_for_all_nodes() {
 }
 
 #[test]
-#[ignore = "needs oidc-provider; ./ci test runs it"]
+#[ignore = "needs oidc-provider"]
 fn tokens_of_a_certified_provider_are_accepted_signed_or_not() {
     let provider = Provider::start(&[]);
     let (signed, opaque) = (provider.token("&scope=read"), provider.token(""));
@@ -237,7 +237,7 @@ fn protect(node: &Node, name: &str, plugin: &Value) {
 }
 
 #[test]
-#[ignore = "needs oidc-provider; ./ci test runs it"]
+#[ignore = "needs oidc-provider"]
 fn a_certified_provider_knows_a_client_by_the_keys_of_the_cluster() {
     let node = Node::single(&[]);
     // The keys are there as soon as the plugin is in use.
@@ -256,7 +256,7 @@ fn a_certified_provider_knows_a_client_by_the_keys_of_the_cluster() {
 }
 
 #[test]
-#[ignore = "needs oidc-provider; ./ci test runs it"]
+#[ignore = "needs oidc-provider"]
 fn a_token_that_is_bound_to_a_key_is_worth_nothing_without_it() {
     let node = Node::single(&[]);
     let provider = Provider::start(&[]);
@@ -274,7 +274,7 @@ fn a_token_that_is_bound_to_a_key_is_worth_nothing_without_it() {
 }
 
 #[test]
-#[ignore = "needs oidc-provider; ./ci test runs it"]
+#[ignore = "needs oidc-provider"]
 fn certificates_identify_the_gateway_at_the_provider_and_clients_at_the_gateway() {
     let files = TlsFiles::make();
     files.add("api", "127.0.0.1");

@@ -6,7 +6,7 @@ use super::{file, python, run, with_follower};
 const SECONDS: &str = "50";
 
 #[test]
-#[ignore = "needs schemathesis; ./ci test runs it"]
+#[ignore = "needs the Python clients"]
 fn every_response_matches_the_openapi_document() {
     with_follower(|_, url| {
         let mut command = python();

@@ -24,13 +24,13 @@ fn check(settings: &[(&str, &str)], suites: &[&str]) {
 }
 
 #[test]
-#[ignore = "needs sslyze; ./ci test runs it"]
+#[ignore = "needs the Python clients"]
 fn sslyze_finds_no_weak_protocol_or_cipher() {
     check(&[], &ALL);
 }
 
 #[test]
-#[ignore = "needs sslyze; ./ci test runs it"]
+#[ignore = "needs the Python clients"]
 fn only_the_configured_cipher_suites_are_accepted() {
     let custom = [
         ("ssl_cipher_suite", "custom"),

@@ -13,7 +13,7 @@ use super::{
 const KONG_TABLES: &str = include_str!("../../kong_tables/3.9.sql");
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_mounted_file_is_served_and_read_again_at_kong_reload() {
     check("without-database", &[], |project| {
         podman(&["healthcheck", "run", &project.container("kong")]).expecting(0);
@@ -34,7 +34,7 @@ fn a_mounted_file_is_served_and_read_again_at_kong_reload() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn migrations_succeed_and_the_configuration_outlives_the_container() {
     check("migrations", &[], |project| {
         assert_eq!(exit_code(&project.container("kong-migrations")), "0");
@@ -48,7 +48,7 @@ fn migrations_succeed_and_the_configuration_outlives_the_container() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn the_configuration_in_postgres_is_served() {
     let tables = format!("{KONG_TABLES}\n{}", compose_file("kong.sql"));
     check("postgres", &[("kong.sql", &tables)], |project| {
@@ -62,7 +62,7 @@ fn the_configuration_in_postgres_is_served() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_service_that_ends_imports_a_file_into_the_running_gateway() {
     check("import", &[], |project| {
         let import = project.container("kong-import");
@@ -75,7 +75,7 @@ fn a_service_that_ends_imports_a_file_into_the_running_gateway() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_read_only_root_and_secrets_in_files_are_supported() {
     check("read-only", &[("password", "secret\n")], |project| {
         project.exec(&["touch", "/usr/local/kong/file"]).expecting(1);
@@ -84,7 +84,7 @@ fn a_read_only_root_and_secrets_in_files_are_supported() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn any_user_of_group_0_can_run_the_gateway() {
     check("any-user", &[], |project| {
         let ids = project.exec(&["sh", "-c", "id -u; id -g"]).expecting(0);
@@ -93,7 +93,7 @@ fn any_user_of_group_0_can_run_the_gateway() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_script_may_prepare_files_and_call_the_entrypoint() {
     let script = "set -e\n\
         awk '{ gsub(/PLACEHOLDER/, ENVIRON[\"UPSTREAM\"]); print }' /files/template.yml >/home/kong/kong.yml\n\
@@ -110,14 +110,14 @@ fn a_script_may_prepare_files_and_call_the_entrypoint() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn settings_in_kong_conf_are_used() {
     let settings = "database = off\ndeclarative_config = /opt/kong/kong.yml  # mounted\n";
     check("kong-conf", &[("kong.conf", settings)], |_| {});
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn images_can_be_built_on_top() {
     let containerfile = compose_file("built-image/Containerfile");
     check("built-image", &[("Containerfile", &containerfile)], |project| {
@@ -126,7 +126,7 @@ fn images_can_be_built_on_top() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn certificates_may_be_text_in_variables() {
     check("certificate", &[], |project| {
         let port = project.proxy_tls.port();
@@ -142,7 +142,7 @@ fn certificates_may_be_text_in_variables() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_load_balancer_in_front_is_configured_as_for_kong() {
     check("behind-load-balancer", &[], |project| {
         project.wait_served("/hello");
@@ -169,7 +169,7 @@ fn a_load_balancer_in_front_is_configured_as_for_kong() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_self_hosted_supabase_can_use_the_image() {
     let script = compose_file("supabase/start.sh");
     let file = compose_file("supabase/kong.yml");

@@ -148,7 +148,7 @@ impl Pod {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_pod_without_a_database_becomes_ready_and_drains() {
     let settings = [
         ("KONG_DATABASE", "off"),
@@ -161,7 +161,7 @@ fn a_pod_without_a_database_becomes_ready_and_drains() {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn a_pod_with_postgres_waits_for_it_and_serves_its_configuration() {
     let settings = [
         ("KONG_DATABASE", "postgres"),

@@ -200,7 +200,7 @@ fn wait_served(network: &Network, manifest: &Manifest, pod: &Pod) {
 }
 
 #[test]
-#[ignore = "needs root and podman"]
+#[ignore = "needs podman"]
 fn three_pods_are_one_cluster_also_after_the_first_one_lost_its_volume() {
     let manifest = Manifest::read();
     manifest.check_restrictions();

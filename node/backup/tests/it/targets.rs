@@ -140,7 +140,7 @@ fn settings_that_cannot_work_are_refused() {
     }
 }
 
-/// `MINIO=/path/to/minio cargo test -p troop-backup -- --ignored`
+/// `MINIO` names the server's binary.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MinIO"]
 async fn minio_keeps_complete_backups_and_removes_old_ones() {

@@ -1,4 +1,4 @@
-//! A real Redis server for tests. Where it is not installed, they are skipped.
+//! A real Redis server for tests, which are marked `#[ignore = "needs Redis"]`. `./ci test` runs them.
 
 use std::{
     net::TcpStream,
@@ -18,23 +18,18 @@ pub(crate) struct TestServer {
 }
 
 impl TestServer {
-    /// `None` if there is no Redis on this machine.
-    pub fn start(arguments: &[&str]) -> Option<Self> {
+    pub fn start(arguments: &[&str]) -> Self {
         let port = troop_tests::ports::free().port();
         let arguments: Vec<_> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let Some(child) = launch(port, &arguments) else {
-            println!("skipped: redis-server is not installed");
-            return None;
-        };
-        Some(TestServer {
-            child,
+        TestServer {
+            child: launch(port, &arguments),
             port,
             arguments,
-        })
+        }
     }
 
     /// A server that refuses commands with several keys, as clusters behind one address do.
-    pub fn start_cluster(directory: &Path) -> Option<Self> {
+    pub fn start_cluster(directory: &Path) -> Self {
         let port = troop_tests::ports::free().port().to_string();
         let directory = directory.to_str().expect("text");
         let cluster = [
@@ -45,20 +40,20 @@ impl TestServer {
             "--dir",
             directory,
         ];
-        let server = TestServer::start(&cluster)?;
+        let server = TestServer::start(&cluster);
         server.command(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
         let deadline = Instant::now() + START_MAX;
         while !server.command(&["CLUSTER", "INFO"]).contains("cluster_state:ok") {
             assert!(Instant::now() < deadline, "the cluster is not ready");
             sleep(Duration::from_millis(5));
         }
-        Some(server)
+        server
     }
 
     /// Starts the server again, without its data.
     pub fn restart(&mut self) {
         self.kill();
-        self.child = launch(self.port, &self.arguments).expect("it was started before");
+        self.child = launch(self.port, &self.arguments);
     }
 
     pub fn kill(&mut self) {
@@ -99,7 +94,8 @@ impl Drop for TestServer {
     }
 }
 
-fn launch(port: u16, arguments: &[String]) -> Option<Child> {
+#[allow(clippy::zombie_processes, reason = "`TestServer` waits for it")]
+fn launch(port: u16, arguments: &[String]) -> Child {
     let child = Command::new("redis-server")
         .args([
             "--port",
@@ -114,11 +110,11 @@ fn launch(port: u16, arguments: &[String]) -> Option<Child> {
         .args(arguments)
         .stdout(Stdio::null())
         .spawn()
-        .ok()?;
+        .expect("redis-server is installed");
     let deadline = Instant::now() + START_MAX;
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
         assert!(Instant::now() < deadline, "Redis does not start");
         sleep(Duration::from_millis(5));
     }
-    Some(child)
+    child
 }

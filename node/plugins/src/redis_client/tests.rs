@@ -47,10 +47,9 @@ async fn until_answered(client: &RedisClient) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn many_commands_share_one_connection() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let client = client(redis.port, json!({}));
     let counted = futures_util::future::join_all((0..100).map(|_| {
         let client = Arc::clone(&client);
@@ -79,6 +78,7 @@ async fn instances_with_the_same_settings_share_a_client() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn users_passwords_and_databases_are_used() {
     let acl = [
         "--requirepass",
@@ -90,9 +90,7 @@ async fn users_passwords_and_databases_are_used() {
         "~*",
         "+@all",
     ];
-    let Some(redis) = TestServer::start(&acl) else {
-        return;
-    };
+    let redis = TestServer::start(&acl);
     for (changes, fits) in [
         (json!({"password": "pw", "database": 3}), true),
         (json!({"username": "anna", "password": "secret"}), true),
@@ -115,10 +113,9 @@ async fn users_passwords_and_databases_are_used() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_died_is_found_again() {
-    let Some(mut redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let mut redis = TestServer::start(&[]);
     let client = client(redis.port, json!({}));
     assert_eq!(until_answered(&client).await, 1);
     redis.kill();
@@ -129,10 +126,9 @@ async fn a_server_that_died_is_found_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_hangs_delays_one_timeout_only() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let client = client(redis.port, json!({"timeout": 500}));
     until_answered(&client).await;
     redis.freeze();
@@ -155,10 +151,9 @@ async fn a_server_that_hangs_delays_one_timeout_only() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_became_a_replica_is_left() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let client = client(redis.port, json!({}));
     until_answered(&client).await;
     let mut ask = redis::cmd("CLIENT");
@@ -205,6 +200,7 @@ async fn a_server_that_sends_without_end_is_left() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_certificate_is_verified_if_that_is_configured() {
     let key = rcgen::generate_simple_self_signed(["redis.test".to_owned()]).expect("a certificate");
     let directory = tempfile::tempdir().expect("a directory");
@@ -231,9 +227,7 @@ async fn the_certificate_is_verified_if_that_is_configured() {
         "--tls-auth-clients",
         "no",
     ];
-    let Some(_redis) = TestServer::start(&arguments) else {
-        return;
-    };
+    let _redis = TestServer::start(&arguments);
     let tls = |verify| json!({"ssl": true, "ssl_verify": verify, "server_name": "redis.test"});
     // Redis opens its TLS port after the other one.
     assert_eq!(until_answered(&client(port, tls(false))).await, 1);

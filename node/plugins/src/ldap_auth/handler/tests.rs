@@ -26,8 +26,7 @@ struct TestDirectory {
 }
 
 impl TestDirectory {
-    /// `None` if it is not installed.
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let path = |name: &str| files.path().join(name).to_str().expect("text").to_owned();
         let key = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
@@ -49,11 +48,8 @@ impl TestDirectory {
         fs::write(path("ldif"), entries).expect("a file");
         let filled = Command::new("slapadd")
             .args(["-f", &path("conf"), "-l", &path("ldif")])
-            .output();
-        let Ok(filled) = filled else {
-            println!("skipped: slapd is not installed");
-            return None;
-        };
+            .output()
+            .expect("slapd is installed");
         assert!(
             filled.status.success(),
             "{}",
@@ -71,12 +67,12 @@ impl TestDirectory {
             assert!(Instant::now() < deadline, "slapd does not start");
             sleep(Duration::from_millis(5));
         }
-        Some(TestDirectory {
+        TestDirectory {
             child,
             port,
             tls_port,
             _files: files,
-        })
+        }
     }
 
     fn stop(&mut self) {
@@ -118,10 +114,9 @@ async fn check(handler: &dyn Handler, credentials: &str, is_valid: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn the_directory_decides_whether_a_password_is_right() {
-    let Some(directory) = TestDirectory::start() else {
-        return;
-    };
+    let directory = TestDirectory::start();
     let handler = handler(
         &LdapAuth::default(),
         directory.port,
@@ -151,10 +146,9 @@ async fn the_directory_decides_whether_a_password_is_right() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn clients_without_a_valid_password_can_be_anonymous() {
-    let Some(directory) = TestDirectory::start() else {
-        return;
-    };
+    let directory = TestDirectory::start();
     let changes = json!({"anonymous": "nobody", "header_type": "Basic", "realm": "r"});
     let handler = handler(&LdapAuth::default(), directory.port, changes);
     let result = log_in(&*handler, "anna:secret").await;
@@ -166,10 +160,9 @@ async fn clients_without_a_valid_password_can_be_anonymous() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn answers_are_used_again_and_failures_are_not() {
-    let Some(mut directory) = TestDirectory::start() else {
-        return;
-    };
+    let mut directory = TestDirectory::start();
     let plugin = LdapAuth::default();
     let handler = handler(&plugin, directory.port, json!({}));
     check(&*handler, "anna:secret", true).await;
@@ -185,10 +178,9 @@ async fn answers_are_used_again_and_failures_are_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn passwords_can_be_sent_over_tls() {
-    let Some(directory) = TestDirectory::start() else {
-        return;
-    };
+    let directory = TestDirectory::start();
     for (port, changes, works) in [
         (directory.tls_port, json!({"ldaps": true}), true),
         (directory.port, json!({"start_tls": true}), true),

@@ -25,10 +25,9 @@ fn client(port: u16, timeout_ms: u64, tasks: &Arc<dyn BackgroundTasks>) -> Arc<R
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_piece_whose_reply_was_late_is_counted_once() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let tasks = Arc::new(TestTasks::default()) as Arc<dyn BackgroundTasks>;
     let client = client(redis.port, 300, &tasks);
     let counts = PendingCounts::start(&tasks, &client, "p:", Duration::from_millis(10), None);
@@ -56,11 +55,10 @@ async fn a_piece_whose_reply_was_late_is_counted_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_keeps_keys_apart_gets_each_count_once() {
     let directory = tempfile::tempdir().expect("a directory");
-    let Some(redis) = TestServer::start_cluster(directory.path()) else {
-        return;
-    };
+    let redis = TestServer::start_cluster(directory.path());
     let tasks = Arc::new(TestTasks::default()) as Arc<dyn BackgroundTasks>;
     let client = client(redis.port, 10_000, &tasks);
     let counts = PendingCounts::start(&tasks, &client, "p:", Duration::from_millis(10), None);

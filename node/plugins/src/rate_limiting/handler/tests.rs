@@ -158,10 +158,9 @@ async fn check_waiting(limiter: &dyn Handler, passes: bool, remaining: Option<&s
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn nodes_with_the_same_redis_server_have_one_limit() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let nodes = [node(redis.port, json!({})), node(redis.port, json!({}))];
     check_waiting(&*nodes[0], true, Some("1")).await;
     check_waiting(&*nodes[1], true, Some("0")).await;
@@ -187,11 +186,10 @@ async fn nodes_with_the_same_redis_server_have_one_limit() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_redis_server_that_keeps_keys_apart_counts_several_periods() {
     let directory = tempfile::tempdir().expect("a directory");
-    let Some(redis) = TestServer::start_cluster(directory.path()) else {
-        return;
-    };
+    let redis = TestServer::start_cluster(directory.path());
     let limiter = node(redis.port, json!({"month": 1, "year": 5}));
     for passes in [true, false, false] {
         check_waiting(&*limiter, passes, Some("0")).await;
@@ -205,10 +203,9 @@ async fn a_redis_server_that_keeps_keys_apart_counts_several_periods() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_request_waits_for_nothing_if_counters_are_exchanged() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let changes = json!({"year": 1_000, "sync_rate": 0.05});
     let nodes = [node(redis.port, changes.clone()), node(redis.port, changes)];
     for _ in 0..10 {

@@ -65,10 +65,9 @@ fn costs_reported_by_the_upstream_are_counted_after_the_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_costs_of_all_nodes_are_counted_in_redis() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let server = json!({"host": "127.0.0.1", "port": redis.port, "timeout": 10_000});
     let config = json!({"policy": "redis", "redis": server});
     let nodes = [limiter(config.clone()), limiter(config)];

@@ -124,10 +124,9 @@ async fn a_session_in_the_store_ends_everywhere_with_the_logout() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_session_in_redis_ends_everywhere_with_the_logout() {
-    let Some(redis) = TestServer::start(&[]) else {
-        return;
-    };
+    let redis = TestServer::start(&[]);
     let server = json!({"host": "127.0.0.1", "port": redis.port, "timeout": 10_000, "prefix": "s:"});
     let config = json!({"session_storage": "redis", "redis": server});
     check_stored(config, &TestTasks::default()).await;
