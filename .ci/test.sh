@@ -86,7 +86,7 @@ run_ignored_tests() { # ARGUMENTS OF CARGO TEST -- NAME...
 # Two minutes of faults on a real cluster; root can inject more kinds of them.
 run_fault_test() {
     local network=auto
-    [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.ext4 e2fsprogs; } || true
+    [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.xfs xfsprogs; } || true
     # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
     [ "${CI:-}" != true ] || network=on
     if "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --network "$network"; then
