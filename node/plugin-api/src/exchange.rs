@@ -210,7 +210,11 @@ impl<'a> Exchange<'a> {
     }
 
     /// The parts that are needed once the request goes to the upstream.
-    pub fn into_parts(self) -> (Request<'a>, Shared, Option<Identity>) {
+    pub fn into_parts(mut self) -> (Request<'a>, Shared, Option<Identity>) {
+        let edits = self.request.edits();
+        if edits.method.is_some() || edits.query.is_some() {
+            self.shared.keep_request_line(edits);
+        }
         (self.request, self.shared, self.identity)
     }
 }

@@ -40,7 +40,7 @@ pub use cluster_event::ClusterEvent;
 pub use edit::{Edit, EditKind, EditLine, Edits};
 pub use exchange::{Client, ClientTls, Exchange, Matched, Node, Peer, RequestInfo, Scheme, UriCapture};
 pub use handler::{AccessResult, Chunk, Handler};
-pub use head::Head;
+pub use head::{EditedHead, Head};
 pub use host_names::HostNames;
 pub use identity::{Consumer, Credential, Groups, Identity};
 pub use loader::{PluginFiles, PluginLoader};

@@ -7,9 +7,9 @@ use crate::{
     identity::Identity,
     shared::Shared,
 };
-use std::net::SocketAddr;
+use std::{borrow::Cow, net::SocketAddr};
 use troop_stdx::ClientAddr;
-use troop_telemetry::trace::RequestTrace;
+use troop_telemetry::{masked_target, trace::RequestTrace};
 
 /// Where the response comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,4 +96,29 @@ pub struct LogRecord<'a> {
     pub trace: Option<&'a RequestTrace>,
     /// Values that handlers stored in earlier phases.
     pub shared: &'a Shared,
+}
+
+impl LogRecord<'_> {
+    /// The method as plugins left it.
+    pub fn method(&self) -> &str {
+        self.shared
+            .edited_method()
+            .unwrap_or_else(|| self.request.method())
+    }
+
+    /// The query as plugins left it, without the question mark and without [hidden](Shared::hide) values that they
+    /// added.
+    pub fn query(&self) -> Cow<'_, str> {
+        match self.shared.edited_query() {
+            Some(query) => masked_target(&format!("?{query}"), self.shared.hidden())
+                .split_off(1)
+                .into(),
+            None => self
+                .request
+                .target()
+                .split_once('?')
+                .map_or("", |(_, query)| query)
+                .into(),
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! The request as the handlers see it: the received head with the edits of earlier handlers applied.
 
-use crate::{edit::Edits, head::Head};
+use crate::{
+    edit::Edits,
+    head::{EditedHead, Head},
+};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderName, HeaderValue, Method};
@@ -88,9 +91,12 @@ impl<'a> Request<'a> {
         Request { head, body, edits }
     }
 
-    /// The method as received.
+    /// The method that is sent to the upstream.
     pub fn method(&self) -> &str {
-        self.head.method()
+        match &self.edits.method {
+            Some(method) => method.as_str(),
+            None => self.head.method(),
+        }
     }
 
     /// The path as received, without the query.
@@ -152,7 +158,13 @@ impl<'a> Request<'a> {
         self.edits.headers.each_name(visit);
     }
 
-    /// The head as received, without the edits.
+    /// The head with the edits made so far.
+    pub fn edited(&self) -> EditedHead<'_> {
+        EditedHead::new(self.head, &self.edits.headers).with_method(self.method())
+    }
+
+    /// The head as received, without the edits. It has values that earlier handlers replaced or removed, so it
+    /// is only for what must repeat the client's own words, such as its URL.
     pub fn arrived(&self) -> &'a dyn Head {
         self.head
     }

@@ -1,6 +1,13 @@
 //! The response head as the handlers of `header_filter` see it.
 
-use crate::{action::Reply, edit::Edits, exchange::RequestInfo, head::Head, identity::Identity, log::Source};
+use crate::{
+    action::Reply,
+    edit::Edits,
+    exchange::RequestInfo,
+    head::{EditedHead, Head},
+    identity::Identity,
+    log::Source,
+};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use std::borrow::Borrow;
@@ -98,6 +105,11 @@ impl<'a> Response<'a> {
     /// The request head as received.
     pub fn request(&self) -> &'a dyn Head {
         self.request
+    }
+
+    /// The request head with the headers as plugins left them.
+    pub fn edited_request(&self) -> EditedHead<'a> {
+        EditedHead::new(self.request, self.request_edits)
     }
 
     /// What plugins changed of the request headers.

@@ -2,7 +2,8 @@
 //! A handler is shared by all requests, so it cannot keep the state of one in its own fields. A request has
 //! few values, so a list is faster than a map.
 
-use http::HeaderMap;
+use crate::request::RequestEdits;
+use http::{HeaderMap, Method};
 use std::{any::Any, cell::OnceCell, rc::Rc, sync::Arc};
 
 type Value = Arc<dyn Any + Send + Sync>;
@@ -26,6 +27,10 @@ impl Shared {
 
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
+
+    /// Names of what handlers changed of the request line: a `Method` and a `String`.
+    const METHOD: &'static str = "edited method";
+    const QUERY: &'static str = "edited query";
 
     /// Stores a value under a name. It replaces an earlier value of that name.
     pub fn put<T: Any + Send + Sync>(&mut self, name: &'static str, value: T) {
@@ -73,6 +78,26 @@ impl Shared {
     pub fn hidden(&self) -> &[String] {
         let names = self.get::<Vec<String>>(Self::HIDDEN);
         names.map(Vec::as_slice).unwrap_or_default()
+    }
+
+    #[cold]
+    pub(crate) fn keep_request_line(&mut self, edits: &RequestEdits) {
+        if let Some(method) = &edits.method {
+            self.put(Self::METHOD, method.clone());
+        }
+        if let Some(query) = &edits.query {
+            self.put(Self::QUERY, query.clone());
+        }
+    }
+
+    /// For the phases after `access`: the method of the request, if a handler changed it.
+    pub fn edited_method(&self) -> Option<&str> {
+        self.get(Self::METHOD).map(Method::as_str)
+    }
+
+    /// The same for the query, without the question mark. It may have [hidden](Self::hide) values.
+    pub fn edited_query(&self) -> Option<&str> {
+        self.get(Self::QUERY).map(String::as_str)
     }
 
     /// What the script runtime keeps for this request. It is made at its first use, in any phase. `None` if it

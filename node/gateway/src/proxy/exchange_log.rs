@@ -42,6 +42,10 @@ pub(crate) struct ExchangeLog {
     pub scheme: Scheme,
     pub tls: Option<Rc<TlsInfo>>,
     pub port: u16,
+    /// Changes to the headers of the request.
+    pub request_edits: Edits,
+    /// Names of the headers among them that hold secrets.
+    pub hidden: Vec<String>,
     /// `None` if no plugin has a log phase.
     pub log_phase: Option<LogPhase>,
 }
@@ -49,8 +53,6 @@ pub(crate) struct ExchangeLog {
 /// Read by log plugins only.
 pub(crate) struct LogPhase {
     pub shared: Shared,
-    /// Changes to the headers of the request.
-    pub request_edits: Edits,
     pub response: HeaderTable,
     pub upstream_target: Option<String>,
 }
@@ -134,7 +136,7 @@ impl ExchangeLog {
                 host => host.as_bytes(),
             },
             port: self.port,
-            header: &|name| self.request.first(name),
+            header: &|name| self.logged_header(name),
             status: self.status,
             body_bytes: sent,
             request_body_bytes: self.request_body_bytes,
@@ -150,11 +152,21 @@ impl ExchangeLog {
         });
     }
 
+    /// nginx: the access log has headers as plugins left them. Credentials that they added stay out of it.
+    fn logged_header(&self, name: &str) -> Option<&[u8]> {
+        let is_secret = || name.ends_with("authorization") || self.hidden.iter().any(|own| own == name);
+        if self.request_edits.touches(name) && !is_secret() {
+            self.request_edits.first(&self.request, name)
+        } else {
+            self.request.first(name)
+        }
+    }
+
     fn run_log_plugins(&self, log_phase: &LogPhase, sent: u64) {
         let record = LogRecord {
             request_id: self.id.as_str(),
             request: &self.request,
-            request_edits: &log_phase.request_edits,
+            request_edits: &self.request_edits,
             scheme: self.scheme,
             tls: self.tls.as_deref().map(TlsInfo::shown),
             port: self.port,

@@ -274,7 +274,7 @@ impl RequestState<'_> {
             return (grpc::JSON_FORMAT, &*grpc::PAGES);
         }
         let accepted = AcceptedFormat {
-            accept: request.headers.first("accept"),
+            accept: self.edits.headers.first(request, "accept"),
             content_type: request.headers.get(KnownHeader::ContentType),
         };
         (accepted, &self.client.worker.options.error_pages)
@@ -433,9 +433,10 @@ impl RequestState<'_> {
             scheme: self.client.scheme(),
             tls: self.client.tls.clone(),
             port: self.client.port,
+            request_edits: std::mem::take(&mut self.edits.headers),
+            hidden: self.shared.hidden().to_vec(),
             log_phase: logs.then(|| LogPhase {
                 shared: std::mem::take(&mut self.shared),
-                request_edits: std::mem::take(&mut self.edits.headers),
                 response: parts.headers.clone(),
                 upstream_target: self.upstream_target.take(),
             }),

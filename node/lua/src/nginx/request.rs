@@ -101,10 +101,10 @@ fn add_body(lua: &Lua, request: &Table) -> Result<()> {
 /// The method that the service gets.
 pub(crate) fn method(stage: &mut dyn Stage) -> Result<String> {
     if stage.phase().is_in(Phase::EARLY) {
-        return on_exchange(stage, |exchange| {
-            let edited = exchange.request.edits().method.as_ref().map(Method::to_string);
-            Ok(edited.unwrap_or_else(|| exchange.request.method().to_owned()))
-        });
+        return on_exchange(stage, |exchange| Ok(exchange.request.method().to_owned()));
+    }
+    if let Some(edited) = stage.shared().edited_method() {
+        return Ok(edited.to_owned());
     }
     request_head(stage, |head| Ok(head.method().to_owned()))
 }
@@ -120,6 +120,9 @@ pub(crate) fn set_method(name: &str) -> Result<()> {
 pub(crate) fn query(stage: &mut dyn Stage) -> Result<String> {
     if stage.phase().is_in(Phase::EARLY) {
         return on_exchange(stage, |exchange| Ok(exchange.request.query().to_owned()));
+    }
+    if let Some(edited) = stage.shared().edited_query() {
+        return Ok(edited.to_owned());
     }
     request_head(stage, |head| {
         let query = head.target().split_once('?').map_or("", |(_, query)| query);

@@ -99,7 +99,7 @@ function functions.serialize()
   local consumer, credential = native.consumer_record(), kong.client.get_credential()
   local record = {
     request = {
-      id = fields.request_id, uri = uri, method = request.get_method(), querystring = request.get_query(),
+      id = fields.request_id, uri = uri, method = request.get_method(), querystring = ngx.decode_args(fields.query),
       url = request.get_scheme() .. "://" .. fields.host .. ":" .. fields.port .. uri,
       headers = redacted(fields.request_headers), size = fields.request_size, tls = fields.tls,
     },

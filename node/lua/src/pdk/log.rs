@@ -119,6 +119,7 @@ fn record(lua: &Lua, (): ()) -> Result<Table> {
                 connection.raw_set("client_verify", tls.client_verify())?;
                 fields.raw_set("tls", connection)?;
             }
+            fields.raw_set("query", &*record.query())?;
             fields.raw_set("status", record.status)?;
             fields.raw_set("client_ip", record.client.to_string())?;
             fields.raw_set("started_at", record.started_at_ms)?;

@@ -60,12 +60,7 @@ pub(super) fn new(lua: &Lua) -> Result<Table> {
     text("get_path_with_query", |stage| {
         request_head(stage, |head| Ok(Some(head.target().to_owned())))
     })?;
-    text("get_raw_query", |stage| {
-        request_head(stage, |head| {
-            let query = head.target().split_once('?').map_or("", |(_, query)| query);
-            Ok(Some(query.to_owned()))
-        })
-    })?;
+    text("get_raw_query", |stage| query(stage).map(Some))?;
     text("query", |stage| query(stage).map(Some))?;
 
     let port = |_: &Lua, ()| within(Phase::REQUEST, |stage| Ok(facts(stage)?.port));

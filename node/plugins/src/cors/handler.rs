@@ -144,15 +144,15 @@ impl Handler for CorsHandler {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let request = exchange.request.arrived();
-        if !is_preflight(request) {
+        let request = exchange.request.edited();
+        if !is_preflight(&request) {
             return AccessResult::CONTINUE;
         }
         exchange.shared.put(PREFLIGHT, ());
         if self.preflight.pass_on {
             return AccessResult::CONTINUE;
         }
-        AccessResult::Done(self.respond_to_preflight(request))
+        AccessResult::Done(self.respond_to_preflight(&request))
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
@@ -160,7 +160,7 @@ impl Handler for CorsHandler {
             return Ok(());
         }
         let mut headers = Edits::new();
-        self.allow_origin(response.request(), &mut headers)?;
+        self.allow_origin(&response.edited_request(), &mut headers)?;
         if let Some(exposed) = &self.exposed {
             headers.set(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         }

@@ -65,8 +65,8 @@ impl SignatureCheck {
     }
 
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
-        let request = exchange.request.arrived();
-        if request.first("authorization").is_none() && request.first("proxy-authorization").is_none() {
+        let request = &exchange.request;
+        if !request.has_header("authorization") && !request.has_header("proxy-authorization") {
             return Err(self.refused(UNAUTHORIZED));
         }
         if !self.is_recent(exchange, SystemTime::now()) {
@@ -79,7 +79,7 @@ impl SignatureCheck {
         let credential = find_credential(exchange, CREDENTIALS, "username", &credentials.username).await?;
         let credential = credential.ok_or_else(|| self.refused(NOT_VERIFIABLE))?;
         let secret = credential.text("secret").unwrap_or_default();
-        if !credentials.matches(secret, request, exchange.info.version) {
+        if !credentials.matches(secret, &exchange.request.edited(), exchange.info.version) {
             return Err(self.refused(NO_MATCH));
         }
         if self.checks_body && !matches_digest(exchange).await? {

@@ -206,15 +206,14 @@ fn request(record: &LogRecord<'_>) -> Value {
         Some((name, port)) if port.bytes().all(|b| b.is_ascii_digit()) => name.to_ascii_lowercase(),
         _ => host.to_ascii_lowercase(),
     };
-    let query = target.split_once('?').map_or("", |(_, query)| query);
     // The request line has method, target and version.
     let first_line = head.method().len() + target.len() + "  HTTP/1.1\r\n\r\n".len();
     let mut request = json!({
         "id": record.request_id,
         "uri": target,
         "url": format!("{}://{host}:{}{target}", record.scheme.as_str(), record.port),
-        "querystring": query_object(query),
-        "method": head.method(),
+        "querystring": query_object(&record.query()),
+        "method": record.method(),
         "headers": headers(head, record.request_edits, record.shared.hidden()),
         "size": record.request_body_bytes + (head_bytes(head) + first_line) as u64,
     });
