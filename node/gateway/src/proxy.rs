@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! validate       refuses malformed requests                          validate.rs
-//! rewrite        global plugins
-//! route          finds the route, checks its protocol                routed_request.rs
+//! rewrite        global plugins                                      rewritten.rs
+//! route          finds the route, checks its protocol                route.rs
 //! access         plugins of route, service and consumer              plugins.rs
 //! forward        picks a backend, sends the request, retries         forward.rs
 //! response       plugins that need the whole response                response_phase.rs
@@ -34,6 +34,8 @@ pub(crate) mod response_body;
 pub(crate) mod response_headers;
 mod response_parts;
 mod response_phase;
+mod rewritten;
+mod route;
 mod routed_request;
 mod spans;
 mod trace;
@@ -41,17 +43,13 @@ pub(crate) mod validate;
 pub(crate) mod worker;
 
 use crate::{
-    config::{
-        CompiledConfig,
-        compile::{Route, Service},
-    },
+    config::compile::{Route, Service},
     http::{
         client_request::ClientRequest, error::ProxyError, header_overlay::HeaderOverlay,
         header_scan::HeaderScan, header_table::HeaderTable, optional_body::OptionalBody,
         request_id::RequestId,
     },
     in_place::boxed,
-    observe::access_log::loggers::RequestLogger,
     proxy::{
         client::Client,
         client_response::ClientResponse,
@@ -59,7 +57,8 @@ use crate::{
         exchange_log::MatchedEntity,
         plugins::{AccessOutcome, PluginChain},
         response_parts::ResponseParts,
-        routed_request::{RoutedRequest, check_protocol},
+        rewritten::RewrittenHead,
+        routed_request::RoutedRequest,
         trace::ExchangeTrace,
         validate::RequestTarget,
         worker::ConfigHandle,
@@ -67,12 +66,11 @@ use crate::{
     upstream::retry::{AttemptLog, UpstreamResponse},
 };
 use http::Version;
-use std::{net::SocketAddr, pin::pin, rc::Rc, time::Instant};
+use std::{pin::pin, rc::Rc, time::Instant};
 use troop_plugin_api::{
     AccessResult, Action, Client as PluginClient, Edits, Exchange, Identity, Peer, Phases, Reply,
     Request as PluginRequest, RequestEdits, RequestInfo, Scope, Shared, UriCapture,
 };
-use troop_router::{Match, RequestHead, Tls, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
 
 /// Returns when the head of the response is known. Its body is still to come.
@@ -135,6 +133,8 @@ pub(crate) struct RequestState<'c> {
     pub identity: Option<Identity>,
     /// What plugins change of the request.
     pub edits: RequestEdits,
+    /// What the router sees, if `rewrite` changed it.
+    rewritten: Option<Box<RewrittenHead>>,
     /// Route and service, if something logs them.
     pub matched: Option<(MatchedEntity, Option<MatchedEntity>)>,
     /// The configuration of the request, for plugins in the phases of the response.
@@ -177,6 +177,7 @@ impl<'c> RequestState<'c> {
             response_headers: Edits::new(),
             identity: None,
             edits: RequestEdits::default(),
+            rewritten: None,
             matched: None,
             config: None,
             address: client.remote,
@@ -208,11 +209,13 @@ impl<'c> RequestState<'c> {
         let config = worker.config();
         self.chain = worker.plugin_chains.get(&config.instances, Scope::GLOBAL);
 
-        let target = self.validate(request, &body)?;
-        let host = target.host.name();
+        let mut target = self.validate(request, &body)?;
         if self.chain.has(Phases::REWRITE) {
-            boxed(|| self.rewrite(request, host, &mut body)).await?;
+            boxed(|| self.rewrite(request, target.host.name(), &mut body)).await?;
+            self.rewritten = RewrittenHead::of(request, &self.edits, &self.client.cache.hosts)?;
+            self.use_rewritten_host(&mut target);
         }
+        let host = target.host.name();
         let found = self.route(&config, request, &target, host)?;
         let routed = RoutedRequest {
             config: &config,
@@ -289,26 +292,11 @@ impl<'c> RequestState<'c> {
         outcome
     }
 
-    /// Finds the route, and refuses requests with another protocol than the route has.
-    fn route<'p>(
-        &mut self,
-        config: &'p CompiledConfig,
-        request: &ClientRequest,
-        target: &RequestTarget<'_>,
-        host: &str,
-    ) -> Result<Match<'p, Route>, ProxyError> {
-        let found = match self.find_route(config, request, target, self.client.route_tls()) {
-            Some(found) => found,
-            None if self.is_misdirected(config, request, target) => return Err(ProxyError::Misdirected),
-            None => return Err(ProxyError::NoRoute),
-        };
-        target.check_host()?;
-        let logger = self.client.worker.access_loggers.requests.as_ref();
-        if self.exchange_trace.is_some() || logger.is_some_and(RequestLogger::uses_entities) {
-            self.matched = Some(MatchedEntity::of(found.payload));
+    /// A host that was set in `rewrite` is the requested one from then on.
+    fn use_rewritten_host(&self, target: &mut RequestTarget<'_>) {
+        if let Some(host) = self.rewritten.as_ref().and_then(|head| head.host.as_ref()) {
+            target.host = Rc::clone(host);
         }
-        check_protocol(found.payload, self.client, host, request)?;
-        Ok(found)
     }
 
     /// Runs the plugins of route, service and consumer.
@@ -376,52 +364,6 @@ impl<'c> RequestState<'c> {
             None
         };
         forwarded.map_or(client.remote, ClientAddr::Ip)
-    }
-
-    fn find_route<'p>(
-        &self,
-        config: &'p CompiledConfig,
-        request: &ClientRequest,
-        target: &RequestTarget<'_>,
-        tls: Tls<'_>,
-    ) -> Option<Match<'p, Route>> {
-        let head = RequestHead {
-            method: request.method.as_str(),
-            host: target.host.as_str(),
-            port: self.client.port,
-            path: &target.path,
-            query: target.query.strip_prefix('?').unwrap_or_default(),
-            headers: &request.headers,
-            tls,
-            source: self.source(),
-            destination: self.client.listener.unwrap_or(UNSPECIFIED_ADDRESS),
-        };
-        let (host, host_port) = target.host.route_host();
-        config.router.find_split(&head, host, host_port)
-    }
-
-    /// Browsers use one HTTP/2 connection for all hosts of a certificate, but the handshake named only one of them.
-    /// After a 421 they open a connection for the host of this request. RFC 9110 §15.5.20.
-    fn is_misdirected(
-        &self,
-        config: &CompiledConfig,
-        request: &ClientRequest,
-        target: &RequestTarget<'_>,
-    ) -> bool {
-        let sni = Some(target.host.name());
-        let may_be_shared = self.client.is_stream && self.client.tls.is_some();
-        may_be_shared
-            && self
-                .find_route(config, request, target, Tls::Https { sni })
-                .is_some()
-    }
-
-    /// For routes that match the client's address.
-    fn source(&self) -> SocketAddr {
-        let address = self.address.ip();
-        address.map_or(UNSPECIFIED_ADDRESS, |address| {
-            (address, self.client.remote_port).into()
-        })
     }
 
     /// What plugins may know. The id is borrowed apart, so that `self` can change meanwhile.

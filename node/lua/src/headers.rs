@@ -50,7 +50,7 @@ pub(crate) fn request_head<R>(stage: &mut dyn Stage, read: impl FnOnce(&dyn Head
 }
 
 /// Runs `read` with the request head and what plugins changed of its headers so far.
-fn changed_request(stage: &mut dyn Stage, read: impl FnOnce(&dyn Head, &Edits)) -> Result<()> {
+pub(crate) fn changed_request(stage: &mut dyn Stage, read: impl FnOnce(&dyn Head, &Edits)) -> Result<()> {
     match stage.phase() {
         Phase::HEADER_FILTER | Phase::RESPONSE => on_response(stage, |response| {
             read(response.request(), response.request_edits());

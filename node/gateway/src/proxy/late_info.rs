@@ -11,7 +11,10 @@ impl RequestState<'_> {
     /// Calls `visit` with what `access` shows.
     pub fn read_info(&self, request: &ClientRequest, visit: &mut dyn FnMut(&RequestInfo<'_>)) {
         // Malformed requests are logged and filtered too.
-        let target = validate_head(request, &self.client.cache.hosts).ok();
+        let mut target = validate_head(request, &self.client.cache.hosts).ok();
+        if let Some(target) = &mut target {
+            self.use_rewritten_host(target);
+        }
         let no_host = CheckedHost::default();
         let host = target.as_ref().map_or(&no_host, |target| &target.host).name();
         let found = self.config.as_deref().zip(target.as_ref());

@@ -87,17 +87,19 @@ impl RoutedRequest<'_> {
 }
 
 /// Kong: a plain request to a route for TLS gets 426 or a redirect; a route for gRPC accepts nothing else.
+/// `headers` are those that the router saw.
 pub(crate) fn check_protocol(
     route: &Route,
     client: &Client,
     host: &str,
     request: &ClientRequest,
+    headers: &HeaderTable,
 ) -> Result<(), ProxyError> {
     if route.settings.protocols == RouteProtocols::Any {
         return Ok(());
     }
     // The client's own scheme and host, as a trusted proxy reports them.
-    let forwarded = |name| first_forwarded(&request.headers, name).filter(|_| client.trusted);
+    let forwarded = |name| first_forwarded(headers, name).filter(|_| client.trusted);
     let scheme = match forwarded("x-forwarded-proto") {
         Some(proto) if means_tls(proto) => Scheme::Https,
         Some(_) => Scheme::Http,
@@ -105,9 +107,7 @@ pub(crate) fn check_protocol(
     };
     match (route.settings.protocols, scheme) {
         (RouteProtocols::Any, _) | (RouteProtocols::Https, Scheme::Https) => Ok(()),
-        (RouteProtocols::Grpc | RouteProtocols::Grpcs, _) if !is_grpc(&request.headers) => {
-            Err(ProxyError::NotGrpc)
-        }
+        (RouteProtocols::Grpc | RouteProtocols::Grpcs, _) if !is_grpc(headers) => Err(ProxyError::NotGrpc),
         (RouteProtocols::Grpc | RouteProtocols::Grpcs, _) if request.version != Version::HTTP_2 => {
             Err(ProxyError::UseHttp2)
         }

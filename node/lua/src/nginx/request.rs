@@ -11,6 +11,7 @@ use crate::{
 };
 use http::{HeaderValue, Method, Version, header::HOST};
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use troop_router::split_host;
 
 /// nginx: the constants `ngx.HTTP_GET` and so on are bits in this order, starting with 2.
 const METHODS: [&str; 15] = [
@@ -98,6 +99,16 @@ fn add_body(lua: &Lua, request: &Table) -> Result<()> {
     request.raw_set("set_body_data", lua.create_function(set)?)
 }
 
+/// The requested host in lower case and without port. nginx: it follows the header when a script changes that.
+pub(crate) fn host(stage: &mut dyn Stage) -> Result<String> {
+    let mut edited = None;
+    headers::changed_request(stage, |head, edits| {
+        let host = edits.first(head, "host").filter(|_| edits.touches("host"));
+        edited = host.map(|host| split_host(&String::from_utf8_lossy(host)).0.to_ascii_lowercase());
+    })?;
+    edited.map_or_else(|| Ok(facts(stage)?.host.clone()), Ok)
+}
+
 /// The method that the service gets.
 pub(crate) fn method(stage: &mut dyn Stage) -> Result<String> {
     if stage.phase().is_in(Phase::EARLY) {
@@ -165,11 +176,12 @@ pub(crate) fn set_path(path: &[u8]) -> Result<()> {
 pub(crate) fn set_header(name: &[u8], value: Value) -> Result<()> {
     let (name, values) = (header_name(name)?, response::values(value)?);
     exchange(Phase::EARLY, |exchange| {
+        // nginx: before there is a route, a new `Host` chooses one, and the route says what the service gets.
         if name == HOST
             && let [host] = &*values
+            && exchange.info.route.is_some()
         {
             exchange.request.set_host(host.clone());
-            return Ok(());
         }
         let mut values = values.into_iter();
         match values.next() {

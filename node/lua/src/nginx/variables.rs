@@ -259,7 +259,8 @@ fn of_connection(stage: &mut dyn Stage, name: &str) -> Result<Option<String>> {
     let tls = facts.tls.as_ref();
     let certificate = || tls.and_then(|tls| tls.certificates.first()).map(|der| pem(der));
     Ok(match name {
-        "host" | "server_name" => Some(facts.host.clone()),
+        "host" => Some(request::host(stage)?),
+        "server_name" => Some(facts.host.clone()),
         "scheme" => Some(facts.scheme.as_str().to_owned()),
         "https" => Some(
             if facts.scheme.as_str() == "https" {

@@ -7,7 +7,7 @@ use crate::{
     },
     nginx::{
         body::{body, read_body},
-        request::{method, query, version},
+        request::{host, method, query, version},
     },
     phase::Phase,
     stage::{Stage, within},
@@ -25,7 +25,7 @@ pub(super) fn new(lua: &Lua) -> Result<Table> {
     text("get_scheme", |stage| {
         Ok(Some(facts(stage)?.scheme.as_str().to_owned()))
     })?;
-    text("get_host", |stage| Ok(Some(facts(stage)?.host.clone())))?;
+    text("get_host", |stage| host(stage).map(Some))?;
     text("get_forwarded_scheme", |stage| {
         match forwarded(stage, "x-forwarded-proto")? {
             Some(scheme) => Ok(Some(scheme.to_ascii_lowercase())),
@@ -35,7 +35,7 @@ pub(super) fn new(lua: &Lua) -> Result<Table> {
     text("get_forwarded_host", |stage| {
         match forwarded(stage, "x-forwarded-host")? {
             Some(host) => Ok(Some(split_host(&host).0.to_ascii_lowercase())),
-            None => Ok(Some(facts(stage)?.host.clone())),
+            None => host(stage).map(Some),
         }
     })?;
     text("get_forwarded_path", |stage| {

@@ -72,10 +72,9 @@ fn set_header(_: &Lua, (name, value): (Value, Value)) -> Result<()> {
         let (name, value) = (header_name(&name.as_bytes())?, header_value(&value.as_bytes())?);
         return exchange(Phase::EARLY, |exchange| {
             if name == HOST {
-                exchange.request.set_host(value);
-            } else {
-                exchange.request.set_header(name, value);
+                exchange.request.set_host(value.clone());
             }
+            exchange.request.set_header(name, value);
             Ok(())
         });
     }
