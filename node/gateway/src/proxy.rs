@@ -25,6 +25,7 @@ pub(crate) mod exchange_log;
 pub(crate) mod explain;
 pub(crate) mod flush_tracker;
 mod forward;
+mod identity_headers;
 mod late_info;
 pub(crate) mod min_rate;
 pub(crate) mod plugins;
@@ -335,12 +336,19 @@ impl<'c> RequestState<'c> {
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);
         let chain = Rc::clone(&self.chain);
         let AccessOutcome { chain, result } = chains
-            .access(&routed.config.instances, scope, chain, &mut exchange)
+            .access(
+                &routed.config.instances,
+                scope,
+                chain,
+                &routed.request.headers,
+                &mut exchange,
+            )
             .await;
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
         (self.chain, self.shared, self.identity) = (chain, shared, identity);
         self.edits = request.into_edits();
+        body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
         // Plugins of the consumer may be the first that log.
         if self.matched.is_none() && self.chain.has(Phases::LOG) {
             self.matched = Some(MatchedEntity::of(route));

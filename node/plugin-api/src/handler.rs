@@ -11,6 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
+use http::HeaderName;
 use std::future::Future;
 
 /// The result of `rewrite` and `access`. Most handlers decide at once; some have to wait, for a lookup for
@@ -52,6 +53,15 @@ pub trait Handler: Send + Sync {
     /// Names of query arguments and headers that hold client secrets. Their values are not written to the access
     /// log.
     fn secrets(&self) -> &[String] {
+        &[]
+    }
+
+    /// Names of the request headers in which the handler may tell the upstream about the client.
+    ///
+    /// The gateway removes what the client sent under these names, in any spelling and also as trailers, whatever the
+    /// handler then does with the request. Values that other handlers set stay. It does so before `access`; a header
+    /// that is among the [`secrets`](Self::secrets) of any handler can be read until this handler has run.
+    fn identity_headers(&self) -> &[HeaderName] {
         &[]
     }
 

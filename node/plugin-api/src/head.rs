@@ -69,3 +69,12 @@ impl Head for EditedHead<'_> {
         self.headers.each(self.head, visit);
     }
 }
+
+/// Whether a service may take two header names for the same. Many ignore which mark stands between the words: for CGI
+/// and PHP, `X-User`, `x_user` and `X.User` are all `HTTP_X_USER`.
+pub fn is_same_field(one: &[u8], other: &[u8]) -> bool {
+    let is_same = |(one, other): (&u8, &u8)| {
+        one.eq_ignore_ascii_case(other) || !(one.is_ascii_alphanumeric() || other.is_ascii_alphanumeric())
+    };
+    one.len() == other.len() && one.iter().zip(other).all(is_same)
+}

@@ -1,7 +1,7 @@
 //! The consumer and the credential of an authenticated client.
 //! Ids and names are stored as header values, so that a cache hit costs a reference count and no formatting.
 
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 use serde_json::Value;
 use std::{
     any::Any,
@@ -9,6 +9,15 @@ use std::{
 };
 use troop_schema::Record;
 use uuid::Uuid;
+
+/// The request headers that tell the upstream about an [`Identity`].
+pub static CONSUMER_HEADERS: [HeaderName; 5] = [
+    HeaderName::from_static("x-consumer-id"),
+    HeaderName::from_static("x-consumer-custom-id"),
+    HeaderName::from_static("x-consumer-username"),
+    HeaderName::from_static("x-credential-identifier"),
+    HeaderName::from_static("x-anonymous-consumer"),
+];
 
 /// A consumer, with the fields that the data plane needs.
 #[derive(Clone, Debug)]

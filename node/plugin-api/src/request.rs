@@ -2,7 +2,7 @@
 
 use crate::{
     edit::Edits,
-    head::{EditedHead, Head},
+    head::{EditedHead, Head, is_same_field},
 };
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -185,6 +185,29 @@ impl<'a> Request<'a> {
     #[inline(always)]
     pub fn remove_header(&mut self, name: impl Borrow<HeaderName>) {
         self.edits.headers.remove(name);
+    }
+
+    /// Removes what the client sent under these names, in [any spelling](is_same_field). Values that handlers set or
+    /// added stay.
+    pub fn remove_received(&mut self, names: &[HeaderName]) {
+        if names.is_empty() {
+            return;
+        }
+        let mut removals = Edits::new();
+        self.head.each(&mut |received, _| {
+            let is_named = |name: &HeaderName| is_same_field(name.as_str().as_bytes(), received.as_bytes());
+            if names.iter().any(is_named)
+                && !self.edits.headers.replaces(received.as_bytes())
+                && let Ok(received) = HeaderName::try_from(received)
+            {
+                removals.remove(received);
+            }
+        });
+        if !removals.is_empty() {
+            // In front of the other edits, so that it takes nothing from them.
+            removals.append(std::mem::take(&mut self.edits.headers));
+            self.edits.headers = removals;
+        }
     }
 
     /// Makes several header changes.

@@ -1,6 +1,6 @@
 //! The common part of all authentication plugins: the anonymous consumer and the identity headers.
-//! Each identity header is either set or removed, so the upstream can trust them: values sent by the client
-//! never get through.
+//! Each identity header is either set or removed, so none stays of an identity that an earlier plugin found. The
+//! client's own values are removed by the gateway, also where a plugin does nothing.
 
 use crate::stop::Stop;
 use base64::{
@@ -10,7 +10,8 @@ use base64::{
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
-    Action, Consumer, Credential, Exchange, Identity, LookupError, PluginError, Reply, Request,
+    Action, CONSUMER_HEADERS, Consumer, Credential, Exchange, Identity, LookupError, PluginError, Reply,
+    Request,
 };
 use uuid::Uuid;
 
@@ -152,6 +153,14 @@ pub(crate) fn header_value(credential: &Credential, field: &str) -> Result<Heade
 
 /// Name of the shared value with the groups that a token names, for `acl`.
 pub(crate) const AUTHENTICATED_GROUPS: &str = "authenticated groups";
+
+/// The same groups for the upstream.
+pub(crate) const GROUPS_HEADER: HeaderName = HeaderName::from_static("x-authenticated-groups");
+
+/// The identity headers of a plugin that may set `own` beside those of the consumer.
+pub(crate) fn consumer_headers_and(own: impl IntoIterator<Item = HeaderName>) -> Vec<HeaderName> {
+    CONSUMER_HEADERS.iter().cloned().chain(own).collect()
+}
 
 const CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
 const CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");

@@ -215,6 +215,7 @@ impl TestExchange {
             AccessResult::Done(action) => action,
             AccessResult::Later(future) => future.await,
         };
+        exchange.request.remove_received(handler.identity_headers());
         let consumer = exchange.identity().map(|i| i.consumer.id);
         let response_headers = exchange.response_headers.take().into_iter().map(edit);
         let response_headers = response_headers.filter_map(|(name, value)| Some((name, value?)));

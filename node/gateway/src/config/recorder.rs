@@ -261,6 +261,10 @@ impl Handler for RecordedHandler {
         self.handler.secrets()
     }
 
+    fn identity_headers(&self) -> &[http::HeaderName] {
+        self.handler.identity_headers()
+    }
+
     fn certificate(&self, handshake: &Handshake<'_>) -> Result<(), PluginError> {
         self.handler.certificate(handshake)
     }

@@ -348,6 +348,11 @@ impl HeaderTable {
         self.seen & bit(known) != 0 && self.entries.iter().any(|entry| entry.known == known)
     }
 
+    /// Whether there is or was a header of one of these kinds. It takes no search.
+    pub fn has_seen(&self, one: KnownHeader, other: KnownHeader) -> bool {
+        self.seen & (bit(one) | bit(other)) != 0
+    }
+
     /// Whether there is exactly one header of this kind, and it has this value.
     pub fn has_only(&self, known: KnownHeader, value: &[u8]) -> bool {
         self.repeated & bit(known) == 0 && self.get(known) == Some(value)

@@ -25,7 +25,7 @@ pub(crate) enum KnownHeader {
     XForwardedPath,
     XForwardedPrefix,
     XKongRequestId,
-    /// An origin that folds `_` into `-`, as CGI does, would take it for one that the gateway vouches for.
+    /// An origin that folds `_` or `.` into `-`, as CGI and PHP do, would take it for one that the gateway vouches for.
     /// Kong: other names with underscores pass.
     Alias,
     // Forwarded.
@@ -39,6 +39,10 @@ pub(crate) enum KnownHeader {
     XKongResponseLatency,
     XKongUpstreamLatency,
     XKongUpstreamStatus,
+    /// One of those in which bundled plugins tell the upstream who the client is.
+    Identity,
+    /// A name with other marks than `-`. An origin may take it for the name with `-`.
+    OtherSpelling,
     Other,
 }
 use KnownHeader::*;
@@ -97,11 +101,15 @@ const NAMES: &[(&str, KnownHeader)] = &[
     ("set-cookie", Other),
     ("user-agent", Other),
     ("vary", Other),
-    ("x-anonymous-consumer", Other),
-    ("x-consumer-custom-id", Other),
-    ("x-consumer-id", Other),
-    ("x-consumer-username", Other),
-    ("x-credential-identifier", Other),
+    ("x-anonymous-consumer", Identity),
+    ("x-authenticated-groups", Identity),
+    ("x-authenticated-scope", Identity),
+    ("x-authenticated-userid", Identity),
+    ("x-consumer-custom-id", Identity),
+    ("x-consumer-groups", Identity),
+    ("x-consumer-id", Identity),
+    ("x-consumer-username", Identity),
+    ("x-credential-identifier", Identity),
     ("x-ratelimit-limit-hour", Other),
     ("x-ratelimit-limit-minute", Other),
     ("x-ratelimit-limit-second", Other),
@@ -135,7 +143,7 @@ impl KnownHeader {
             .fold(0, |kinds, byte| kinds | KINDS[usize::from(*byte)])
         {
             USUAL => Some(Other),
-            WITH_UNDERSCORE => Some(if is_alias(name) { Alias } else { Other }),
+            WITH_MARK => Some(if is_alias(name) { Alias } else { OtherSpelling }),
             _ => None,
         }
     }
@@ -243,9 +251,10 @@ const fn words(name: &[u8]) -> [u64; 3] {
 }
 
 const USUAL: u8 = 1;
-const WITH_UNDERSCORE: u8 = 3;
+/// With another mark than `-`.
+const WITH_MARK: u8 = 3;
 
-/// What a byte makes of a name: [`USUAL`], [`WITH_UNDERSCORE`], or invalid.
+/// What a byte makes of a name: [`USUAL`], [`WITH_MARK`], or invalid.
 static KINDS: [u8; 256] = {
     let mut kinds = [7; 256];
     let mut byte = 0;
@@ -253,14 +262,15 @@ static KINDS: [u8; 256] = {
         let char = byte as u8;
         let is_mark = matches!(
             char,
-            b'!' | b'#' | b'$' | b'%' | b'&' | b'\'' | b'*' | b'+' | b'-' | b'.' | b'^' | b'`' | b'|' | b'~'
+            b'!' | b'#' | b'$' | b'%' | b'&' | b'\'' | b'*' | b'+' | b'_' | b'.' | b'^' | b'`' | b'|' | b'~'
         );
-        if char.is_ascii_alphanumeric() || is_mark {
+        if char.is_ascii_alphanumeric() || char == b'-' {
             kinds[byte] = USUAL;
+        } else if is_mark {
+            kinds[byte] = WITH_MARK;
         }
         byte += 1;
     }
-    kinds[b'_' as usize] = WITH_UNDERSCORE;
     kinds
 };
 
@@ -272,17 +282,23 @@ pub(crate) fn is_same_name(a: &[u8], b: &[u8]) -> bool {
 
 #[cold]
 fn is_alias(name: &[u8]) -> bool {
-    let folded: Vec<u8> = name
-        .iter()
-        .map(|byte| match byte {
-            b'_' => b'-',
-            other => other.to_ascii_lowercase(),
-        })
-        .collect();
+    let folded = folded(name);
     // Many services read an `x_access_token` of their own.
     let is_own_token = matches!(&folded[..], b"x-access-token" | b"x-id-token");
     let imitates_plugin = is_identity_header(&folded) && !is_own_token;
     imitates_plugin || KnownHeader::of(&folded).is_gateway_header()
+}
+
+/// In lower case, with `-` for every mark.
+pub(crate) fn folded(name: &[u8]) -> Vec<u8> {
+    let fold = |byte: &u8| {
+        if byte.is_ascii_alphanumeric() {
+            byte.to_ascii_lowercase()
+        } else {
+            b'-'
+        }
+    };
+    name.iter().map(fold).collect()
 }
 
 /// Headers by which plugins tell the upstream who the client is. `name` is in lower case.
@@ -329,11 +345,13 @@ mod tests {
             "X_Authenticated_Userid",
             "x_userinfo",
             "x_consumer_token",
+            "X.Consumer.ID",
+            "x~forwarded~for",
         ] {
             assert_eq!(KnownHeader::of(name.as_bytes()), Alias, "{name}");
         }
         for name in ["x_own", "x_access_token"] {
-            assert_eq!(KnownHeader::of(name.as_bytes()), Other, "{name}");
+            assert_eq!(KnownHeader::of(name.as_bytes()), OtherSpelling, "{name}");
         }
     }
 

@@ -8,7 +8,7 @@ use crate::http::{
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use std::rc::Rc;
-use troop_plugin_api::{BodyError, BodySource};
+use troop_plugin_api::{BodyError, BodySource, Edits};
 
 pub(crate) struct OptionalBody {
     body: Option<Box<RequestBody>>,
@@ -38,6 +38,13 @@ impl OptionalBody {
         match &mut self.body {
             Some(body) => Ok(body.buffer_body(wait).await?),
             None => Ok(()),
+        }
+    }
+
+    /// See [`RequestBody::reserve_trailers`].
+    pub fn reserve_trailers(&mut self, names: impl FnOnce() -> Edits) {
+        if let Some(body) = &mut self.body {
+            body.reserve_trailers(names);
         }
     }
 

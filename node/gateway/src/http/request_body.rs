@@ -4,16 +4,19 @@
 //! A client that sends a byte a second never exceeds a read timeout. So a body of declared length has a
 //! minimum rate, one of unknown length only if too many are slow, and each has a deadline if one is set.
 
+mod connection;
+
+pub(crate) use connection::ClientConnection;
+
 use crate::{
     http::{
-        body_files::BodyFiles,
         error::ProxyError,
         replay_buffer::{PART_BYTES, ReplayBuffer},
         trailers::{Trailers, TrailersError},
     },
     limits::Limits,
     slow_bodies::SlowBody,
-    timer::{ConnectionState, ConnectionTimer},
+    timer::ConnectionState,
 };
 use bytes::{Bytes, BytesMut};
 use futures_util::future::LocalBoxFuture;
@@ -23,12 +26,11 @@ use std::{
     future::poll_fn,
     pin::Pin,
     rc::Rc,
-    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 use thiserror::Error;
-use troop_plugin_api::{BodyError, BodySource};
+use troop_plugin_api::{BodyError, BodySource, Edits};
 
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestBodyError {
@@ -85,6 +87,8 @@ pub(crate) struct RequestBody {
     /// Whether an unneeded rest is read to keep the connection.
     can_discard: bool,
     trailers: Option<Box<Trailers>>,
+    /// Trailers with the names of these headers are removed.
+    reserved: Edits,
     rules: BodyRules,
     client: Rc<dyn ClientConnection>,
 }
@@ -123,6 +127,7 @@ impl RequestBody {
             waited_ms: 0,
             slow: None,
             trailers: None,
+            reserved: Edits::new(),
             rules: BodyRules {
                 max_bytes: if max_bytes == 0 { u64::MAX } else { max_bytes },
                 replay_max_bytes: limits.replay_max_bytes,
@@ -164,6 +169,19 @@ impl RequestBody {
     /// Known once the whole body has arrived.
     pub fn trailers(&self) -> Option<&Trailers> {
         self.trailers.as_deref()
+    }
+
+    /// Removes the trailers that `names` returns, also those still to come. It is called only if there can be any.
+    pub fn reserve_trailers(&mut self, names: impl FnOnce() -> Edits) {
+        let is_http2 = matches!(self.input, Some(BodyInput::Http2(_)));
+        if is_http2 || self.declared.is_none() || self.trailers.is_some() {
+            self.reserved = names();
+            self.remove_reserved_trailers();
+        }
+    }
+
+    fn remove_reserved_trailers(&mut self) {
+        self.trailers = self.trailers.take().and_then(|all| all.without(&self.reserved));
     }
 
     /// For gRPC: client and upstream talk to each other, and the client may have nothing to send for a while.
@@ -248,6 +266,7 @@ impl RequestBody {
                 if let Some(BodyInput::Http1(body)) = self.input.take() {
                     self.trailers = body.take_trailers();
                 }
+                self.remove_reserved_trailers();
                 Poll::Ready(None)
             }
             Poll::Ready(Some(chunk)) => {
@@ -466,26 +485,4 @@ impl From<RequestBodyError> for ProxyError {
             RequestBodyError::Lost => ProxyError::BodyLost,
         }
     }
-}
-
-/// What a request body needs of the client's connection.
-pub(crate) trait ClientConnection {
-    fn timer(&self) -> &ConnectionTimer;
-
-    fn limits(&self) -> &Limits;
-
-    /// 0 is no limit.
-    fn body_max_bytes(&self) -> u64;
-
-    /// `None`: nothing is buffered in files.
-    fn body_files(&self) -> Option<&Arc<BodyFiles>>;
-
-    /// One HTTP/2 stream of a connection.
-    fn is_stream(&self) -> bool;
-
-    /// Allows a body to be slower than the minimum rate; `None` if too many are.
-    fn admit_slow_body(&self) -> Option<SlowBody>;
-
-    /// The rest of a body is not needed and too large to be read, so the connection ends after the response.
-    fn leave_body_unread(&self);
 }

@@ -9,10 +9,11 @@ use crate::http::{
     header_parser::SyntaxError,
     header_scan::list_contains,
     header_table::HeaderTable,
-    known_header::{KnownHeader, is_identity_header},
+    known_header::{KnownHeader, folded, is_identity_header},
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use thiserror::Error;
+use troop_plugin_api::{Edits, is_same_field};
 
 /// Most trailers of one body: gRPC has three or four, checksums are one or two, and heads have a hundred at
 /// most.
@@ -79,6 +80,19 @@ impl Trailers {
         }
     }
 
+    /// Without those that `edits` name, in any spelling; `None` if nothing is left.
+    pub fn without(mut self: Box<Self>, edits: &Edits) -> Option<Box<Self>> {
+        let is_edited = |name: &&HeaderName| {
+            let name = name.as_str().as_bytes();
+            edits.iter().any(|edit| is_same_field(edit.name(), name))
+        };
+        let edited: Vec<HeaderName> = self.0.keys().filter(is_edited).cloned().collect();
+        for name in edited {
+            self.0.remove(name);
+        }
+        (!self.0.is_empty()).then_some(self)
+    }
+
     /// Without the empty line at the end.
     pub fn write_to(&self, out: &mut Vec<u8>) {
         for (name, value) in &self.0 {
@@ -114,18 +128,10 @@ pub(crate) fn are_accepted(headers: &HeaderTable) -> bool {
 /// RFC 9110 §6.5.1: no header that decides about framing, routing, credentials, conditions, caching or the
 /// kind of content; none that the gateway vouches for, however it is spelt.
 fn is_allowed(name: &HeaderName) -> bool {
-    let name = name.as_str();
-    let folded;
-    if KnownHeader::of(name.as_bytes()).is_gateway_header() {
-        return false;
-    }
-    let name = if name.as_bytes().contains(&b'_') {
-        folded = name.replace('_', "-");
-        &folded
-    } else {
-        name
-    };
-    !(is_forbidden(name) || is_identity_header(name.as_bytes()))
+    let name = folded(name.as_str().as_bytes());
+    !(KnownHeader::of(&name).is_gateway_header()
+        || is_forbidden(&String::from_utf8_lossy(&name))
+        || is_identity_header(&name))
 }
 
 /// Headers that belong in the head, by what they decide.

@@ -1,7 +1,11 @@
 //! Plugin chains: which plugins run in each phase of a request, and in which order. Compiled per scope and
 //! cached per worker until plugin instances change.
 
-use crate::config::plugins::{PluginEntry, PluginInstances, Position};
+use crate::{
+    config::plugins::{PluginEntry, PluginInstances, Position},
+    http::header_table::HeaderTable,
+    proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
+};
 use rustc_hash::FxHashMap;
 use std::{cell::RefCell, rc::Rc};
 use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope};
@@ -13,14 +17,17 @@ pub(crate) struct PluginChain {
     phases: Phases,
     /// Names of query arguments and headers whose values are not logged.
     pub secrets: Vec<String>,
+    pub identity_headers: IdentityHeaders,
 }
 
 impl PluginChain {
     fn new(entries: Vec<PluginEntry>) -> Self {
         let phases = entries.iter().fold(Phases::NONE, |all, entry| all | entry.phases);
         let secrets = entries.iter().flat_map(|entry| entry.handler.secrets());
+        let secrets: Vec<String> = secrets.cloned().collect();
         PluginChain {
-            secrets: secrets.cloned().collect(),
+            identity_headers: IdentityHeaders::of(&entries, &secrets),
+            secrets,
             entries,
             phases,
         }
@@ -32,6 +39,16 @@ impl PluginChain {
 
     pub fn of(&self, phase: Phases) -> impl Iterator<Item = &PluginEntry> {
         self.entries.iter().filter(move |entry| entry.phases.has(phase))
+    }
+
+    /// Removes the identity headers that no plugin reads. `false` if the client has certainly sent none at all.
+    #[inline]
+    fn remove_forged(&self, received: &HeaderTable, exchange: &mut Exchange<'_>) -> bool {
+        let may_be_forged = self.identity_headers.may_be_in(received);
+        if may_be_forged {
+            self.identity_headers.remove_before(&mut exchange.request);
+        }
+        may_be_forged
     }
 
     fn index_after(&self, position: Position) -> usize {
@@ -113,13 +130,17 @@ impl PluginChains {
     ///
     /// Kong: the handlers of later phases are those whose turn in `access` came or would have come, so a
     /// response made by a plugin is still filtered and logged by the plugins behind it.
+    ///
+    /// `received` are the headers that the client sent.
     pub async fn access(
         &self,
         instances: &PluginInstances,
         mut scope: Scope,
         mut chain: Rc<PluginChain>,
+        received: &HeaderTable,
         exchange: &mut Exchange<'_>,
     ) -> AccessOutcome {
+        let mut may_be_forged = chain.remove_forged(received, exchange);
         let mut authenticated = None;
         let mut at = 0;
         while let Some(entry) = chain.entries.get(at) {
@@ -131,6 +152,9 @@ impl PluginChains {
                 AccessResult::Done(result) => result,
                 AccessResult::Later(result) => result.await,
             };
+            if may_be_forged {
+                chain.identity_headers.remove_after(entry, &mut exchange.request);
+            }
             let plugin = entry.position.plugin();
             let consumer = exchange.identity().map(|identity| identity.consumer.id);
             if consumer != authenticated {
@@ -140,6 +164,7 @@ impl PluginChains {
                     scope.consumer = consumer;
                     let next = self.get(instances, scope);
                     chain = Rc::new(chain.spliced(entry.position, &next));
+                    may_be_forged = chain.remove_forged(received, exchange);
                 }
             }
             let result = match result {
@@ -148,6 +173,9 @@ impl PluginChains {
                 Err(failure) => Err((plugin, failure)),
             };
             return AccessOutcome { chain, result };
+        }
+        if may_be_forged {
+            remove_other_spellings(received, &mut exchange.request);
         }
         AccessOutcome {
             chain,

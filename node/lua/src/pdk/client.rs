@@ -15,7 +15,7 @@ use http::HeaderValue;
 use mlua::{Error, Function, Lua, Result, Table, Value};
 use serde_json::Value as Json;
 use std::{rc::Rc, sync::Arc};
-use troop_plugin_api::{Consumer, Credential, Handshake, Identity, LookupFuture};
+use troop_plugin_api::{CONSUMER_HEADERS, Consumer, Credential, Handshake, Identity, LookupFuture};
 use troop_schema::Record;
 use uuid::Uuid;
 
@@ -197,6 +197,8 @@ fn authenticate(lua: &Lua, (consumer, credential): (Option<Table>, Option<Table>
         let known = stage::on_exchange(stage, |exchange| {
             if let Some(identity) = identity {
                 exchange.authenticate(identity);
+                // Scripts set those that they have a value for.
+                exchange.request.remove_received(&CONSUMER_HEADERS);
             }
             Ok(exchange.identity().map(|identity| Arc::clone(&identity.consumer)))
         })?;

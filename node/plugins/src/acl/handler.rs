@@ -3,7 +3,7 @@
 //! consumer, and with `always_use_authenticated_groups` for all.
 
 use crate::{
-    authentication::{AUTHENTICATED_GROUPS, set_or_remove},
+    authentication::{AUTHENTICATED_GROUPS, GROUPS_HEADER},
     config::{Config, wrong},
 };
 use http::HeaderName;
@@ -14,7 +14,8 @@ use troop_schema::Record;
 use uuid::Uuid;
 
 const CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
-const AUTHENTICATED_GROUPS_HEADER: HeaderName = HeaderName::from_static("x-authenticated-groups");
+
+static IDENTITY_HEADERS: [HeaderName; 2] = [CONSUMER_GROUPS, GROUPS_HEADER];
 
 pub(super) struct GroupCheck {
     list: List,
@@ -83,16 +84,12 @@ impl GroupCheck {
         }
     }
 
-    /// Replaces what the client sent in these headers.
     fn set_upstream_headers(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) {
-        let listed = groups.listed().filter(|_| !self.hide_header);
-        let (of_consumer, of_token) = if is_of_token {
-            (None, listed)
-        } else {
-            (listed, None)
-        };
-        set_or_remove(&mut exchange.request, CONSUMER_GROUPS, of_consumer);
-        set_or_remove(&mut exchange.request, AUTHENTICATED_GROUPS_HEADER, of_token);
+        match groups.listed().filter(|_| !self.hide_header) {
+            Some(listed) if is_of_token => exchange.request.set_header(GROUPS_HEADER, listed),
+            Some(listed) => exchange.request.set_header(CONSUMER_GROUPS, listed),
+            None => {}
+        }
     }
 }
 
@@ -101,6 +98,10 @@ fn forbidden() -> Reply {
 }
 
 impl Handler for GroupCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &IDENTITY_HEADERS
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

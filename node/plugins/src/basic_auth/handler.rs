@@ -13,7 +13,8 @@ use http::{
 };
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{
-    AccessResult, Action, Credential, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply,
 };
 use troop_schema::{Record, password};
 
@@ -104,6 +105,10 @@ impl Credentials {
 }
 
 impl Handler for PasswordCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

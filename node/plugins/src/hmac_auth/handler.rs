@@ -9,12 +9,14 @@ use crate::{
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use http::{
-    HeaderValue,
+    HeaderName, HeaderValue,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE},
 };
 use std::time::{Duration, SystemTime};
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply};
+use troop_plugin_api::{
+    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+};
 use troop_schema::Record;
 
 pub(super) const ALGORITHMS: [&str; 4] = ["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"];
@@ -161,6 +163,10 @@ async fn matches_digest(exchange: &mut Exchange<'_>) -> Result<bool, AuthError> 
 }
 
 impl Handler for SignatureCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

@@ -6,10 +6,11 @@ use crate::{
     clock::now_s,
     config::{Config, wrong},
 };
-use http::{HeaderValue, header::WWW_AUTHENTICATE};
+use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
 use serde_json::{Map, Value, json};
 use troop_plugin_api::{
-    AccessResult, Action, Credential, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Shared,
+    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply, Shared,
 };
 use troop_schema::Record;
 
@@ -170,6 +171,10 @@ impl TokenCheck {
 impl Handler for TokenCheck {
     fn secrets(&self) -> &[String] {
         self.sources.arguments()
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
     }
 
     fn phases(&self) -> Phases {

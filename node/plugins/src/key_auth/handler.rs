@@ -11,7 +11,9 @@ use crate::{
     transform::Target as _,
 };
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply};
+use troop_plugin_api::{
+    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+};
 use troop_schema::Record;
 
 const CREDENTIALS: &str = "keyauth_credentials";
@@ -191,6 +193,10 @@ fn in_query(query: &str, name: &str) -> Field {
 impl Handler for KeyCheck {
     fn secrets(&self) -> &[String] {
         &self.secrets
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
     }
 
     fn phases(&self) -> Phases {

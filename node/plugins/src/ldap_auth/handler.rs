@@ -21,7 +21,8 @@ use std::{
 };
 use tokio::time::timeout;
 use troop_plugin_api::{
-    AccessResult, Action, Credential, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply,
 };
 use troop_schema::Record;
 use uuid::Uuid;
@@ -164,6 +165,10 @@ impl PasswordCheck {
 }
 
 impl Handler for PasswordCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

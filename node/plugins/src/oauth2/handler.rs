@@ -11,7 +11,9 @@ use super::{
 };
 use crate::{
     arguments::Arguments,
-    authentication::{AuthError, admit_consumer, find_credential, finish, header_value, is_satisfied},
+    authentication::{
+        AuthError, admit_consumer, consumer_headers_and, find_credential, finish, header_value, is_satisfied,
+    },
     form::FormBody,
     openid::request_facts::forwarded_https,
     query,
@@ -45,6 +47,7 @@ pub(super) struct OAuth2Handler {
     settings: Settings,
     tokens: TokenStore,
     secrets: Vec<String>,
+    identity_headers: Vec<HeaderName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +84,7 @@ impl OAuth2Handler {
         let secrets = SECRETS.into_iter().chain([settings.header.as_str()]);
         Ok(OAuth2Handler {
             secrets: secrets.map(str::to_owned).collect(),
+            identity_headers: consumer_headers_and([SCOPE, USER]),
             tokens: TokenStore {
                 records: setup.background_tasks.records(),
             },
@@ -153,7 +157,7 @@ impl OAuth2Handler {
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let outcome = self.authenticate(exchange).await;
         if outcome.is_err() {
-            // An anonymous client must not name a user itself.
+            // Kong: an anonymous client has no user, whoever named one.
             exchange.request.remove_header(SCOPE);
             exchange.request.remove_header(USER);
         }
@@ -290,6 +294,10 @@ fn admit(
 impl Handler for OAuth2Handler {
     fn secrets(&self) -> &[String] {
         &self.secrets
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
     }
 
     fn phases(&self) -> Phases {

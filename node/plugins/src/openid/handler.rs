@@ -9,7 +9,7 @@ use super::{
     request_facts::{is_https, is_page_load},
     subject::Subject,
 };
-use crate::authentication::{AuthError, finish, is_satisfied};
+use crate::authentication::{AuthError, consumer_headers_and, finish, is_satisfied};
 use futures_util::FutureExt as _;
 use http::{HeaderName, header::AUTHORIZATION};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ pub(crate) struct OpenId {
     engine: Arc<Engine>,
     /// Names of arguments and headers whose values are not logged.
     secrets: Vec<String>,
+    identity_headers: Vec<HeaderName>,
 }
 
 impl OpenId {
@@ -30,9 +31,23 @@ impl OpenId {
         // Whoever reads a session cookie in a log can use the session.
         let has_cookies = engine.options.methods.session || !places.bearer_cookies.is_empty();
         let cookies = ["cookie", "set-cookie"].into_iter().filter(|_| has_cookies);
-        let own = headers.map(HeaderName::as_str).chain(arguments).chain(cookies);
+        // `Authorization` is the client's to send: a service that reads it checks it.
+        let for_service = engine.options.subject.request_headers.iter();
+        let for_service = for_service.filter(|(name, _)| *name != AUTHORIZATION);
+        let identity_headers = consumer_headers_and(for_service.clone().map(|(name, _)| name.clone()));
+        // Clients may send a token in the same header, for this plugin or an earlier one to read.
+        let tokens = for_service.filter_map(|(name, source)| source.is_token().then_some(name));
+        let own = headers
+            .chain(tokens)
+            .map(HeaderName::as_str)
+            .chain(arguments)
+            .chain(cookies);
         let secrets = SECRETS.into_iter().chain(own).map(str::to_owned).collect();
-        OpenId { engine, secrets }
+        OpenId {
+            engine,
+            secrets,
+            identity_headers,
+        }
     }
 
     /// Lets a client in whose token is cached. Nearly all requests with tokens end here, without a future.
@@ -75,15 +90,6 @@ impl OpenId {
         !open_paths.is_empty() && open_paths.is_match(&String::from_utf8_lossy(&typedef::normalize(path)))
     }
 
-    /// Removes the client's own values of headers that tell the service who the user is.
-    fn remove_claims(&self, exchange: &mut Exchange<'_>) {
-        for (name, _) in &self.engine.options.subject.request_headers {
-            if *name != AUTHORIZATION {
-                exchange.request.remove_header(name);
-            }
-        }
-    }
-
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let options = &self.engine.options;
         let refusal = match self.authenticate(exchange).await {
@@ -97,8 +103,6 @@ impl OpenId {
             return Ok(reply.into());
         }
         tracing::debug!(%refusal, "a client is not let in");
-        // It may go on as anonymous.
-        self.remove_claims(exchange);
         finish(
             exchange,
             Err(AuthError::from(reply)),
@@ -167,6 +171,10 @@ impl OpenId {
 }
 
 impl Handler for OpenId {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }
@@ -187,7 +195,6 @@ impl Handler for OpenId {
             return AccessResult::CONTINUE;
         }
         if (is_preflight && !options.on_preflight) || self.is_open(exchange.request.raw_path()) {
-            self.remove_claims(exchange);
             return AccessResult::CONTINUE;
         }
         if self.admit_cached(exchange) {

@@ -158,7 +158,7 @@ impl Subject {
         for (name, value) in &self.request_headers {
             match value {
                 Some(value) => exchange.request.set_header(name.clone(), value.clone()),
-                // It would be the client's own value.
+                // It would be about another client.
                 None if *name != AUTHORIZATION => exchange.request.remove_header(name.clone()),
                 None => {}
             }
@@ -205,7 +205,7 @@ async fn find_consumer(
 }
 
 impl HeaderSource {
-    fn is_token(&self) -> bool {
+    pub fn is_token(&self) -> bool {
         use HeaderSource::{AccessToken, Bearer, IdToken, RefreshToken};
         matches!(self, AccessToken | Bearer | IdToken | RefreshToken)
     }

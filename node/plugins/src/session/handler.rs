@@ -7,7 +7,9 @@ use super::{
     ticket::{Login, Ticket, Timeouts},
 };
 use crate::{
-    authentication::{AUTHENTICATED_GROUPS, admit_consumer, admit_without_consumer},
+    authentication::{
+        AUTHENTICATED_GROUPS, GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and,
+    },
     clock::now_s,
     config::{Config, wrong},
     form::{Field, FormBody},
@@ -50,6 +52,7 @@ pub(super) struct SessionHandler {
     logout_field: Option<String>,
     response_headers: Vec<String>,
     request_headers: Vec<String>,
+    identity_headers: Vec<HeaderName>,
 }
 
 struct SessionStore {
@@ -86,6 +89,8 @@ impl SessionHandler {
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             life_s: ends_s.into_iter().filter(|end_s| *end_s > 0).min(),
         });
+        let request_headers = config.optional_strings("request_headers")?.unwrap_or_default();
+        let own_headers = request_headers.iter().map(|fact| header_of(fact));
         Ok(SessionHandler {
             keys: CookieKeys::of_secret(config.text("secret").ok_or_else(|| wrong("secret", "missing"))?),
             audience: text("audience").unwrap_or_default(),
@@ -97,7 +102,8 @@ impl SessionHandler {
             logout_argument: text("logout_query_arg"),
             logout_field: text("logout_post_arg").filter(|_| is_on("read_body_for_logout")),
             response_headers: config.optional_strings("response_headers")?.unwrap_or_default(),
-            request_headers: config.optional_strings("request_headers")?.unwrap_or_default(),
+            identity_headers: consumer_headers_and(own_headers.chain([GROUPS_HEADER])),
+            request_headers,
         })
     }
 
@@ -174,9 +180,11 @@ impl SessionHandler {
             admit_consumer(exchange, consumer, credential, identifier.ok());
         }
         if !login.groups.is_empty() {
-            exchange
-                .shared
-                .put(AUTHENTICATED_GROUPS, Groups::new(login.groups.clone()));
+            let groups = Groups::new(login.groups.clone());
+            if let Some(listed) = groups.listed() {
+                exchange.request.set_header(GROUPS_HEADER, listed);
+            }
+            exchange.shared.put(AUTHENTICATED_GROUPS, groups);
         }
         let renewed_s = ticket.renewed_s;
         let is_changed = self.timeouts.refresh(&mut ticket, now_s) || is_new;
@@ -293,9 +301,12 @@ impl SessionHandler {
             // Kong: its sessions have no subject.
             _ => None,
         };
-        let name = HeaderName::try_from(format!("session-{fact}"));
-        (name.expect("invariant: the schema lists the facts"), value)
+        (header_of(fact), value)
     }
+}
+
+fn header_of(fact: &str) -> HeaderName {
+    HeaderName::try_from(format!("session-{fact}")).expect("invariant: the schema lists the facts")
 }
 
 impl SessionStore {
@@ -350,6 +361,10 @@ impl Login {
 }
 
 impl Handler for SessionHandler {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS | Phases::HEADER_FILTER
     }

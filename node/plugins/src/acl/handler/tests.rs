@@ -81,7 +81,14 @@ fn a_client_without_consumer_and_groups_is_refused_by_any_list() {
 #[test]
 fn the_client_cannot_forge_the_groups_header() {
     let groups_header = |config, groups: &[&'static str]| {
-        let result = run(config, &exchange(groups, true));
+        let forged = TestExchange {
+            headers: vec![
+                ("x-consumer-groups", "admin"),
+                ("x-authenticated-groups", "admin"),
+            ],
+            ..exchange(groups, true)
+        };
+        let result = run(config, &forged);
         assert_eq!(result.edit("x-authenticated-groups"), Some(None));
         let edit = result.edit("x-consumer-groups").expect("an edit");
         edit.map(str::to_owned)
