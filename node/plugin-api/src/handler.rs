@@ -83,6 +83,15 @@ pub trait Handler: Send + Sync {
         AccessResult::CONTINUE
     }
 
+    /// Runs when every handler has let the request pass in `access`: it sees the request as the upstream gets it. It
+    /// must not change the request, which other handlers of this phase rely on.
+    ///
+    /// # Errors
+    /// [`PluginError`]: the client gets a 500.
+    fn after_access(&self, _exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        Ok(Action::Continue)
+    }
+
     /// Runs when the whole response has been read, before any `header_filter`. The handler must have asked for
     /// it with `RequestEdits::buffer_response`.
     ///

@@ -31,6 +31,8 @@ impl Phases {
     pub const RESPONSE: Phases = Phases(1 << 8);
     /// For each chunk of the response body, without changing it. The response keeps its `Content-Length`.
     pub const BODY_READ: Phases = Phases(1 << 9);
+    /// When every handler has let the request pass in `ACCESS`. The handler may respond itself.
+    pub const AFTER_ACCESS: Phases = Phases(1 << 10);
 
     /// Whether the set contains all phases of `other`.
     pub const fn has(self, other: Phases) -> bool {

@@ -4,6 +4,7 @@ mod cache;
 mod cache_control;
 mod endpoints;
 mod handler;
+mod key;
 mod media_type;
 
 use crate::config::flag;

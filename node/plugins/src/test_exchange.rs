@@ -216,6 +216,10 @@ impl TestExchange {
             AccessResult::Later(future) => future.await,
         };
         exchange.request.remove_received(handler.identity_headers());
+        let action = match action {
+            Ok(Action::Continue) => handler.after_access(&mut exchange),
+            ended => ended,
+        };
         let consumer = exchange.identity().map(|i| i.consumer.id);
         let response_headers = exchange.response_headers.take().into_iter().map(edit);
         let response_headers = response_headers.filter_map(|(name, value)| Some((name, value?)));

@@ -277,6 +277,15 @@ impl Handler for RecordedHandler {
         self.record_access("access", |handler| handler.access(exchange))
     }
 
+    fn after_access(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let result = self.handler.after_access(exchange);
+        // The plugin has its step in `access` already. Another one tells only that the request ended here.
+        if !matches!(result, Ok(Action::Continue)) {
+            self.begin("access").end(&result);
+        }
+        result
+    }
+
     fn response<'a>(
         &'a self,
         shared: &'a mut Shared,

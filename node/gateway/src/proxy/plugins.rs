@@ -51,6 +51,17 @@ impl PluginChain {
         may_be_forged
     }
 
+    fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
+        for entry in self.of(Phases::AFTER_ACCESS) {
+            match entry.handler.after_access(exchange) {
+                Ok(Action::Continue) => {}
+                Ok(Action::Respond(reply)) => return Ok(Some(reply)),
+                Err(failure) => return Err((entry.position.plugin(), failure)),
+            }
+        }
+        Ok(None)
+    }
+
     fn index_after(&self, position: Position) -> usize {
         self.entries.partition_point(|entry| entry.position <= position)
     }
@@ -80,9 +91,11 @@ struct ChainCache {
 pub(crate) struct AccessOutcome {
     /// For the phases after `access`.
     pub chain: Rc<PluginChain>,
-    /// The response, if a plugin ended the phase, or the name of the plugin that failed.
-    pub result: Result<Option<Box<Reply>>, (&'static str, PluginError)>,
+    pub result: PhaseResult,
 }
+
+/// The response, if a plugin ended the phase, or the name of the plugin that failed.
+type PhaseResult = Result<Option<Box<Reply>>, (&'static str, PluginError)>;
 
 impl PluginChains {
     /// Caches at most `max` chains.
@@ -177,10 +190,12 @@ impl PluginChains {
         if may_be_forged {
             remove_other_spellings(received, &mut exchange.request);
         }
-        AccessOutcome {
-            chain,
-            result: Ok(None),
-        }
+        let result = if chain.has(Phases::AFTER_ACCESS) {
+            chain.after_access(exchange)
+        } else {
+            Ok(None)
+        };
+        AccessOutcome { chain, result }
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
     collections::HashMap,
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
-use troop_plugin_api::{Head, Records};
+use troop_plugin_api::Records;
 use uuid::Uuid;
 
 pub(super) const PLUGIN: &str = "proxy-cache";
@@ -79,6 +79,8 @@ pub(super) struct StoredResponse {
     pub body: Bytes,
     /// The request headers that `Vary` names, with the values of the request that led here.
     pub varies_by: Vec<(String, Vec<u8>)>,
+    /// Plugins that run after the cache made the request into the one of this key.
+    pub is_edited_later: bool,
     pub stored_at_ms: u64,
     /// Its age when it arrived.
     pub initial_age_s: u64,
@@ -102,23 +104,13 @@ impl StoredResponse {
         ENTRY_BYTES + self.body.len() + headers.chain(varies_by).sum::<usize>()
     }
 
-    fn fits(&self, request: &dyn Head) -> bool {
-        let fits = |(name, value): &(String, Vec<u8>)| header_values(request, name) == *value;
-        self.varies_by.iter().all(fits)
+    fn fits(&self, header: &ReadHeader<'_>) -> bool {
+        self.varies_by.iter().all(|(name, value)| header(name) == *value)
     }
 }
 
-/// All values of a header in one text.
-pub(super) fn header_values(head: &dyn Head, name: &str) -> Vec<u8> {
-    let mut values = Vec::new();
-    head.each_of(name, &mut |value| {
-        if !values.is_empty() {
-            values.extend_from_slice(b", ");
-        }
-        values.extend_from_slice(value);
-    });
-    values
-}
+/// Returns a header of the request, in the form of [`StoredResponse::varies_by`].
+type ReadHeader<'a> = dyn Fn(&str) -> Vec<u8> + 'a;
 
 #[derive(Clone)]
 struct Variants {
@@ -168,13 +160,10 @@ impl ResponseCache {
         }
     }
 
-    /// The response for a request with this key and head.
-    pub fn get(&self, key: &CacheKey, request: &dyn Head, now_ms: u64) -> Option<Arc<StoredResponse>> {
+    /// The response for a request with this key and these headers.
+    pub fn get(&self, key: &CacheKey, header: &ReadHeader<'_>, now_ms: u64) -> Option<Arc<StoredResponse>> {
         let variants = self.responses.get(key)?;
-        let found = variants
-            .responses
-            .iter()
-            .find(|response| response.fits(request))?;
+        let found = variants.responses.iter().find(|response| response.fits(header))?;
         (found.removed_at_ms > now_ms).then(|| Arc::clone(found))
     }
 
@@ -236,7 +225,6 @@ impl ResponseCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_exchange::TestExchange;
 
     fn response(body: &'static str, varies_by: &[(&str, &str)]) -> StoredResponse {
         let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), value.as_bytes().to_vec());
@@ -246,6 +234,7 @@ mod tests {
             content_type: None,
             body: Bytes::from_static(body.as_bytes()),
             varies_by: varies_by.iter().map(pair).collect(),
+            is_edited_later: false,
             stored_at_ms: 100,
             initial_age_s: 0,
             fresh_for_s: 10,
@@ -255,11 +244,7 @@ mod tests {
     }
 
     fn body(cache: &ResponseCache, language: &'static str, now_ms: u64) -> Option<Bytes> {
-        let request = TestExchange {
-            headers: vec![("accept-language", language)],
-            ..TestExchange::default()
-        };
-        let found = cache.get(&CacheKey::default(), &request, now_ms);
+        let found = cache.get(&CacheKey::default(), &|_| language.into(), now_ms);
         found.map(|response| response.body.clone())
     }
 

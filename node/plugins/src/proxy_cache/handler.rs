@@ -1,18 +1,19 @@
 //! Sends stored responses, and stores new ones while they are sent to the client.
-//! A response belongs to the consumer, the route, the method, the URL and configured headers of its request. Only
-//! whole responses of services are stored.
+//! Only whole responses of services are stored.
+//!
+//! Plugins with a lower priority may still change the request. So a response that depends on headers, or whose
+//! request they changed, is looked up after them. Kong: other responses are sent without them.
 
 use super::{
-    cache::{BODY_MAX_BYTES, CacheKey, PLUGIN, ResponseCache, StoredResponse, header_values, key_text},
+    cache::{BODY_MAX_BYTES, CacheKey, PLUGIN, ResponseCache, StoredResponse, key_text},
     cache_control::{Directives, age_s},
+    key::{Forwarded, KeyRules},
     media_type::MediaType,
 };
 use crate::{
     clock::now_ms,
     config::{Config, wrong},
-    query,
 };
-use aws_lc_rs::digest::{SHA256, digest};
 use http::{HeaderName, HeaderValue, header};
 use serde_json::Value;
 use std::sync::Arc;
@@ -25,9 +26,6 @@ use troop_schema::Record;
 /// Names of the shared values: the result of the lookup, and the response that is being stored.
 const LOOKUP: &str = PLUGIN;
 const STORING: &str = "proxy-cache response";
-
-/// What distinguishes most requests fits into this.
-const KEY_TEXT_BYTES: usize = 384;
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("x-cache-status");
 const CACHE_KEY: HeaderName = HeaderName::from_static("x-cache-key");
@@ -50,16 +48,6 @@ const NOT_STORED: [&str; 14] = [
     "x-cache-status",
 ];
 
-/// Services get these as a trusted proxy sends them, and make links and redirects of them. Many proxies pass on what
-/// the client sent.
-const FORWARDED: [&str; 5] = [
-    "x-forwarded-proto",
-    "x-forwarded-host",
-    "x-forwarded-port",
-    "x-forwarded-path",
-    "x-forwarded-prefix",
-];
-
 pub(super) struct CacheHandler {
     cache: Arc<ResponseCache>,
     /// Exists as long as the instance.
@@ -70,10 +58,7 @@ pub(super) struct CacheHandler {
     ttl_s: u64,
     storage_ttl_s: Option<u64>,
     obeys_cache_control: bool,
-    ignores_case: bool,
-    /// `None` for all.
-    query_arguments: Option<Vec<String>>,
-    headers: Vec<String>,
+    rules: KeyRules,
     shows_age: bool,
     shows_status: bool,
     shows_key: bool,
@@ -84,7 +69,23 @@ pub(super) struct CacheHandler {
 struct Lookup {
     status: &'static str,
     /// `None` if the response must not be stored.
-    key: Option<CacheKey>,
+    wanted: Option<Wanted>,
+}
+
+impl Lookup {
+    const BYPASS: Lookup = Lookup {
+        status: "Bypass",
+        wanted: None,
+    };
+}
+
+/// The response that was looked for.
+#[derive(Clone)]
+struct Wanted {
+    key: CacheKey,
+    forwarded: Forwarded,
+    /// Whether later plugins changed the key.
+    is_edited_later: bool,
 }
 
 /// A response whose body is not complete.
@@ -103,9 +104,6 @@ impl CacheHandler {
         let statuses = statuses.ok_or_else(|| wrong("response_code", "missing"))?;
         let seconds = |field: &str| config.get(field).and_then(Value::as_u64);
         let config = Config(config);
-        let headers = config.optional_strings("vary_headers")?.unwrap_or_default();
-        let mut headers: Vec<_> = headers.iter().map(|name| name.to_ascii_lowercase()).collect();
-        headers.sort_unstable();
         Ok(CacheHandler {
             cache: Arc::clone(cache),
             instance: Arc::default(),
@@ -123,48 +121,53 @@ impl CacheHandler {
             ttl_s: seconds("cache_ttl").unwrap_or(300),
             storage_ttl_s: seconds("storage_ttl"),
             obeys_cache_control: config.flag("cache_control")?,
-            ignores_case: config.0.get("ignore_uri_case") == Some(&Value::Bool(true)),
-            query_arguments: config.optional_strings("vary_query_params")?,
-            headers,
+            rules: KeyRules::configure(&config)?,
             shows_age: is_shown("age"),
             shows_status: is_shown("X-Cache-Status"),
             shows_key: is_shown("X-Cache-Key"),
         })
     }
 
-    fn look_up(&self, exchange: &mut Exchange<'_>) -> Action {
-        let arrived = exchange.request.arrived();
-        let directives = self.directives(arrived);
-        let is_cacheable = self.methods.iter().any(|method| method == arrived.method())
+    /// `first_key` is `None` in `access`, and the key of that lookup when all plugins have run.
+    fn look_up(&self, exchange: &mut Exchange<'_>, first_key: Option<CacheKey>) -> Action {
+        let request = exchange.request.edited();
+        let directives = self.directives(&request);
+        let is_cacheable = self.methods.iter().any(|method| method == request.method())
             && !directives.no_store
             && !directives.no_cache;
         if !is_cacheable {
-            let lookup = Lookup {
-                status: "Bypass",
-                key: None,
-            };
-            exchange.shared.put(LOOKUP, lookup);
+            exchange.shared.put(LOOKUP, Lookup::BYPASS);
             return Action::Continue;
         }
-        let (key, now_ms) = (self.key(exchange), now_ms());
-        let found = self.cache.get(&key, arrived, now_ms);
+        let (key, forwarded, now_ms) = (self.rules.key(exchange), Forwarded::of(exchange), now_ms());
+        let is_final = first_key.is_some();
+        let found = if is_final {
+            self.cache
+                .get(&key, &|name| forwarded.header(&request, name), now_ms)
+        } else {
+            let is_for_all = |found: &Arc<StoredResponse>| {
+                !self.rules.has_headers() && found.varies_by.is_empty() && !found.is_edited_later
+            };
+            self.cache.newest(&key, now_ms).filter(is_for_all)
+        };
         if let Some(found) = &found
             && is_usable(found, &directives, now_ms)
         {
-            return self.reply(found, &key, arrived, now_ms).into();
+            return self.reply(found, &key, &request, now_ms).into();
         }
         // RFC 9111 §5.2.1.7
-        if directives.only_if_cached {
+        if directives.only_if_cached && is_final {
             return Reply::empty(504).into();
         }
-        let status = if found.is_some() { "Refresh" } else { "Miss" };
-        exchange.shared.put(
-            LOOKUP,
-            Lookup {
-                status,
-                key: Some(key),
-            },
-        );
+        let lookup = Lookup {
+            status: if found.is_some() { "Refresh" } else { "Miss" },
+            wanted: Some(Wanted {
+                key,
+                forwarded,
+                is_edited_later: first_key.is_some_and(|first| first != key),
+            }),
+        };
+        exchange.shared.put(LOOKUP, lookup);
         Action::Continue
     }
 
@@ -174,63 +177,6 @@ impl CacheHandler {
         } else {
             Directives::default()
         }
-    }
-
-    fn key(&self, exchange: &Exchange<'_>) -> CacheKey {
-        let (request, info) = (&exchange.request, &exchange.info);
-        let mut text = Vec::with_capacity(KEY_TEXT_BYTES);
-        // Each part has its length before it, so that parts cannot be moved into each other.
-        let mut add = |part: &[u8]| {
-            text.extend_from_slice(&(part.len() as u64).to_be_bytes());
-            text.extend_from_slice(part);
-        };
-        let client = exchange.identity().map(|identity| match &identity.credential {
-            Some(credential) if identity.consumer.id.is_nil() => credential.id,
-            _ => identity.consumer.id,
-        });
-        for id in [client, info.route.map(|route| route.id)] {
-            add(id.unwrap_or_default().as_bytes());
-        }
-        // A service may redirect to another scheme, and a route may have several hosts.
-        add(info.scheme.as_str().as_bytes());
-        if info.peer.is_trusted {
-            for name in FORWARDED {
-                let mut value = header_values(request.arrived(), name);
-                if self.ignores_case {
-                    value.make_ascii_lowercase();
-                }
-                add(&value);
-            }
-        }
-        add(info.host.as_bytes());
-        add(request.method().as_bytes());
-        if self.ignores_case {
-            add(request.raw_path().to_lowercase().as_bytes());
-        } else {
-            add(request.raw_path().as_bytes());
-        }
-        // As bytes: as text, all values that are not UTF-8 would look alike.
-        let pieces = request.query().split('&').filter(|piece| !piece.is_empty());
-        let mut arguments: Vec<(Vec<u8>, Option<Vec<u8>>)> = pieces
-            .map(|piece| query::split(piece.as_bytes()))
-            .map(|(name, value)| (query::decode(name), value.map(query::decode)))
-            .filter(|(name, _)| match &self.query_arguments {
-                Some(names) => names.iter().any(|own| own.as_bytes() == name.as_slice()),
-                None => true,
-            })
-            .collect();
-        arguments.sort_unstable();
-        for (name, value) in &arguments {
-            add(name);
-            add(value.as_deref().unwrap_or_default());
-        }
-        add(b"");
-        for name in &self.headers {
-            add(&header_values(request.arrived(), name));
-        }
-        let mut key = CacheKey::default();
-        key.copy_from_slice(digest(&SHA256, &text).as_ref());
-        key
     }
 
     fn reply(&self, found: &StoredResponse, key: &CacheKey, request: &dyn Head, now_ms: u64) -> Reply {
@@ -257,8 +203,8 @@ impl CacheHandler {
     }
 
     /// The response without its body, if it may be stored.
-    fn storable(&self, response: &Response<'_>) -> Option<StoredResponse> {
-        let (head, request) = (response.arrived(), response.request());
+    fn storable(&self, response: &Response<'_>, wanted: &Wanted) -> Option<StoredResponse> {
+        let (head, request) = (response.arrived(), response.edited_request());
         let content_type = MediaType::read(std::str::from_utf8(head.first("content-type")?).ok()?)?;
         // Parts of a resource, and answers to conditional requests, are no answers to other requests.
         let is_whole = !matches!(response.status(), 206 | 304);
@@ -276,13 +222,15 @@ impl CacheHandler {
         }
         // RFC 9111 §3.5. The key has the consumer, but not a credential that the service checks.
         let is_for_all = directives.public || directives.must_revalidate || directives.s_maxage_s.is_some();
-        if self.obeys_cache_control
-            && request.first("authorization").is_some()
-            && response.identity().is_none()
-            && !is_for_all
-        {
+        let is_private = self.obeys_cache_control && !is_for_all;
+        let credential = response
+            .identity()
+            .and_then(|identity| identity.credential.as_ref());
+        let is_known = credential.is_some_and(|credential| !credential.id.is_nil());
+        if is_private && !is_known && response.request().first("authorization").is_some() {
             return None;
         }
+        let by_credentials = is_private && request.first("authorization").is_some();
         let fresh_for_s = if self.obeys_cache_control {
             directives.lifetime_s(head, now_ms / 1_000)
         } else {
@@ -308,7 +256,8 @@ impl CacheHandler {
             headers,
             content_type,
             body: bytes::Bytes::new(),
-            varies_by: varies_by(response, request)?,
+            varies_by: varies_by(response, &wanted.forwarded, by_credentials)?,
+            is_edited_later: wanted.is_edited_later,
             stored_at_ms: now_ms,
             initial_age_s: age_s(head),
             fresh_for_s,
@@ -324,20 +273,28 @@ fn is_stored(name: &str) -> bool {
     !NOT_STORED.contains(&name) && !name.contains("ratelimit-remaining")
 }
 
-/// The request headers that `Vary` names. `None` if no other request can get the same response.
-fn varies_by(response: &Response<'_>, request: &dyn Head) -> Option<Vec<(String, Vec<u8>)>> {
-    let mut names = Vec::new();
+/// The request headers that `Vary` names, and `Authorization` if the response goes `by_credentials`. `None` if no other
+/// request can get the same response.
+fn varies_by(
+    response: &Response<'_>,
+    forwarded: &Forwarded,
+    by_credentials: bool,
+) -> Option<Vec<(String, Vec<u8>)>> {
+    let mut names = Vec::from_iter(by_credentials.then(|| "authorization".to_owned()));
     response.each_header("vary", &mut |value| {
         let list = String::from_utf8_lossy(value).to_ascii_lowercase();
         let list = list.split(',').map(str::trim).filter(|name| !name.is_empty());
         names.extend(list.map(str::to_owned));
     });
-    if names.iter().any(|name| name == "*") {
+    if names
+        .iter()
+        .any(|name| name == "*" || name == "x-kong-request-id")
+    {
         return None;
     }
     names.sort_unstable();
     names.dedup();
-    let with_value = |name: String| (header_values(request, &name), name);
+    let with_value = |name: String| (forwarded.header(&response.edited_request(), &name), name);
     let pairs = names.into_iter().map(with_value);
     Some(pairs.map(|(value, name)| (name, value)).collect())
 }
@@ -365,19 +322,32 @@ fn is_debug(request: &dyn Head) -> bool {
 
 impl Handler for CacheHandler {
     fn phases(&self) -> Phases {
-        Phases::ACCESS | Phases::HEADER_FILTER | Phases::BODY_READ
+        Phases::ACCESS | Phases::AFTER_ACCESS | Phases::HEADER_FILTER | Phases::BODY_READ
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::Done(Ok(self.look_up(exchange)))
+        AccessResult::Done(Ok(self.look_up(exchange, None)))
+    }
+
+    fn after_access(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let wanted = exchange
+            .shared
+            .get::<Lookup>(LOOKUP)
+            .and_then(|first| first.wanted.as_ref());
+        let Some(first_key) = wanted.map(|wanted| wanted.key) else {
+            return Ok(Action::Continue);
+        };
+        exchange.shared.take::<Lookup>(LOOKUP);
+        Ok(self.look_up(exchange, Some(first_key)))
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
         let Some(lookup) = shared.take::<Lookup>(LOOKUP) else {
             return Ok(());
         };
-        let is_debug = is_debug(response.request());
-        let storable = lookup.key.and_then(|key| Some((key, self.storable(response)?)));
+        let is_debug = is_debug(&response.edited_request());
+        let wanted = lookup.wanted.as_ref();
+        let storable = wanted.and_then(|wanted| Some((wanted.key, self.storable(response, wanted)?)));
         if self.shows_status || is_debug {
             let status = if storable.is_some() {
                 lookup.status
@@ -386,10 +356,10 @@ impl Handler for CacheHandler {
             };
             response.set_header(CACHE_STATUS, HeaderValue::from_static(status));
         }
-        if let Some(key) = lookup.key
+        if let Some(wanted) = wanted
             && (self.shows_key || is_debug)
         {
-            response.set_header(CACHE_KEY, key_text(&key));
+            response.set_header(CACHE_KEY, key_text(&wanted.key));
         }
         let Some((key, mut stored)) = storable else {
             return Ok(());
