@@ -56,6 +56,7 @@ use crate::{
         client_response::ClientResponse,
         client_tls::TlsInfo,
         exchange_log::MatchedEntity,
+        identity_headers::remove_other_spellings,
         plugins::{AccessOutcome, PluginChain},
         response_parts::ResponseParts,
         rewritten::RewrittenHead,
@@ -286,6 +287,8 @@ impl<'c> RequestState<'c> {
             };
             break;
         }
+        // The router takes `x_tier` for the `X-Tier` that a plugin removed.
+        remove_other_spellings(&request.headers, &mut exchange.request);
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
         (self.shared, self.identity) = (shared, identity);
@@ -307,10 +310,12 @@ impl<'c> RequestState<'c> {
         body: &mut OptionalBody,
     ) -> Result<(), ProxyOutcome> {
         let route = routed.found.payload;
+        // A script may have authenticated the client in `rewrite`.
+        let consumer = self.identity.as_ref().map(|identity| identity.consumer.id);
         let scope = Scope {
             route: Some(route.settings.id),
             service: route.service.as_ref().map(|s| s.id),
-            consumer: None,
+            consumer: consumer.filter(|id| routed.config.instances.has_for_consumer(id)),
         };
         let chains = &self.client.worker.plugin_chains;
         self.chain = chains.get(&routed.config.instances, scope);
@@ -331,6 +336,9 @@ impl<'c> RequestState<'c> {
         };
         let request = PluginRequest::with_edits(routed.request, body, std::mem::take(&mut self.edits));
         let mut exchange = Exchange::new(request, info, &self.client.worker.lookup);
+        if let Some(identity) = self.identity.take() {
+            exchange.authenticate(identity);
+        }
         exchange.shared = std::mem::take(&mut self.shared);
         exchange.response_headers = std::mem::take(&mut self.response_headers);
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);

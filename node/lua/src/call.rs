@@ -3,6 +3,7 @@
 //! future that lends the request to each part of the script.
 
 use crate::{
+    context,
     modules::threads,
     phase::Phase,
     signal::{self, Signal},
@@ -236,14 +237,16 @@ pub(crate) fn run_early<'a>(
     };
     let yielded = vm.run(&mut stage, || coroutine.resume::<Value>(function));
     let printed = signal::take_printed();
+    let mut end =
+        |vm: &Vm, reply: Option<Box<Reply>>| AccessResult::Done(ended(vm, origin, exchange, reply, printed));
     let reads_body = match (signal::take(), yielded) {
-        (Some(Signal::Respond(reply)), _) => return AccessResult::Done(Ok(respond(exchange, *reply))),
-        (Some(Signal::EndPhase), _) => return AccessResult::Done(finished(exchange, printed)),
+        (Some(Signal::Respond(reply)), _) => return end(&vm, Some(reply)),
+        (Some(Signal::EndPhase), _) => return end(&vm, None),
         (_, Err(error)) => return AccessResult::Done(Err(failed(&vm, origin, &error))),
         // The body may be asked for where a script cannot wait. That failed, and the script went on.
         (None | Some(Signal::ReadBody), Ok(yielded)) if is_done(&yielded) => {
             vm.keep(coroutine);
-            return AccessResult::Done(finished(exchange, printed));
+            return end(&vm, None);
         }
         (signal, Ok(_)) => signal.is_some(),
     };
@@ -292,8 +295,10 @@ impl WaitingScript<'_> {
         let limit = self.vm.runtime.options.limits.call_time;
         let result = timeout(limit, self.continue_script(exchange)).await;
         match result.unwrap_or_else(|_| Err(took_too_long(limit))) {
-            Ok(Some(Signal::Respond(reply))) => Ok(respond(exchange, *reply)),
-            Ok(_) => finished(exchange, self.printed),
+            Ok(Some(Signal::Respond(reply))) => {
+                ended(&self.vm, self.origin, exchange, Some(reply), self.printed)
+            }
+            Ok(_) => ended(&self.vm, self.origin, exchange, None, self.printed),
             Err(error) => Err(failed(&self.vm, self.origin, &error)),
         }
     }
@@ -362,8 +367,18 @@ fn respond(exchange: &mut Exchange<'_>, mut reply: Reply) -> Action {
     reply.into()
 }
 
-/// The script has ended by itself. What it printed is the response.
-fn finished(exchange: &mut Exchange<'_>, printed: bool) -> std::result::Result<Action, PluginError> {
+/// The script has ended, with a response or by itself. Then what it printed is the response.
+fn ended(
+    vm: &Vm,
+    origin: &Origin,
+    exchange: &mut Exchange<'_>,
+    reply: Option<Box<Reply>>,
+    printed: bool,
+) -> std::result::Result<Action, PluginError> {
+    context::collect(&vm.lua, &mut exchange.shared).map_err(|error| failed(vm, origin, &error))?;
+    if let Some(reply) = reply {
+        return Ok(respond(exchange, *reply));
+    }
     let state = printed
         .then(|| exchange.shared.script_state::<RequestState>())
         .flatten();

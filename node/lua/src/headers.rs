@@ -221,6 +221,9 @@ pub(crate) fn facts(stage: &mut dyn Stage) -> Result<Rc<Facts>> {
 
 /// The authenticated client.
 pub(crate) fn identity(stage: &mut dyn Stage) -> Result<Option<Identity>> {
+    if let Some(identity) = stage.shared().late_identity() {
+        return Ok(identity);
+    }
     match stage.phase() {
         Phase::HEADER_FILTER | Phase::RESPONSE => {
             on_response(stage, |response| Ok(response.identity().cloned()))

@@ -3,6 +3,7 @@
 
 use crate::{
     call::{self, BodyStage, CertificateStage, LogStage, ResponseStage},
+    context,
     facts::ResponseCopy,
     headers::facts,
     late_log,
@@ -138,6 +139,12 @@ impl<C: Code> Instance<C> {
         made.map_err(|error| call::failed(vm, &self.origin, &error))
     }
 
+    /// After a phase of the response, in which `session` may still begin a session.
+    fn collect(&self, shared: &mut Shared) -> Result<(), PluginError> {
+        let vm = self.vm()?;
+        context::collect(&vm.lua, shared).map_err(|error| call::failed(&vm, &self.origin, &error))
+    }
+
     fn run_early<'a>(&'a self, phase: Phase, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let ready = self.vm().and_then(|vm| Ok((self.function(&vm, phase)?, vm)));
         match ready {
@@ -210,7 +217,7 @@ impl<C: Code> Handler for Instance<C> {
             };
             let result = call::run_response(&vm, &mut stage, &function).await;
             keep(&stage, upstream_status);
-            result
+            result.and_then(|()| self.collect(shared))
         })
     }
 
@@ -236,7 +243,10 @@ impl<C: Code> Handler for Instance<C> {
         if self.own.has(Phases::BODY_FILTER) || is_buffered {
             keep(&stage, upstream_status);
         }
-        result
+        if !self.own.has(Phases::HEADER_FILTER) {
+            return result;
+        }
+        result.and_then(|()| self.collect(shared))
     }
 
     fn body_filter(&self, shared: &mut Shared, chunk: &mut Chunk) -> Result<(), PluginError> {

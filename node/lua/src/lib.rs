@@ -21,6 +21,7 @@
 //! | `runtime.rs`, `watchdog.rs` | what all workers share |
 
 mod call;
+mod context;
 mod database;
 mod distributed;
 mod events;

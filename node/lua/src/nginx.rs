@@ -8,8 +8,10 @@ pub(crate) mod response;
 mod variables;
 
 use crate::{
+    context::context_table,
     kept::Kept,
     modules::bounded_text::BoundedText,
+    pdk::set_identity,
     phase::Phase,
     runtime::Runtime,
     stage::{self, within},
@@ -24,15 +26,15 @@ pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime) -> Result<()> {
     native.raw_set("pending", Lua::poll_pending())?;
     native.raw_set("variable", lua.create_function(variables::get)?)?;
     native.raw_set("set_variable", lua.create_function(variables::set)?)?;
-    let context = |lua: &Lua, ()| match &*stage::current_state()?.context.borrow() {
-        Some(context) => context.get::<Table>(lua),
-        None => Ok(None),
-    };
+    let context = |lua: &Lua, ()| within(Phase::ANY, |stage| context_table(lua, stage));
     native.raw_set("context", lua.create_function(context)?)?;
     let set_context = |lua: &Lua, table: Table| {
-        *stage::current_state()?.context.borrow_mut() = Some(Kept::new(lua, table)?);
+        let state = stage::current_state()?;
+        state.context.replace(Some(Kept::new(lua, table)?));
+        state.shown.reset_context();
         Ok(())
     };
+    native.raw_set("set_identity", lua.create_function(set_identity)?)?;
     native.raw_set("set_context", lua.create_function(set_context)?)?;
     native.raw_set("argument", lua.create_function(argument)?)?;
     let limit = runtime.options.limits.response_body_bytes;

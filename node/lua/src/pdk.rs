@@ -9,9 +9,11 @@ mod request;
 mod response;
 mod service;
 
+pub(crate) use client::set_identity;
 pub(crate) use database::catalog;
 
 use crate::{
+    context::shared_table,
     events,
     modules::ngx::addresses,
     phase::Phase,
@@ -22,7 +24,6 @@ use crate::{
 use mlua::{Lua, Result, Table};
 use serde_json::Value as Json;
 use std::sync::Arc;
-use troop_plugin_api::Shared;
 
 /// The version whose functions these are.
 const VERSION: &str = "3.9.1";
@@ -73,18 +74,7 @@ pub(crate) fn new(lua: &Lua, runtime: &Arc<Runtime>) -> Result<Table> {
         })
     };
     native.raw_set("plugin_context", lua.create_function(of_plugin)?)?;
-    let shared = |lua: &Lua, ()| {
-        within(Phase::ANY, |stage| {
-            let state = stage::state(stage)?;
-            let table = state.shared(lua)?;
-            if let Some(token) = stage.shared().get::<String>(Shared::AUTHENTICATED_JWT)
-                && !state.has_token.replace(true)
-            {
-                table.raw_set(Shared::AUTHENTICATED_JWT, token.as_str())?;
-            }
-            Ok(table)
-        })
-    };
+    let shared = |lua: &Lua, ()| within(Phase::ANY, |stage| shared_table(lua, stage));
     native.raw_set("shared_context", lua.create_function(shared)?)?;
     let plugin_id = |_: &Lua, ()| Ok(stage::origin().map(|origin| origin.instance.to_string()));
     native.raw_set("plugin_id", lua.create_function(plugin_id)?)?;

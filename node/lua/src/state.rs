@@ -2,6 +2,7 @@
 //! scripts, and copies of what a later phase cannot see. Everything is made at its first use.
 
 use crate::{
+    context::Shown,
     facts::{Facts, ResponseCopy},
     kept::Kept,
 };
@@ -21,8 +22,7 @@ pub(crate) struct RequestState {
     /// `ngx.ctx`, which scripts may replace.
     pub context: RefCell<Option<Kept>>,
     shared: RefCell<Option<Kept>>,
-    /// Whether `kong.ctx.shared` got the token that `jwt` accepted.
-    pub has_token: Cell<bool>,
+    pub shown: Shown,
     plugins: RefCell<Vec<(Uuid, Kept)>>,
     /// Records that scripts asked for, by schema.
     pub records: RefCell<Vec<(&'static str, Kept)>>,
@@ -73,16 +73,28 @@ impl Drop for AtEnd {
 impl RequestState {
     /// `kong.ctx.shared`.
     pub fn shared(&self, lua: &Lua) -> Result<Table> {
-        let mut shared = self.shared.borrow_mut();
-        if let Some(known) = &*shared
-            && let Some(table) = known.get(lua)?
-        {
+        if let Some(table) = self.shared_if_used(lua)? {
             return Ok(table);
         }
         let table = lua.create_table()?;
-        *shared = Some(Kept::new(lua, &table)?);
-        self.has_token.set(false);
+        self.shared.replace(Some(Kept::new(lua, &table)?));
+        self.shown.reset_shared();
         Ok(table)
+    }
+
+    pub fn shared_if_used(&self, lua: &Lua) -> Result<Option<Table>> {
+        self.shared
+            .borrow()
+            .as_ref()
+            .map_or(Ok(None), |kept| kept.get(lua))
+    }
+
+    /// `ngx.ctx`; `None` before its first use.
+    pub fn context_table(&self, lua: &Lua) -> Result<Option<Table>> {
+        self.context
+            .borrow()
+            .as_ref()
+            .map_or(Ok(None), |kept| kept.get(lua))
     }
 
     /// What scripts printed as a response. nginx: without a content type it is plain text.

@@ -204,6 +204,11 @@ impl<'a> Exchange<'a> {
         self.identity = Some(identity);
     }
 
+    /// Withdraws the identity: the client is not authenticated.
+    pub fn forget_identity(&mut self) {
+        self.identity = None;
+    }
+
     /// The identity set by an authentication plugin, if any.
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()

@@ -24,7 +24,7 @@ pub static CONSUMER_HEADERS: [HeaderName; 5] = [
 pub struct Consumer {
     /// The consumer's id.
     pub id: Uuid,
-    /// The id as a header value.
+    /// The id as a header value. A script may give any text, or none: then it is empty.
     pub id_text: HeaderValue,
     /// The user name, if it has one.
     pub username: Option<HeaderValue>,
@@ -38,7 +38,7 @@ pub struct Consumer {
 pub struct Credential {
     /// The credential's id.
     pub id: Uuid,
-    /// The id as a header value.
+    /// The id as a header value. A script may give any text, or none: then it is empty.
     pub id_text: HeaderValue,
     /// Id of the consumer that owns the credential.
     pub consumer: Uuid,

@@ -55,5 +55,5 @@ pub use request::{
 pub use response::{ReadInfo, Response, ResponseEdits};
 pub use scripts::{FieldCondition, FieldScript, LogField, NoScripts, Scripts, TextScript};
 pub use session::{Handshake, HandshakeOptions, Session, SessionRecord};
-pub use shared::Shared;
+pub use shared::{ScriptValue, Shared};
 pub use troop_stdx::ClientAddr;

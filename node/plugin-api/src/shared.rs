@@ -2,9 +2,17 @@
 //! A handler is shared by all requests, so it cannot keep the state of one in its own fields. A request has
 //! few values, so a list is faster than a map.
 
-use crate::request::RequestEdits;
+use crate::{
+    identity::{Groups, Identity},
+    request::RequestEdits,
+};
 use http::{HeaderMap, Method};
-use std::{any::Any, cell::OnceCell, rc::Rc, sync::Arc};
+use std::{
+    any::Any,
+    cell::{OnceCell, RefCell},
+    rc::Rc,
+    sync::Arc,
+};
 
 type Value = Arc<dyn Any + Send + Sync>;
 
@@ -14,16 +22,51 @@ pub struct Shared {
     /// The headers after the response body, such as the status of a gRPC call. The gateway sets them before
     /// `body_filter` gets the last chunk.
     pub trailers: Option<Box<HeaderMap>>,
-    script_state: OnceCell<Rc<dyn Any>>,
+    script_state: OnceCell<Rc<ScriptState>>,
     /// Mostly the only one. It needs no list.
     first: Option<(&'static str, Value)>,
     others: Vec<(&'static str, Value)>,
     log_fields: Vec<(&'static str, String)>,
 }
 
+/// The same for all copies of a [`Shared`].
+struct ScriptState {
+    own: Rc<dyn Any>,
+    late_identity: RefCell<Option<Option<Identity>>>,
+}
+
+/// A value for `kong.ctx.shared`. It is made only if a script reads that table.
+pub struct ScriptValue(Box<dyn Fn() -> serde_json::Value + Send + Sync>);
+
+impl ScriptValue {
+    /// The value that `make` returns.
+    pub fn new(make: impl Fn() -> serde_json::Value + Send + Sync + 'static) -> Self {
+        ScriptValue(Box::new(make))
+    }
+
+    /// Makes the value.
+    pub fn to_json(&self) -> serde_json::Value {
+        (self.0)()
+    }
+}
+
 impl Shared {
     /// Name of the token that `jwt` accepted, a `String`. Kong: scripts find it under the same name.
     pub const AUTHENTICATED_JWT: &'static str = "authenticated_jwt_token";
+
+    /// Name of the session that `session` opened, a [`ScriptValue`]. Kong: as above.
+    pub const AUTHENTICATED_SESSION: &'static str = "authenticated_session";
+
+    /// Name of the response that `proxy-cache` found, a [`ScriptValue`]. Kong: as above.
+    pub const PROXY_CACHE_HIT: &'static str = "proxy_cache_hit";
+
+    /// Name of the [`Groups`] that came with the client's credential, and that a session keeps. Kong: for scripts they
+    /// are `ngx.ctx.authenticated_groups`.
+    pub const LOGIN_GROUPS: &'static str = "login groups";
+
+    /// Name of the [`Groups`] that count instead of those, for this request only. Kong: for scripts they are
+    /// `kong.ctx.shared.authenticated_groups`.
+    pub const REQUEST_GROUPS: &'static str = "request groups";
 
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
@@ -103,8 +146,46 @@ impl Shared {
     /// What the script runtime keeps for this request. It is made at its first use, in any phase. `None` if it
     /// was made with another type.
     pub fn script_state<T: Any + Default>(&self) -> Option<Rc<T>> {
-        let state = self.script_state.get_or_init(|| Rc::new(T::default()));
-        Rc::clone(state).downcast().ok()
+        let state = self.script_state.get_or_init(|| {
+            Rc::new(ScriptState {
+                own: Rc::new(T::default()),
+                late_identity: RefCell::default(),
+            })
+        });
+        Rc::clone(&state.own).downcast().ok()
+    }
+
+    /// Replaces the identity in a phase after `access`, for the handlers that follow. It has an effect only if there is
+    /// a [script state](Self::script_state).
+    pub fn set_late_identity(&self, identity: Option<Identity>) {
+        if let Some(state) = self.script_state.get() {
+            state.late_identity.replace(Some(identity));
+        }
+    }
+
+    /// The identity that a script set after `access`; `None` if none did.
+    #[inline]
+    pub fn late_identity(&self) -> Option<Option<Identity>> {
+        self.script_state.get()?.late_identity.borrow().clone()
+    }
+
+    /// The groups that a plugin or script found for the client, as opposed to those of its consumer.
+    pub fn authenticated_groups(&self) -> Option<&Groups> {
+        self.get(Self::REQUEST_GROUPS)
+            .or_else(|| self.get(Self::LOGIN_GROUPS))
+    }
+
+    /// Whether `kong.ctx.shared` may have any value.
+    pub fn has_script_values(&self) -> bool {
+        let for_scripts = [
+            Self::AUTHENTICATED_JWT,
+            Self::AUTHENTICATED_SESSION,
+            Self::PROXY_CACHE_HIT,
+            Self::LOGIN_GROUPS,
+            Self::REQUEST_GROUPS,
+        ];
+        let mut values = self.first.iter().chain(&self.others);
+        self.has_script_state() || values.any(|(name, _)| for_scripts.contains(name))
     }
 
     /// Whether a script ran for this request.

@@ -151,10 +151,7 @@ pub(crate) fn header_value(credential: &Credential, field: &str) -> Result<Heade
         .map_err(|e| PluginError::caused_by("credential identifier is not a valid header value", e))
 }
 
-/// Name of the shared value with the groups that a token names, for `acl`.
-pub(crate) const AUTHENTICATED_GROUPS: &str = "authenticated groups";
-
-/// The same groups for the upstream.
+/// Tells the upstream the groups that a token, a session or a script names.
 pub(crate) const GROUPS_HEADER: HeaderName = HeaderName::from_static("x-authenticated-groups");
 
 /// The identity headers of a plugin that may set `own` beside those of the consumer.

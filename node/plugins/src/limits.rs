@@ -55,10 +55,10 @@ impl LimitBy {
         let identity = exchange.identity();
         let found = match self {
             LimitBy::Address => None,
-            LimitBy::Consumer => identity.map(|known| known.consumer.id_text.as_bytes()),
+            LimitBy::Consumer => identity.and_then(|known| given(&known.consumer.id_text)),
             LimitBy::Credential => {
                 let credential = identity.and_then(|known| known.credential.as_deref());
-                credential.map(|credential| credential.id_text.as_bytes())
+                credential.and_then(|credential| given(&credential.id_text))
             }
             LimitBy::Service => {
                 if let Some(service) = exchange.info.service {
@@ -74,6 +74,11 @@ impl LimitBy {
             Identifier::Borrowed,
         )
     }
+}
+
+/// A script may authenticate a client without an id.
+fn given(id: &HeaderValue) -> Option<&[u8]> {
+    (!id.is_empty()).then(|| id.as_bytes())
 }
 
 /// Kong: the normal form of the requested path counts, as for routes. So `//login` does not get around the limit of

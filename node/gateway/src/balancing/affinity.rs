@@ -131,7 +131,10 @@ impl HashSource {
         let key: Cow<'a, [u8]> = match self {
             HashSource::Nothing => return None,
             // For a client with a credential and no consumer, this is the credential's id.
-            HashSource::Consumer => hash_inputs.identity?.consumer.id_text.as_bytes().into(),
+            HashSource::Consumer => {
+                let id = &hash_inputs.identity?.consumer.id_text;
+                (!id.is_empty()).then(|| id.as_bytes())?.into()
+            }
             HashSource::Ip => hash_inputs.address.to_string().into_bytes().into(),
             HashSource::Header(name) => header_key(hash_inputs.headers, name)?,
             HashSource::Cookie { name, .. } => cookie_key(hash_inputs.headers, name)?.into(),

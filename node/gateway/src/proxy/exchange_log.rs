@@ -195,7 +195,13 @@ impl ExchangeLog {
             shared: &log_phase.shared,
         };
         for plugin in self.chain.of(Phases::LOG) {
-            plugin.handler.log(&record);
+            match log_phase.shared.late_identity() {
+                None => plugin.handler.log(&record),
+                Some(identity) => plugin.handler.log(&LogRecord {
+                    identity: identity.as_ref(),
+                    ..record
+                }),
+            }
         }
     }
 }

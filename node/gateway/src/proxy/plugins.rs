@@ -154,7 +154,7 @@ impl PluginChains {
         exchange: &mut Exchange<'_>,
     ) -> AccessOutcome {
         let mut may_be_forged = chain.remove_forged(received, exchange);
-        let mut authenticated = None;
+        let mut authenticated = scope.consumer;
         let mut at = 0;
         while let Some(entry) = chain.entries.get(at) {
             at += 1;

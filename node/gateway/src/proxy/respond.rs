@@ -308,6 +308,9 @@ impl RequestState<'_> {
         }
         let (chain, mut shared) = (Rc::clone(&self.chain), std::mem::take(&mut self.shared));
         for plugin in chain.of(Phases::HEADER_FILTER) {
+            if let Some(identity) = shared.late_identity() {
+                self.identity = identity;
+            }
             let body = parts.read_body();
             let read_info = |visit: &mut dyn FnMut(&RequestInfo<'_>)| self.read_info(request, visit);
             let response = Response::new(parts.status.as_u16(), parts.source, &parts.headers, request);

@@ -73,45 +73,31 @@ local KONG = {
   end,
 }
 
--- What scripts wrote of the client in `rewrite`, by context. The context itself must not have these fields:
--- Lua calls `__newindex` only for missing ones, and a write in `access` authenticates the client.
-local early = setmetatable({}, { __mode = "k" })
+-- Fields that need no route.
+local IN_REWRITE = { authenticated_consumer = true, authenticated_credential = true, KONG_PROCESSING_START = true }
 
--- Older plugins write the client there instead of calling `kong.client.authenticate`.
-local function authenticate(ctx, name, value)
-  local consumer, credential = ctx.authenticated_consumer, ctx.authenticated_credential
-  if name == "authenticated_consumer" then
-    consumer = value
-  else
-    credential = value
-  end
-  if consumer ~= nil or credential ~= nil then
-    kong.client.authenticate(consumer, credential)
-  end
-end
+-- Phases without a request.
+local ALONE = { init_worker = true, ssl_cert = true, timer = true }
 
+-- Older plugins write the client there instead of calling `kong.client.authenticate`. The context itself must not have
+-- these fields: Lua calls `__newindex` only for missing ones.
 local context = {
-  __index = function(ctx, name)
-    local get, value = KONG[name], nil
-    if get and ngx.get_phase() ~= "timer" and (name == "KONG_PROCESSING_START" or ngx.get_phase() ~= "rewrite") then
-      value = get()
+  __index = function(_, name)
+    local get = KONG[name]
+    if get and ngx.get_phase() ~= "timer" and (IN_REWRITE[name] or ngx.get_phase() ~= "rewrite") then
+      return get()
     end
-    if value == nil and early[ctx] then
-      value = early[ctx][name]
-    end
-    return value
+    return nil
   end,
   __newindex = function(ctx, name, value)
-    if name ~= "authenticated_consumer" and name ~= "authenticated_credential" then
+    if (name ~= "authenticated_consumer" and name ~= "authenticated_credential") or ALONE[ngx.get_phase()] then
       rawset(ctx, name, value)
-    elseif ngx.get_phase() == "rewrite" then
-      early[ctx] = early[ctx] or {}
-      early[ctx][name] = value
-    elseif not pcall(authenticate, ctx, name, value) then
-      -- After `access` it has no effect, but other scripts still find it here.
-      rawset(ctx, name, value)
+    elseif value and type(value) ~= "table" then
+      error("ngx.ctx." .. name .. " must be a table or nil", 2)
+    elseif name == "authenticated_consumer" then
+      native.set_identity(value or nil, kong.client.get_credential())
     else
-      early[ctx] = nil
+      native.set_identity(kong.client.get_consumer(), value or nil)
     end
   end,
 }
@@ -119,8 +105,8 @@ local context = {
 local function get_context()
   local table = native.context()
   if not table then
-    table = setmetatable({}, context)
-    native.set_context(table)
+    native.set_context(setmetatable({}, context))
+    table = native.context()
   end
   return table
 end

@@ -83,7 +83,7 @@ fn authenticated(stage: &mut dyn Stage) -> Result<Option<Rc<Authenticated>>> {
 }
 
 fn consumer(lua: &Lua, (): ()) -> Result<Option<Table>> {
-    let own = within(Phase::ROUTED, authenticated)?;
+    let own = within(Phase::REQUEST, authenticated)?;
     if let Some(own) = own.as_ref().and_then(|own| own.consumer.as_ref())
         && let Some(table) = own.get(lua)?
     {
@@ -94,7 +94,7 @@ fn consumer(lua: &Lua, (): ()) -> Result<Option<Table>> {
 
 /// The consumer with the fields that the gateway knows.
 fn known_consumer(lua: &Lua) -> Result<Option<Table>> {
-    let identity = within(Phase::ROUTED, identity)?;
+    let identity = within(Phase::REQUEST, identity)?;
     // A client with a token may have no consumer.
     let identity = identity.filter(|identity| !identity.consumer.id.is_nil());
     identity
@@ -120,13 +120,13 @@ fn consumer_table(lua: &Lua, consumer: &Consumer) -> Result<Table> {
 }
 
 fn credential(lua: &Lua, (): ()) -> Result<Value> {
-    let own = within(Phase::ROUTED, authenticated)?;
+    let own = within(Phase::REQUEST, authenticated)?;
     if let Some(own) = own.as_ref().and_then(|own| own.credential.as_ref())
         && let Some(table) = own.get(lua)?
     {
         return Ok(table);
     }
-    let identity = within(Phase::ROUTED, identity)?;
+    let identity = within(Phase::REQUEST, identity)?;
     let Some(credential) = identity.and_then(|identity| identity.credential) else {
         return Ok(Value::Nil);
     };
@@ -139,76 +139,94 @@ fn credential(lua: &Lua, (): ()) -> Result<Value> {
     Ok(table)
 }
 
-/// An entity from elsewhere, such as a token's subject, has no UUID. It gets one that no other has.
-fn id_of(table: &Table) -> Result<Uuid> {
-    let id = table.raw_get::<Option<String>>("id")?;
-    Ok(id.map_or(Uuid::nil(), |id| {
-        id.parse()
-            .unwrap_or_else(|_| Uuid::new_v5(&Uuid::NAMESPACE_OID, id.as_bytes()))
+/// An entity from elsewhere, such as a token's subject, has no UUID. It gets one that no other has. Without any id, the
+/// UUID is nil and the text empty.
+fn id_of(table: &Table) -> Result<(Uuid, HeaderValue)> {
+    let Some(text) = text(table, "id")? else {
+        return Ok((Uuid::nil(), HeaderValue::from_static("")));
+    };
+    let id = Uuid::try_parse_ascii(&text).unwrap_or_else(|_| Uuid::new_v5(&Uuid::NAMESPACE_OID, &text));
+    let id_text = HeaderValue::from_bytes(&text).or_else(|_| HeaderValue::try_from(id.to_string()));
+    Ok((id, id_text.map_err(Error::external)?))
+}
+
+/// `None` also for JSON's null.
+fn text(table: &Table, name: &str) -> Result<Option<Vec<u8>>> {
+    let text = table.raw_get::<Value>(name).and_then(|value| match value {
+        Value::String(text) => Ok(Some(text.as_bytes().to_vec())),
+        Value::Integer(_) | Value::Number(_) => value.to_string().map(|text| Some(text.into_bytes())),
+        _ => Ok(None),
+    })?;
+    Ok(text.filter(|text| !text.is_empty()))
+}
+
+/// What built-in plugins see of the tables of a script.
+fn identity_of(consumer: Option<&Table>, credential: Option<&Table>) -> Result<Option<Identity>> {
+    if consumer.is_none() && credential.is_none() {
+        return Ok(None);
+    }
+    let name = |field: &str| -> Result<Option<HeaderValue>> {
+        let text = consumer.map(|table| text(table, field)).transpose()?.flatten();
+        Ok(text.and_then(|text| HeaderValue::from_bytes(&text).ok()))
+    };
+    let own = consumer.map(id_of).transpose()?.filter(|(id, _)| !id.is_nil());
+    let id = own.as_ref().map(|(id, _)| *id).unwrap_or_default();
+    let credential = credential.map(id_of).transpose()?.map(|(own, id_text)| {
+        let mut credential = Credential::new(own, id, Record::new());
+        credential.id_text = id_text;
+        Arc::new(credential)
+    });
+    // Limits by consumer count by credential then.
+    let of_credential = || credential.as_ref().map(|credential| credential.id_text.clone());
+    let id_text = own.map(|(_, text)| text).or_else(of_credential);
+    let consumer = Consumer {
+        id,
+        id_text: id_text.unwrap_or(HeaderValue::from_static("")),
+        username: name("username")?,
+        custom_id: name("custom_id")?,
+        tags: Vec::new(),
+    };
+    Ok(Some(Identity {
+        consumer: Arc::new(consumer),
+        credential,
     }))
 }
 
 /// Both arguments were checked.
-fn authenticate(lua: &Lua, (consumer, credential): (Option<Table>, Option<Table>)) -> Result<()> {
-    let header = |table: &Table, name: &str| -> Result<Option<HeaderValue>> {
-        let text = table.raw_get::<Option<mlua::LuaString>>(name)?;
-        let value = text.map(|text| HeaderValue::from_bytes(&text.as_bytes()));
-        value.transpose().map_err(Error::external)
+fn authenticate(lua: &Lua, tables: (Option<Table>, Option<Table>)) -> Result<()> {
+    stage::phase().require(Phase::EARLY)?;
+    set_identity(lua, tables)
+}
+
+/// Makes these the consumer and the credential for all plugins that follow, in any phase of a request.
+pub(crate) fn set_identity(lua: &Lua, (consumer, credential): (Option<Table>, Option<Table>)) -> Result<()> {
+    let identity = identity_of(consumer.as_ref(), credential.as_ref())?;
+    let kept = |table: Option<Table>| table.map(|table| Kept::new(lua, table)).transpose();
+    let authenticated = Authenticated {
+        consumer: kept(consumer)?,
+        credential: kept(credential)?,
+        known: identity.as_ref().map(|identity| Arc::clone(&identity.consumer)),
     };
-    let credential_of = |owner: Uuid| -> Result<Option<Arc<Credential>>> {
-        let id = credential.as_ref().map(id_of).transpose()?;
-        Ok(id.map(|id| Arc::new(Credential::new(id, owner, Record::new()))))
-    };
-    let identity = match &consumer {
-        // Without an id, the client cannot be told from others, so only scripts see the credential.
-        None => credential_of(Uuid::nil())?
-            .filter(|credential| !credential.id.is_nil())
-            .map(|credential| Identity {
-                consumer: Arc::new(Consumer {
-                    id: Uuid::nil(),
-                    id_text: credential.id_text.clone(),
-                    username: None,
-                    custom_id: None,
-                    tags: Vec::new(),
-                }),
-                credential: Some(credential),
-            }),
-        Some(table) => {
-            let id = id_of(table)?;
-            let id_text = match header(table, "id")? {
-                Some(text) => text,
-                None => HeaderValue::try_from(id.to_string()).map_err(Error::external)?,
-            };
-            let consumer = Consumer {
-                id,
-                id_text,
-                username: header(table, "username")?,
-                custom_id: header(table, "custom_id")?,
-                tags: Vec::new(),
-            };
-            Some(Identity {
-                consumer: Arc::new(consumer),
-                credential: credential_of(id)?,
-            })
+    within(Phase::REQUEST, |stage| {
+        let state = state(stage)?;
+        state.authenticated.replace(Some(Rc::new(authenticated)));
+        state
+            .records
+            .borrow_mut()
+            .retain(|(schema, _)| *schema != "consumers");
+        if stage.phase().is_in(Phase::LATE) {
+            stage.shared().set_late_identity(identity);
+            return Ok(());
         }
-    };
-    within(Phase::ACCESS, |stage| {
-        let kept = |table: Option<Table>| table.map(|table| Kept::new(lua, table)).transpose();
-        let known = stage::on_exchange(stage, |exchange| {
-            if let Some(identity) = identity {
-                exchange.authenticate(identity);
-                // Scripts set those that they have a value for.
-                exchange.request.remove_received(&CONSUMER_HEADERS);
+        stage::on_exchange(stage, |exchange| {
+            match identity {
+                Some(identity) => exchange.authenticate(identity),
+                None => exchange.forget_identity(),
             }
-            Ok(exchange.identity().map(|identity| Arc::clone(&identity.consumer)))
-        })?;
-        let authenticated = Authenticated {
-            consumer: kept(consumer)?,
-            credential: kept(credential)?,
-            known,
-        };
-        *state(stage)?.authenticated.borrow_mut() = Some(Rc::new(authenticated));
-        Ok(())
+            // Scripts set those that they have a value for.
+            exchange.request.remove_received(&CONSUMER_HEADERS);
+            Ok(())
+        })
     })
 }
 

@@ -1,9 +1,9 @@
 //! Checks the groups of the consumer.
-//! Groups may also come from a token that an authentication plugin checked. They count for clients without a
-//! consumer, and with `always_use_authenticated_groups` for all.
+//! Groups may also come from a token, a session or a script. They count for clients without a consumer or without a
+//! credential, and with `always_use_authenticated_groups` for all.
 
 use crate::{
-    authentication::{AUTHENTICATED_GROUPS, GROUPS_HEADER},
+    authentication::GROUPS_HEADER,
     config::{Config, wrong},
 };
 use http::HeaderName;
@@ -65,7 +65,7 @@ impl GroupCheck {
     ) -> Action {
         if !self.admits(groups) {
             // Kong: an anonymous consumer without any group gets a 401, not a 403.
-            let is_unknown = groups.is_empty() && !is_proven;
+            let is_unknown = groups.is_empty() && !is_proven && !is_of_token;
             return if is_unknown {
                 Reply::error(401, "Unauthorized")
             } else {
@@ -107,14 +107,16 @@ impl Handler for GroupCheck {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let Some(identity) = exchange.identity() else {
-            return AccessResult::Done(Ok(Reply::error(401, "Unauthorized").into()));
-        };
-        let (consumer, is_proven) = (identity.consumer.id, identity.credential.is_some());
-        if (self.prefers_token || consumer.is_nil())
-            && let Some(groups) = exchange.shared.get::<Groups>(AUTHENTICATED_GROUPS).cloned()
+        let identity = exchange.identity();
+        let consumer = identity.map(|identity| identity.consumer.id).unwrap_or_default();
+        let is_proven = identity.is_some_and(|identity| identity.credential.is_some());
+        if (self.prefers_token || consumer.is_nil() || !is_proven)
+            && let Some(groups) = exchange.shared.authenticated_groups().cloned()
         {
             return AccessResult::Done(Ok(self.check(exchange, is_proven, &groups, true)));
+        }
+        if consumer.is_nil() && !is_proven {
+            return AccessResult::Done(Ok(Reply::error(401, "Unauthorized").into()));
         }
         // Kong: a client without a consumer and without groups of a token is refused, even by a list that denies.
         if consumer.is_nil() {

@@ -188,7 +188,8 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
         put("trace_id", json!({ trace.format().as_str(): trace.trace_text() }));
     }
     if let Some(credential) = record.identity.and_then(|identity| identity.credential.as_ref()) {
-        put("authenticated_entity", json!({ "id": credential.id }));
+        let id = String::from_utf8_lossy(credential.id_text.as_bytes());
+        put("authenticated_entity", json!({ "id": id }));
     }
     for (name, value) in record.shared.log_fields() {
         put(name, value.as_str().into());

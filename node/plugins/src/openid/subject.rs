@@ -6,12 +6,12 @@ use super::{
     client::Tokens,
     refusal::Refusal,
 };
-use crate::authentication::{AUTHENTICATED_GROUPS, admit_consumer, admit_without_consumer};
+use crate::authentication::{admit_consumer, admit_without_consumer};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError};
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared};
 use uuid::Uuid;
 
 /// What is made of the claims of a client.
@@ -147,7 +147,9 @@ impl Subject {
             None => admit_without_consumer(exchange, credential, identifier),
         }
         if let Some(groups) = &self.groups {
-            exchange.shared.put(AUTHENTICATED_GROUPS, groups.clone());
+            // Kong: they replace those that an earlier script set.
+            exchange.shared.take::<Groups>(Shared::REQUEST_GROUPS);
+            exchange.shared.put(Shared::LOGIN_GROUPS, groups.clone());
         }
         for (name, value) in self.request_headers.iter().chain(&self.response_headers) {
             // The value of `Authorization` is never logged.

@@ -15,11 +15,11 @@ use crate::{
     config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue, header};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Head, Misconfigured, Phases, PluginError, Reply,
-    ReplyBody, Response, Shared, Source,
+    ReplyBody, Response, ScriptValue, Shared, Source,
 };
 use troop_schema::Record;
 
@@ -153,7 +153,11 @@ impl CacheHandler {
         if let Some(found) = &found
             && is_usable(found, &directives, now_ms)
         {
-            return self.reply(found, &key, &request, now_ms).into();
+            let reply = self.reply(found, &key, &request, now_ms);
+            exchange
+                .shared
+                .put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
+            return reply.into();
         }
         // RFC 9111 §5.2.1.7
         if directives.only_if_cached && is_final {
@@ -297,6 +301,23 @@ fn varies_by(
     let with_value = |name: String| (forwarded.header(&response.edited_request(), &name), name);
     let pairs = names.into_iter().map(with_value);
     Some(pairs.map(|(value, name)| (name, value)).collect())
+}
+
+/// Kong: with the body as well. Each script that reads any shared value would pay for a copy of it.
+fn for_scripts(found: Arc<StoredResponse>) -> ScriptValue {
+    ScriptValue::new(move || {
+        let content_type = found.content_type.iter().map(|value| ("content-type", value));
+        let headers = found.headers.iter().map(|(name, value)| (name.as_str(), value));
+        let headers: Map<String, Value> = headers
+            .chain(content_type)
+            .map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value.as_bytes()).into()))
+            .collect();
+        let response = json!({
+            "status": found.status, "headers": headers, "body_len": found.body.len(),
+            "timestamp": found.stored_at_ms / 1_000, "ttl": found.fresh_for_s,
+        });
+        json!({ "res": response, "req": {} })
+    })
 }
 
 /// In seconds.

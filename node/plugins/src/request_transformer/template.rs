@@ -3,7 +3,7 @@
 //! most templates are like that, and Lua would take a microsecond more.
 
 use crate::arguments::Arguments;
-use troop_plugin_api::{Exchange, PluginError, Scripts, Shared, TextScript, UriCapture};
+use troop_plugin_api::{Exchange, PluginError, Scripts, TextScript, UriCapture};
 use uuid::Uuid;
 
 pub(super) struct Template(Vec<Piece>);
@@ -80,7 +80,7 @@ impl Template {
             match piece {
                 Piece::Text(piece) => text.extend_from_slice(piece.as_bytes()),
                 Piece::Value(reference) => text.extend(values.read(reference).unwrap_or_default()),
-                Piece::Shared(_) if !has_shared_values(&values.exchange.shared) => {}
+                Piece::Shared(_) if !values.exchange.shared.has_script_values() => {}
                 Piece::Shared(script) | Piece::Script(script) => text.extend(script(values.exchange)?),
             }
         }
@@ -192,10 +192,6 @@ fn reference(expression: &str) -> Option<Reference> {
         index.bytes().all(|byte| byte.is_ascii_digit()).then_some(index)
     });
     group.map(|name| Reference::Capture(name.to_owned()))
-}
-
-fn has_shared_values(shared: &Shared) -> bool {
-    shared.has_script_state() || shared.get::<String>(Shared::AUTHENTICATED_JWT).is_some()
 }
 
 fn shared(expression: &str) -> Option<&str> {

@@ -7,9 +7,7 @@ use super::{
     ticket::{Login, Ticket, Timeouts},
 };
 use crate::{
-    authentication::{
-        AUTHENTICATED_GROUPS, GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and,
-    },
+    authentication::{GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and},
     clock::now_s,
     config::{Config, wrong},
     form::{Field, FormBody},
@@ -25,7 +23,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use troop_plugin_api::{
     AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
-    Phases, PluginError, Reply, Response, Setup, Shared,
+    Phases, PluginError, Reply, Response, ScriptValue, Setup, Shared,
 };
 use troop_schema::Record;
 use uuid::Uuid;
@@ -184,7 +182,7 @@ impl SessionHandler {
             if let Some(listed) = groups.listed() {
                 exchange.request.set_header(GROUPS_HEADER, listed);
             }
-            exchange.shared.put(AUTHENTICATED_GROUPS, groups);
+            exchange.shared.put(Shared::LOGIN_GROUPS, groups);
         }
         let renewed_s = ticket.renewed_s;
         let is_changed = self.timeouts.refresh(&mut ticket, now_s) || is_new;
@@ -201,6 +199,8 @@ impl SessionHandler {
                 None => exchange.request.remove_header(name),
             }
         }
+        let for_scripts = self.for_scripts(exchange, &ticket, &login);
+        exchange.shared.put(Shared::AUTHENTICATED_SESSION, for_scripts);
         let opened = Opened {
             ticket,
             login,
@@ -208,6 +208,20 @@ impl SessionHandler {
         };
         exchange.shared.put(OPENED, opened);
         Ok(Action::Continue)
+    }
+
+    /// Kong: the data of a session are consumer, credential and groups.
+    fn for_scripts(&self, exchange: &Exchange<'_>, ticket: &Ticket, login: &Login) -> ScriptValue {
+        let consumer = exchange.identity().map(|identity| Arc::clone(&identity.consumer));
+        let (id, audience, login) = (ticket.id, self.audience.clone(), login.clone());
+        ScriptValue::new(move || {
+            let subject = consumer.as_ref().map(|own| {
+                let name = own.username.as_ref().or(own.custom_id.as_ref());
+                String::from_utf8_lossy(name.unwrap_or(&own.id_text).as_bytes())
+            });
+            let data = json!([login.consumer, login.credential, login.groups]);
+            json!({ "id": id, "audience": audience, "subject": subject, "data": data })
+        })
     }
 
     /// Who the client is; `None` if the session was deleted.
@@ -349,12 +363,12 @@ fn as_record(value: serde_json::Value) -> Record {
 }
 
 impl Login {
-    /// `None` for anonymous clients.
+    /// `None` for clients that are anonymous or cannot be told from others.
     fn of(identity: &Identity, shared: &Shared) -> Option<Self> {
-        let groups = shared.get::<Groups>(AUTHENTICATED_GROUPS);
+        let groups = shared.get::<Groups>(Shared::LOGIN_GROUPS);
         Some(Login {
             consumer: identity.consumer.id,
-            credential: identity.credential.as_ref()?.id,
+            credential: Some(identity.credential.as_ref()?.id).filter(|id| !id.is_nil())?,
             groups: groups.map(|groups| groups.names().to_vec()).unwrap_or_default(),
         })
     }

@@ -1,0 +1,171 @@
+//! The values in `kong.ctx.shared` and `ngx.ctx` that scripts share with built-in plugins.
+//!
+//! The gateway has the value that counts. A table gets it when a script asks for the table, and what a script wrote
+//! there goes back when the script has ended. So a table is plain, and a list in it may be changed in place.
+
+use crate::{
+    records::from_json,
+    stage::{Stage, state},
+    state::RequestState,
+};
+use mlua::{Error, IntoLua, Lua, LuaString, Result, Table, UserData, UserDataMethods, Value};
+use serde_json::Value as Json;
+use std::cell::{Cell, RefCell};
+use troop_plugin_api::{Groups, ScriptValue, Shared};
+
+const GROUPS: &str = "authenticated_groups";
+
+/// What the tables got of the gateway's values.
+#[derive(Default)]
+pub(crate) struct Shown {
+    has_token: Cell<bool>,
+    has_session: Cell<bool>,
+    has_cache_hit: Cell<bool>,
+    /// In `kong.ctx.shared`.
+    shared_groups: ShownGroups,
+    /// In `ngx.ctx`.
+    context_groups: ShownGroups,
+}
+
+/// The groups in one table, as far as the gateway knows.
+#[derive(Default)]
+struct ShownGroups(RefCell<Option<Groups>>);
+
+impl ShownGroups {
+    /// Writes `groups` into the table, if they have changed since it got or gave any.
+    fn show(&self, lua: &Lua, table: &Table, groups: Option<&Groups>) -> Result<()> {
+        if self.0.borrow().as_ref() != groups {
+            let list =
+                groups.map(|groups| lua.create_sequence_from(groups.names().iter().map(String::as_str)));
+            table.raw_set(GROUPS, list.transpose()?)?;
+            self.0.replace(groups.cloned());
+        }
+        Ok(())
+    }
+
+    /// The groups in the table, if a script has changed them. Kong: a value that is no table counts as none.
+    fn changed(&self, table: Option<Table>) -> Result<Option<Option<Groups>>> {
+        let Some(table) = table else { return Ok(None) };
+        let groups = match table.raw_get(GROUPS)? {
+            Value::Table(list) => {
+                let names = list
+                    .sequence_values::<LuaString>()
+                    .map(|name| Ok(name?.to_string_lossy()));
+                let names = names.collect::<Result<_>>();
+                Some(Groups::new(names.map_err(|_| {
+                    Error::runtime(format!("{GROUPS} must be a list of strings"))
+                })?))
+            }
+            _ => None,
+        };
+        if *self.0.borrow() == groups {
+            return Ok(None);
+        }
+        self.0.replace(groups.clone());
+        Ok(Some(groups))
+    }
+}
+
+/// `kong.ctx.shared`.
+pub(crate) fn shared_table(lua: &Lua, stage: &dyn Stage) -> Result<Table> {
+    let (state, shared) = (state(stage)?, stage.shared());
+    let (table, shown) = (state.shared(lua)?, &state.shown);
+    if let Some(token) = shared.get::<String>(Shared::AUTHENTICATED_JWT)
+        && !shown.has_token.replace(true)
+    {
+        table.raw_set(Shared::AUTHENTICATED_JWT, token.as_str())?;
+    }
+    if let Some(session) = shared.get::<ScriptValue>(Shared::AUTHENTICATED_SESSION)
+        && !shown.has_session.replace(true)
+    {
+        table.raw_set(
+            Shared::AUTHENTICATED_SESSION,
+            Session(session.to_json()).into_lua(lua)?,
+        )?;
+    }
+    if let Some(hit) = shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT)
+        && !shown.has_cache_hit.replace(true)
+    {
+        table.raw_set(Shared::PROXY_CACHE_HIT, from_json(lua, &hit.to_json())?)?;
+    }
+    shown
+        .shared_groups
+        .show(lua, &table, shared.authenticated_groups())?;
+    Ok(table)
+}
+
+/// `ngx.ctx`; `None` before its first use.
+pub(crate) fn context_table(lua: &Lua, stage: &dyn Stage) -> Result<Option<Table>> {
+    let state = state(stage)?;
+    let table = state.context_table(lua)?;
+    if let Some(table) = &table {
+        let groups = stage.shared().get(Shared::LOGIN_GROUPS);
+        state.shown.context_groups.show(lua, table, groups)?;
+    }
+    Ok(table)
+}
+
+/// Takes over what the script that has just ended wrote for built-in plugins.
+pub(crate) fn collect(lua: &Lua, shared: &mut Shared) -> Result<()> {
+    let state = shared
+        .has_script_state()
+        .then(|| shared.script_state::<RequestState>());
+    let Some(state) = state.flatten() else {
+        return Ok(());
+    };
+    match state.shown.shared_groups.changed(state.shared_if_used(lua)?)? {
+        Some(Some(groups)) => shared.put(Shared::REQUEST_GROUPS, groups),
+        // The script removed those that it saw.
+        Some(None) => {
+            if shared.take::<Groups>(Shared::REQUEST_GROUPS).is_none() {
+                shared.take::<Groups>(Shared::LOGIN_GROUPS);
+            }
+        }
+        None => {}
+    }
+    match state.shown.context_groups.changed(state.context_table(lua)?)? {
+        Some(Some(groups)) => shared.put(Shared::LOGIN_GROUPS, groups),
+        Some(None) => _ = shared.take::<Groups>(Shared::LOGIN_GROUPS),
+        None => {}
+    }
+    Ok(())
+}
+
+impl Shown {
+    /// `kong.ctx.shared` is a new table, which has nothing yet.
+    pub fn reset_shared(&self) {
+        for has_value in [&self.has_token, &self.has_session, &self.has_cache_hit] {
+            has_value.set(false);
+        }
+        self.shared_groups.0.take();
+    }
+
+    /// The same for `ngx.ctx`.
+    pub fn reset_context(&self) {
+        self.context_groups.0.take();
+    }
+}
+
+/// The methods of `resty.session` that read a session.
+struct Session(Json);
+
+impl UserData for Session {
+    fn add_methods<M: UserDataMethods<Self>>(methods: &mut M) {
+        for (method, field) in [
+            ("get_audience", "audience"),
+            ("get_subject", "subject"),
+            ("get_data", "data"),
+        ] {
+            methods.add_method(method, move |lua, session, ()| from_json(lua, &session.0[field]));
+        }
+        methods.add_method("get_property", |lua, session, name: String| {
+            from_json(lua, &session.0[name.as_str()])
+        });
+        methods.add_method("get", |lua, session, key: Value| {
+            match from_json(lua, &session.0["data"])? {
+                Value::Table(data) => data.raw_get::<Value>(key),
+                _ => Ok(Value::Nil),
+            }
+        });
+    }
+}
