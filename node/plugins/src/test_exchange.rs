@@ -393,7 +393,10 @@ struct TestBody {
 
 impl BodySource for TestBody {
     fn read(&mut self) -> LocalBoxFuture<'_, Result<Bytes, BodyError>> {
-        let (body, limit_bytes) = (self.bytes.clone(), self.max_bytes);
+        let (body, limit_bytes) = (
+            self.replaced.as_ref().unwrap_or(&self.bytes).clone(),
+            self.max_bytes,
+        );
         Box::pin(async move {
             if &body[..] == b"without end" {
                 std::future::pending::<()>().await;

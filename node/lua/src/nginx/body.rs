@@ -3,9 +3,10 @@
 use crate::{
     phase::Phase,
     signal::{self, Signal},
-    stage::{on_exchange, state, within},
+    stage::{Stage, on_exchange, state, within},
 };
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use mlua::{Error, Result};
 use std::{future::poll_fn, task::Poll};
 use troop_plugin_api::BodyError;
@@ -35,9 +36,22 @@ pub(crate) async fn read_body() -> Result<()> {
 
 /// The request body, if it was read.
 pub(crate) fn body() -> Result<Option<std::result::Result<Bytes, BodyError>>> {
-    within(Phase::REQUEST, |stage| {
-        Ok(state(stage)?.request_body.borrow().clone())
-    })
+    within(Phase::REQUEST, current_body)
+}
+
+/// The same with the changes that built-in plugins made after a script read it.
+pub(crate) fn current_body(stage: &mut dyn Stage) -> Result<Option<std::result::Result<Bytes, BodyError>>> {
+    let state = state(stage)?;
+    let mut body = state.request_body.borrow_mut();
+    if let Some(Ok(known)) = &mut *body {
+        // All of it is in memory, so there is nothing to wait for.
+        stage.exchange(&mut |exchange| {
+            if let Some(Ok(current)) = exchange.request.body().read().now_or_never() {
+                *known = current;
+            }
+        });
+    }
+    Ok(body.clone())
 }
 
 pub(crate) fn set_body(body: Bytes) -> Result<()> {

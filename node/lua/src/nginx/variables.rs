@@ -1,6 +1,7 @@
 //! `ngx.var`: nginx's variables, as far as they have a meaning here. Unknown ones are `nil`.
 
 use super::{
+    body::current_body,
     client_certificate,
     request::{self, first_header},
 };
@@ -87,7 +88,7 @@ fn value(stage: &mut dyn Stage, name: &str) -> Result<Option<Vec<u8>>> {
             })?;
             Some(line.into_bytes())
         }
-        "request_body" => request_body(stage)?,
+        "request_body" => current_body(stage)?.and_then(|body| Some(body.ok()?.to_vec())),
         "binary_remote_addr" => facts(stage)?.client.ip().map(|address| match address {
             IpAddr::V4(address) => address.octets().to_vec(),
             IpAddr::V6(address) => address.octets().to_vec(),
@@ -99,12 +100,6 @@ fn value(stage: &mut dyn Stage, name: &str) -> Result<Option<Vec<u8>>> {
         }
         _ => None,
     })
-}
-
-fn request_body(stage: &dyn Stage) -> Result<Option<Vec<u8>>> {
-    let state = crate::stage::state(stage)?;
-    let body = state.request_body.borrow();
-    Ok(body.as_ref().and_then(|body| Some(body.as_ref().ok()?.to_vec())))
 }
 
 /// nginx: several values of one header are joined.
