@@ -49,6 +49,7 @@ mod metrics;
 mod new_addresses;
 mod node_certificates;
 mod openid_connect;
+mod plugin_chain;
 mod plugin_records;
 mod plugins;
 mod proxying;

@@ -1,0 +1,232 @@
+//! `proxy-cache` never sends a response to a request that the service could tell from the one it was for.
+
+use super::{Gateway, in_access, oauth2};
+use serde_json::{Value, json};
+use troop_tests::{admin::merged, http_server::HttpServer};
+
+/// Responds with the target and the value of `header`. `more` are headers of the response.
+fn service(header: &'static str, more: &'static [(&'static str, &'static str)]) -> HttpServer {
+    HttpServer::start(move |request| {
+        let headers = [("Content-Type", "text/plain")].iter().chain(more);
+        let body = format!("{} {}", request.target(), request.header(header).unwrap_or("-"));
+        (
+            200,
+            headers
+                .map(|(name, value)| (*name, (*value).to_owned()))
+                .collect(),
+            body,
+        )
+    })
+}
+
+fn cache(changes: Value) -> Value {
+    merged(json!({"strategy": "memory"}), changes)
+}
+
+/// Copies the client's `Name` into `X-User`.
+const NAME_USER: &str = "local name = kong.request.get_header('name')
+    if name then kong.service.request.set_header('X-User', name) end";
+
+#[track_caller]
+fn check(gateway: &Gateway, target: &str, headers: &[(&str, &str)], expected: (&str, &str)) {
+    let response = gateway.get(target, headers).expecting(200);
+    let seen = (response.required_header("X-Cache-Status"), &*response.text());
+    assert_eq!(seen, expected, "{target} {headers:?}");
+}
+
+#[test]
+fn users_of_one_application_have_their_own_responses() {
+    let gateway = Gateway::start();
+    gateway.oauth2_tokens(&["bea", "carl"]);
+    let (plain, varying) = (
+        service("X-Authenticated-Userid", &[]),
+        service("X-Authenticated-Userid", &[("Vary", "X-Authenticated-Userid")]),
+    );
+    for (name, service, config) in [
+        (
+            "configured",
+            &plain,
+            json!({"vary_headers": ["X-Authenticated-Userid"]}),
+        ),
+        ("vary", &varying, json!({})),
+        ("neither", &plain, json!({})),
+    ] {
+        let plugins = json!({"oauth2": oauth2(json!({})), "proxy-cache": cache(config)});
+        gateway.route_to(service.address(), name, &plugins);
+        for (status, user) in [("Miss", "bea"), ("Miss", "carl"), ("Hit", "bea"), ("Hit", "carl")] {
+            let token = format!("Bearer token-of-{user}");
+            check(
+                &gateway,
+                &format!("/{name}"),
+                &[("Authorization", &token)],
+                (status, &format!("/ {user}")),
+            );
+        }
+    }
+}
+
+#[test]
+fn headers_count_whether_a_plugin_sets_them_before_or_after_the_cache() {
+    let gateway = Gateway::start();
+    let (plain, varying) = (service("X-User", &[]), service("X-User", &[("Vary", "X-User")]));
+    for plugin in ["pre-function", "post-function"] {
+        for (name, service, config) in [
+            ("configured", &plain, json!({"vary_headers": ["X-User"]})),
+            ("vary", &varying, json!({})),
+        ] {
+            let name = format!("{plugin}-{name}");
+            let plugins = json!({plugin: in_access(NAME_USER), "proxy-cache": cache(config)});
+            gateway.route_to(service.address(), &name, &plugins);
+            let target = format!("/{name}");
+            for status in ["Miss", "Hit"] {
+                check(&gateway, &target, &[], (status, "/ -"));
+                check(&gateway, &target, &[("Name", "bea")], (status, "/ bea"));
+                check(&gateway, &target, &[("Name", "carl")], (status, "/ carl"));
+            }
+            check(
+                &gateway,
+                &target,
+                &[("Name", "carl"), ("X-User", "bea")],
+                ("Hit", "/ carl"),
+            );
+        }
+    }
+}
+
+#[test]
+fn paths_and_queries_that_plugins_set_count() {
+    let (gateway, service) = (Gateway::start(), service("X-None", &[]));
+    for plugin in ["pre-function", "post-function"] {
+        for (function, start, sent) in [("set_path", "/", "/"), ("set_raw_query", "user=", "/?user=")] {
+            let script =
+                format!("kong.service.request.{function}('{start}' .. kong.request.get_header('name'))");
+            let name = format!("{plugin}-{function}");
+            let plugins = json!({plugin: in_access(&script), "proxy-cache": cache(json!({}))});
+            gateway.route_to(service.address(), &name, &plugins);
+            for (status, user) in [("Miss", "bea"), ("Miss", "carl"), ("Hit", "bea")] {
+                check(
+                    &gateway,
+                    &format!("/{name}"),
+                    &[("Name", user)],
+                    (status, &format!("{sent}{user} -")),
+                );
+            }
+        }
+    }
+    // The query that the plugin made for another user opens nothing.
+    check(
+        &gateway,
+        "/post-function-set_raw_query?user=bea",
+        &[("Name", "carl")],
+        ("Hit", "/?user=carl -"),
+    );
+}
+
+#[test]
+fn a_response_that_varies_by_nothing_is_sent_without_later_plugins() {
+    let (gateway, service) = (Gateway::start(), service("X-None", &[]));
+    let later = in_access("if kong.request.get_header('stop') then kong.response.exit(418) end");
+    gateway.route_to(
+        service.address(),
+        "a",
+        &json!({"post-function": later, "proxy-cache": cache(json!({}))}),
+    );
+    check(&gateway, "/a", &[], ("Miss", "/ -"));
+    check(&gateway, "/a", &[("Stop", "1")], ("Hit", "/ -"));
+}
+
+#[test]
+fn what_the_service_does_not_get_or_reads_otherwise_is_not_stored_for_others() {
+    let (gateway, service) = (Gateway::start(), service("X-Tenant", &[("Vary", "X-Tenant")]));
+    gateway.route_to(service.address(), "a", &json!({"proxy-cache": cache(json!({}))}));
+    check(
+        &gateway,
+        "/a",
+        &[("X-Tenant", "b"), ("Connection", "x-tenant")],
+        ("Miss", "/ -"),
+    );
+    check(&gateway, "/a", &[("X-Tenant", "b")], ("Miss", "/ b"));
+    check(&gateway, "/a", &[("X_Tenant", "c")], ("Miss", "/ -"));
+    check(&gateway, "/a", &[], ("Miss", "/ -"));
+    check(&gateway, "/a?q=1&q=2", &[], ("Miss", "/?q=1&q=2 -"));
+    check(&gateway, "/a?q=2&q=1", &[], ("Miss", "/?q=2&q=1 -"));
+}
+
+#[test]
+fn a_response_may_vary_by_the_address_that_the_gateway_reports() {
+    let gateway = Gateway::with(&[("trusted_ips", "127.0.0.1"), ("real_ip_header", "X-Client")]);
+    let service = service("X-Real-IP", &[("Vary", "X-Real-IP")]);
+    gateway.route_to(service.address(), "a", &json!({"proxy-cache": cache(json!({}))}));
+    for (status, address) in [("Miss", "192.0.2.1"), ("Miss", "192.0.2.2"), ("Hit", "192.0.2.1")] {
+        check(
+            &gateway,
+            "/a",
+            &[("X-Client", address)],
+            (status, &format!("/ {address}")),
+        );
+    }
+}
+
+#[test]
+fn method_and_cache_control_count_as_plugins_left_them() {
+    let (gateway, service) = (
+        Gateway::start(),
+        service("X-None", &[("Cache-Control", "max-age=600")]),
+    );
+    for (name, change, statuses) in [
+        ("post", json!({"http_method": "POST"}), ["Bypass", "Bypass"]),
+        (
+            "added",
+            json!({"append": {"headers": ["Cache-Control:no-store"]}}),
+            ["Bypass", "Bypass"],
+        ),
+        (
+            "removed",
+            json!({"remove": {"headers": ["Cache-Control"]}}),
+            ["Miss", "Hit"],
+        ),
+    ] {
+        let plugins =
+            json!({"request-transformer": change, "proxy-cache": cache(json!({"cache_control": true}))});
+        gateway.route_to(service.address(), name, &plugins);
+        let directive = if name == "removed" {
+            "no-cache"
+        } else {
+            "max-age=600"
+        };
+        for status in statuses {
+            check(
+                &gateway,
+                &format!("/{name}"),
+                &[("Cache-Control", directive)],
+                (status, "/ -"),
+            );
+        }
+    }
+}
+
+#[test]
+fn credentials_that_only_the_service_checks_are_not_shared() {
+    let gateway = Gateway::start();
+    let service = service("Authorization", &[("Cache-Control", "max-age=600")]);
+    let cache = cache(json!({"cache_control": true}));
+    let plugins = json!({"key-auth": {"anonymous": "guest"}, "proxy-cache": cache});
+    gateway.route_to(service.address(), "sent", &plugins);
+    let script = in_access(&NAME_USER.replace("X-User", "Authorization"));
+    gateway.route_to(
+        service.address(),
+        "set",
+        &json!({"pre-function": script, "proxy-cache": cache}),
+    );
+    for (status, user) in [("Miss", "bea"), ("Miss", "carl"), ("Hit", "bea")] {
+        let body = format!("/ {user}");
+        check(&gateway, "/set", &[("Name", user)], (status, &body));
+        check(
+            &gateway,
+            "/sent",
+            &[("Authorization", user), ("apikey", "key-of-ann")],
+            (status, &body),
+        );
+        check(&gateway, "/sent", &[("Authorization", user)], ("Bypass", &body));
+    }
+}
