@@ -3,7 +3,7 @@
 //! All samples of a family are written together, whatever the order in which they were added. Label values
 //! are escaped: some of them come from clients.
 
-use crate::metric::{Kind, Metric};
+use crate::metric::{DEPRECATED, Kind, Metric};
 use std::fmt::{Display, Write as _};
 
 #[derive(Debug, Default)]
@@ -17,6 +17,7 @@ struct Family {
     name: &'static str,
     kind: Kind,
     help: &'static str,
+    /// One line each, without the name of the family.
     samples: String,
 }
 
@@ -60,10 +61,10 @@ impl Exposition {
             return;
         };
         let text = &mut family.samples;
-        // Writing to a String cannot fail.
-        _ = write!(text, "{}{part}", family.name);
+        text.push_str(part);
         let mut before = '{';
         for (label, value) in labels {
+            // Writing to a String cannot fail.
             _ = write!(text, "{before}{label}=\"{}\"", escaped(value));
             before = ',';
         }
@@ -73,17 +74,26 @@ impl Exposition {
         _ = writeln!(text, " {value}");
     }
 
+    /// All families. One that has a deprecated name is written under that name too.
     pub fn finish(self) -> String {
-        let written = |family: Family| {
-            let Family {
-                name,
-                kind,
-                help,
-                samples,
-            } = family;
-            format!("# HELP {name} {help}\n# TYPE {name} {}\n{samples}", kind.as_str())
-        };
-        self.families.into_iter().map(written).collect()
+        let mut text = String::new();
+        for family in &self.families {
+            family.write(family.name, family.help, &mut text);
+            for (name, _) in DEPRECATED.iter().filter(|(_, metric)| metric.name == family.name) {
+                family.write(name, &format!("Deprecated: use {}.", family.name), &mut text);
+            }
+        }
+        text
+    }
+}
+
+impl Family {
+    fn write(&self, name: &str, help: &str, text: &mut String) {
+        _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {}", self.kind.as_str());
+        for sample in self.samples.split_inclusive('\n') {
+            text.push_str(name);
+            text.push_str(sample);
+        }
     }
 }
 
@@ -97,6 +107,18 @@ fn escaped(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_renamed_metric_is_also_written_under_its_deprecated_name() {
+        let mut text = Exposition::default();
+        text.metric(crate::metric::CONFIG_BUILD_SECONDS);
+        text.sample_of("_bucket", &[("le", "1")], 2);
+        let text = text.finish();
+        let expected = "troop_config_build_seconds_bucket{le=\"1\"} 2\n\
+             # HELP troop_plan_build_seconds Deprecated: use troop_config_build_seconds.\n\
+             # TYPE troop_plan_build_seconds histogram\ntroop_plan_build_seconds_bucket{le=\"1\"} 2\n";
+        assert!(text.ends_with(expected), "{text}");
+    }
 
     #[test]
     fn families_stay_together_and_labels_cannot_break_out() {

@@ -153,6 +153,25 @@ metrics! {
     PROXY_CACHE_BYTES: Gauge = "troop_proxy_cache_bytes";
 }
 
+/// Names that a release had, each with the metric that replaces it. Both are exported, so that dashboards and alerts
+/// keep working.
+pub const DEPRECATED: &[(&str, Metric)] = &[
+    ("troop_plan_build_seconds", CONFIG_BUILD_SECONDS),
+    ("troop_peer_connections_idle", UPSTREAM_CONNECTIONS_IDLE),
+    ("troop_peer_connects_total", UPSTREAM_CONNECTS_TOTAL),
+    ("troop_connections_crowded_total", CONNECTIONS_REJECTED_TOTAL),
+    ("troop_tally_counts_told_total", RATE_LIMIT_COUNTS_SENT_TOTAL),
+    (
+        "troop_tally_sheets_undelivered_total",
+        RATE_LIMIT_SYNC_FAILURES_TOTAL,
+    ),
+    (
+        "troop_tally_counts_ignored_total",
+        RATE_LIMIT_COUNTS_IGNORED_TOTAL,
+    ),
+    ("troop_tally_cut_off", RATE_LIMIT_ISOLATED),
+];
+
 const HEAD: &str = "# Metrics
 
 `GET /metrics` on the status listener returns all metrics in Prometheus's text format. So does the Admin API, as in Kong. For scraping and alerts see
@@ -196,6 +215,15 @@ There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge](..
 `troop_raft_quorum`, `troop_served_revision` and `troop_certificate_expiry_timestamp_seconds`.
 ";
 
+const DEPRECATED_HEAD: &str = "
+## Deprecated names
+
+These metrics have the same values as their replacements.
+
+| metric | replacement |
+|---|---|
+";
+
 /// The reference page as Markdown.
 pub fn reference() -> String {
     let mut page = HEAD.to_owned();
@@ -215,7 +243,9 @@ pub fn reference() -> String {
         )
         .expect("invariant: writing to a String cannot fail");
     }
-    page + KONG
+    let deprecated = DEPRECATED.iter();
+    let deprecated = deprecated.map(|(name, metric)| format!("| `{name}` | `{}` |\n", metric.name));
+    page + KONG + DEPRECATED_HEAD + &deprecated.collect::<String>()
 }
 
 #[cfg(test)]
