@@ -1,5 +1,5 @@
 //! The certificate with which the gateway identifies itself to a server: an entity `certificates`.
-//! It is read for each new connection, so that a renewed one is used at once.
+//! It is read for each request, so that a renewed one is used at once.
 
 use rustls::{crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};

@@ -15,7 +15,7 @@ use http::{
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, RootCertStore, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{
     error::Error,
@@ -25,6 +25,7 @@ use std::{
 };
 use thiserror::Error;
 use tokio::time::timeout;
+use troop_runtime::TrustGeneration;
 use uuid::Uuid;
 
 /// Idle connections that are kept. Calls are cached, so few run at the same time.
@@ -85,9 +86,19 @@ pub(crate) struct HttpClient {
 }
 
 struct Idle {
-    server: Server,
+    key: ConnectionKey,
     sender: SendRequest<Full<Bytes>>,
     since: Instant,
+}
+
+/// Connections with equal keys are interchangeable.
+#[derive(PartialEq, Eq)]
+struct ConnectionKey {
+    server: Server,
+    /// `None` without TLS.
+    generation: Option<TrustGeneration>,
+    /// The chain that the server was shown.
+    certificate: Option<Vec<CertificateDer<'static>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,9 +224,9 @@ impl HttpClient {
         request: &Request<Bytes>,
         is_repeated: impl Fn(&hyper::Error) -> bool,
     ) -> Result<Received, HttpError> {
-        let server = Server::of(request.uri())?;
-        if let Some(sender) = self.take_idle(&server) {
-            match self.send_over(server, sender, request).await {
+        let (key, _) = self.connection_key(request).await?;
+        if let Some(sender) = self.take_idle(&key) {
+            match self.send_over(key, sender, request).await {
                 Err(HttpError::Protocol(error)) if is_repeated(&error) => {}
                 result => return result,
             }
@@ -223,10 +234,28 @@ impl HttpClient {
         self.send_over_new(request).await
     }
 
-    async fn send_over_new(&self, request: &Request<Bytes>) -> Result<Received, HttpError> {
+    /// With the client certificate as it is now.
+    async fn connection_key(
+        &self,
+        request: &Request<Bytes>,
+    ) -> Result<(ConnectionKey, Option<CertifiedKey>), HttpError> {
         let server = Server::of(request.uri())?;
+        let certificate = match self.certificate.as_ref().filter(|_| server.tls) {
+            Some(certificate) => Some(certificate.read().await.map_err(HttpError::Connect)?),
+            None => None,
+        };
+        let key = ConnectionKey {
+            generation: server.tls.then(TrustGeneration::current),
+            certificate: certificate.as_ref().map(|own| own.cert.clone()),
+            server,
+        };
+        Ok((key, certificate))
+    }
+
+    async fn send_over_new(&self, request: &Request<Bytes>) -> Result<Received, HttpError> {
+        let (key, certificate) = self.connection_key(request).await?;
         let limit = self.settings.connect_timeout;
-        let stream = timeout(limit, self.connect(&server)).await;
+        let stream = timeout(limit, self.connect(&key.server, certificate)).await;
         let stream = stream.map_err(|_| HttpError::Timeout(limit))?;
         let stream = stream.map_err(HttpError::Connect)?;
         let (sender, connection) = handshake(TokioIo::new(stream))
@@ -234,18 +263,18 @@ impl HttpClient {
             .map_err(HttpError::Protocol)?;
         // Ends when the sender is dropped.
         tokio::spawn(connection);
-        self.send_over(server, sender, request).await
+        self.send_over(key, sender, request).await
     }
 
     async fn send_over(
         &self,
-        server: Server,
+        key: ConnectionKey,
         mut sender: SendRequest<Full<Bytes>>,
         request: &Request<Bytes>,
     ) -> Result<Received, HttpError> {
         sender.ready().await.map_err(HttpError::Protocol)?;
         let mut sent = in_origin_form(request)?;
-        if !server.tls && self.settings.proxies.http.is_some() {
+        if !key.server.tls && self.settings.proxies.http.is_some() {
             // RFC 9112 §3.2.2: proxies need the whole URL.
             *sent.uri_mut() = request.uri().clone();
         }
@@ -256,7 +285,7 @@ impl HttpClient {
             .await;
         let body = match body {
             Ok(body) => {
-                self.keep(server, sender);
+                self.keep(key, sender);
                 Ok(body.to_bytes())
             }
             Err(error) => Err(self.body_error(error)),
@@ -274,7 +303,11 @@ impl HttpClient {
         }
     }
 
-    async fn connect(&self, server: &Server) -> io::Result<Box<dyn ServerStream>> {
+    async fn connect(
+        &self,
+        server: &Server,
+        certificate: Option<CertifiedKey>,
+    ) -> io::Result<Box<dyn ServerStream>> {
         let proxies = &self.settings.proxies;
         let stream = match (&proxies.http, &proxies.https) {
             (Some(proxy), _) if !server.tls => return proxy.connect().await,
@@ -284,29 +317,27 @@ impl HttpClient {
         if !server.tls {
             return Ok(stream);
         }
-        let config = self.own_tls.as_ref();
+        let config = self.own_tls.clone();
         let config = config.unwrap_or_else(|| shared_config(self.settings.verifies));
-        match &self.certificate {
-            Some(certificate) => {
-                let config = with_certificate(config, certificate.read().await?);
-                secure_with(stream, &server.host, &config).await
-            }
-            None => secure_with(stream, &server.host, config).await,
-        }
+        let config = match certificate {
+            Some(certificate) => with_certificate(&config, certificate),
+            None => config,
+        };
+        secure_with(stream, &server.host, &config).await
     }
 
-    fn take_idle(&self, server: &Server) -> Option<SendRequest<Full<Bytes>>> {
+    fn take_idle(&self, key: &ConnectionKey) -> Option<SendRequest<Full<Bytes>>> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         idle.retain(|idle| idle.since.elapsed() < self.settings.idle_time && !idle.sender.is_closed());
-        let at = idle.iter().position(|idle| idle.server == *server)?;
+        let at = idle.iter().position(|idle| idle.key == *key)?;
         Some(idle.swap_remove(at).sender)
     }
 
-    fn keep(&self, server: Server, sender: SendRequest<Full<Bytes>>) {
+    fn keep(&self, key: ConnectionKey, sender: SendRequest<Full<Bytes>>) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < IDLE_MAX && !sender.is_closed() {
             idle.push(Idle {
-                server,
+                key,
                 sender,
                 since: Instant::now(),
             });

@@ -17,7 +17,7 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
-use troop_runtime::{NoVerification, TrustedAuthorities};
+use troop_runtime::{NoVerification, ResumingConfig, TrustedAuthorities};
 
 pub(crate) trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -50,7 +50,7 @@ pub(crate) async fn secure(
     stream: Box<dyn ServerStream>,
     tls: &ServerTls,
 ) -> io::Result<Box<dyn ServerStream>> {
-    secure_with(stream, &tls.name, shared_config(tls.verify)).await
+    secure_with(stream, &tls.name, &shared_config(tls.verify)).await
 }
 
 /// Begins TLS with other settings.
@@ -65,21 +65,25 @@ pub(crate) async fn secure_with(
 }
 
 /// Shared by all connections, so that TLS sessions are resumed.
-static VERIFYING: LazyLock<Arc<ClientConfig>> =
+static VERIFYING: LazyLock<ResumingConfig> =
     LazyLock::new(|| verified_by(TrustedAuthorities(Arc::new(aws_lc_rs::default_provider()))));
 
-static UNVERIFIED: LazyLock<Arc<ClientConfig>> =
+static UNVERIFIED: LazyLock<ResumingConfig> =
     LazyLock::new(|| verified_by(NoVerification(Arc::new(aws_lc_rs::default_provider()))));
 
-fn verified_by(verifier: impl ServerCertVerifier + 'static) -> Arc<ClientConfig> {
+fn verified_by(verifier: impl ServerCertVerifier + 'static) -> ResumingConfig {
     let mut config = ClientConfig::clone(&client_config(RootCertStore::empty()));
     config.dangerous().set_certificate_verifier(Arc::new(verifier));
-    Arc::new(config)
+    ResumingConfig::new(config)
 }
 
 /// Settings that verify servers with the authorities that the node trusts, or not at all.
-pub(crate) fn shared_config(verify: bool) -> &'static Arc<ClientConfig> {
-    if verify { &VERIFYING } else { &UNVERIFIED }
+pub(crate) fn shared_config(verify: bool) -> Arc<ClientConfig> {
+    if verify {
+        VERIFYING.current()
+    } else {
+        UNVERIFIED.current()
+    }
 }
 
 /// Settings that verify servers with these authorities.

@@ -23,6 +23,7 @@ mod shutdown;
 mod signals;
 mod socket;
 mod task_set;
+mod trust_generation;
 mod unix_socket;
 mod verification;
 
@@ -37,6 +38,7 @@ pub use shutdown::Shutdown;
 pub use signals::{Reloads, SignalError, listen_for_rotation, listen_to_signals};
 pub use socket::Socket;
 pub use task_set::TaskSet;
+pub use trust_generation::{ResumingConfig, TrustGeneration};
 pub use unix_socket::{SocketFile, UnixSocketError, bind_unix};
 pub use verification::{
     NoVerification, TrustedAuthorities, read_authorities, system_roots, trust_authorities, trusted_roots,

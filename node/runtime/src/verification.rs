@@ -2,6 +2,7 @@
 //! Without verification the connection is encrypted, but the server is not authenticated. Kong's defaults ask
 //! for that, towards upstreams and towards log collectors.
 
+use crate::trust_generation::TrustGeneration;
 use arc_swap::ArcSwapOption;
 use rustls::{
     CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme,
@@ -31,7 +32,12 @@ static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(system_r
 
 /// Sets the authorities with which plugins verify servers from now on, as PEM text. Without it these are the machine's.
 pub fn trust_authorities(pem: &[u8]) {
-    TRUSTED.store(Some(Arc::new(roots(pem))));
+    let roots = Arc::new(roots(pem));
+    let before = TRUSTED.swap(Some(Arc::clone(&roots)));
+    // SIGHUP reads the files again, and most often means that logs were rotated.
+    if before.is_none_or(|before| before.roots != roots.roots) {
+        TrustGeneration::advance();
+    }
 }
 
 /// The authorities with which plugins verify servers now.

@@ -92,6 +92,11 @@ impl CertifiedKeys {
         self.keys().find(readable).unwrap_or(&self.first)
     }
 
+    pub fn has_same_certificates(&self, other: &CertifiedKeys) -> bool {
+        let own = self.keys().map(|certified| &certified.cert);
+        own.eq(other.keys().map(|certified| &certified.cert))
+    }
+
     fn keys(&self) -> impl Iterator<Item = &Arc<CertifiedKey>> {
         std::iter::once(&self.first).chain(&self.second)
     }

@@ -21,7 +21,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 use thiserror::Error;
-use troop_runtime::{NoVerification, system_roots, trusted_roots};
+use troop_runtime::{NoVerification, ResumingConfig, system_roots, trusted_roots};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 /// Kong: nginx's default; a root, one certificate below it, and the upstream's own.
@@ -48,7 +48,7 @@ pub(crate) enum Authorities {
 /// TLS settings towards upstreams. Pooled connections are keyed by them, so that after a change no request
 /// uses a connection that was verified with the old settings. (Kong goes on using such connections.)
 pub(crate) struct UpstreamTls {
-    config: Arc<ClientConfig>,
+    config: ResumingConfig,
     has_client_certificate: bool,
     verifies: bool,
     verifier: Arc<dyn ServerCertVerifier>,
@@ -87,7 +87,7 @@ impl UpstreamTls {
             None => config.with_no_client_auth(),
         };
         Ok(UpstreamTls {
-            config: Arc::new(config),
+            config: ResumingConfig::new(config),
             has_client_certificate,
             verifies: verify,
             verifier,
@@ -112,12 +112,10 @@ impl UpstreamTls {
         }
         let other = self.other.get_or_init(|| {
             let verifier = Arc::clone(&default.upstream_tls(verify).verifier);
-            let mut config = ClientConfig::clone(&self.config);
+            let mut config = ClientConfig::clone(&self.config.current());
             config.dangerous().set_certificate_verifier(Arc::clone(&verifier));
-            // A resumed session is not verified again.
-            config.resumption = Resumption::default();
             Arc::new(UpstreamTls {
-                config: Arc::new(config),
+                config: ResumingConfig::new(config),
                 has_client_certificate: self.has_client_certificate,
                 verifies: verify,
                 verifier,
@@ -135,10 +133,11 @@ impl UpstreamTls {
         protocol: Option<&[u8]>,
     ) -> Arc<ClientConfig> {
         let certified_keys = certified_keys.filter(|_| !self.has_client_certificate);
+        let current = self.config.current();
         if certified_keys.is_none() && protocol.is_none() {
-            return Arc::clone(&self.config);
+            return current;
         }
-        let mut config = ClientConfig::clone(&self.config);
+        let mut config = ClientConfig::clone(&current);
         if let Some(certified_keys) = certified_keys {
             let certificate = ClientCertificate::Configured(Arc::clone(certified_keys));
             config.client_auth_cert_resolver = Arc::new(certificate);

@@ -22,6 +22,7 @@ use crate::{
 use http::HeaderValue;
 use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Instant};
 use troop_balancer::{ActiveRequest, BackendId, BackendStats, Backends, PickInput, health::Report};
+use troop_runtime::TrustGeneration;
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,
@@ -290,5 +291,6 @@ pub(crate) fn tls_key(
         certified_keys: certified_keys
             .filter(|_| !upstream_tls.has_client_certificate())
             .cloned(),
+        generation: TrustGeneration::current(),
     })
 }

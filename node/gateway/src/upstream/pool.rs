@@ -25,6 +25,7 @@ use std::{
     time::Duration,
 };
 use troop_balancer::ActiveRequest;
+use troop_runtime::TrustGeneration;
 
 /// Connections with equal keys are interchangeable.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -42,6 +43,8 @@ pub(crate) struct TlsKey {
     pub upstream_tls: Arc<UpstreamTls>,
     /// The upstream's client certificate.
     pub certified_keys: Option<Arc<CertifiedKeys>>,
+    /// Stands for the node's own authorities and client certificate, whose files can be replaced.
+    pub generation: TrustGeneration,
 }
 
 impl TlsKey {
@@ -59,7 +62,7 @@ impl TlsKey {
 
 impl PartialEq for TlsKey {
     fn eq(&self, other: &Self) -> bool {
-        self.identity() == other.identity()
+        self.identity() == other.identity() && self.generation == other.generation
     }
 }
 

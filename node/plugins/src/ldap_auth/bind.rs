@@ -15,6 +15,7 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
+use troop_runtime::TrustGeneration;
 
 /// An answer to a bind has a code and a short text.
 const ANSWER_MAX_BYTES: usize = 32 * 1024;
@@ -63,6 +64,7 @@ pub(super) struct Connection {
     received: BytesMut,
     last_id: i32,
     used_at: Instant,
+    generation: TrustGeneration,
 }
 
 impl Directory {
@@ -103,7 +105,9 @@ impl Directory {
 
     fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.retain(|connection| connection.used_at.elapsed() < self.keepalive);
+        idle.retain(|connection| {
+            connection.used_at.elapsed() < self.keepalive && connection.generation.is_current()
+        });
         idle.pop()
     }
 
@@ -114,6 +118,7 @@ impl Directory {
         };
         let from_start = Some(&tls).filter(|_| self.encryption == Encryption::Ldaps);
         let mut connection = Connection {
+            generation: TrustGeneration::current(),
             stream: connect(&self.host, self.port, from_start).await?,
             codec: LdapCodec::new(Some(ANSWER_MAX_BYTES), Some(DEPTH_MAX)),
             received: BytesMut::new(),

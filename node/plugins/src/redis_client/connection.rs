@@ -15,6 +15,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},
 };
+use troop_runtime::TrustGeneration;
 use troop_stdx::Backoff;
 
 /// A server that restarts is found again within this time.
@@ -74,6 +75,7 @@ impl Connection {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut has_failed = false;
         for number in 1_u64.. {
+            let generation = TrustGeneration::current();
             let connecting = timeout(self.server.timeout, self.server.connect());
             match connecting.await.unwrap_or_else(|_| Err(no_answer())) {
                 Ok((connection, driver)) => {
@@ -85,6 +87,7 @@ impl Connection {
                     let is_faulty = self.faulty.wait_for(|(faulty, _)| *faulty >= number);
                     let is_faulty = tokio::select! {
                         () = driver => false,
+                        () = generation.ended(), if self.server.is_verified() => false,
                         // An error means that no client is left.
                         Ok(_) = is_faulty => true,
                     };

@@ -70,6 +70,11 @@ impl RedisServer {
         })
     }
 
+    /// Whether its certificate is verified.
+    pub fn is_verified(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.verify)
+    }
+
     /// For plugins that read what they have stored.
     pub fn with_replies_of(mut self, max_bytes: usize) -> Self {
         self.reply_max_bytes = max_bytes;

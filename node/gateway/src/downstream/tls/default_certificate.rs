@@ -24,6 +24,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 use thiserror::Error;
+use troop_runtime::TrustGeneration;
 use troop_stdx::PemSource;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -39,6 +40,8 @@ pub struct OwnCertificates {
     files: Vec<KeyFiles>,
     provider: Arc<CryptoProvider>,
     current: CurrentKeys,
+    /// Whether services get them, and not clients.
+    is_for_upstreams: bool,
     /// Fingerprint of the files when they were read.
     read: AtomicU64,
     /// Fingerprint at the last look.
@@ -50,12 +53,21 @@ impl OwnCertificates {
         files: &[KeyFiles],
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<Self>, CertificateError> {
+        OwnCertificates::new(files, provider, false)
+    }
+
+    fn new(
+        files: &[KeyFiles],
+        provider: &Arc<CryptoProvider>,
+        is_for_upstreams: bool,
+    ) -> Result<Arc<Self>, CertificateError> {
         // Before the files are read: a change between the two is seen later.
         let found = fingerprint(files).unwrap_or_default();
         Ok(Arc::new(OwnCertificates {
             files: files.to_vec(),
             provider: Arc::clone(provider),
             current: Arc::new(ArcSwap::from_pointee(default_certified_keys(files, provider)?)),
+            is_for_upstreams,
             read: found.into(),
             seen: found.into(),
         }))
@@ -96,7 +108,11 @@ impl OwnCertificates {
         }
         match default_certified_keys(&self.files, &self.provider) {
             Ok(certified_keys) => {
-                self.current.store(Arc::new(certified_keys));
+                let certified_keys = Arc::new(certified_keys);
+                let before = self.current.swap(Arc::clone(&certified_keys));
+                if self.is_for_upstreams && !before.has_same_certificates(&certified_keys) {
+                    TrustGeneration::advance();
+                }
                 tracing::info!("certificates in files were read again");
             }
             Err(error) => tracing::error!(%error, "certificates not read again; keeping those in use"),
@@ -144,7 +160,7 @@ pub(crate) fn upstream_client_certificate(
     files: &KeyFiles,
 ) -> Result<Arc<OwnCertificates>, CertificateError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    OwnCertificates::read(std::slice::from_ref(files), &provider)
+    OwnCertificates::new(std::slice::from_ref(files), &provider, true)
 }
 
 fn read_certified_key(files: &KeyFiles, provider: &CryptoProvider) -> Result<CertifiedKey, CertificateError> {

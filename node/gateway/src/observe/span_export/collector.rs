@@ -26,6 +26,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
+use troop_runtime::TrustGeneration;
 
 /// Timeout for a batch, including the connect.
 const POST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,8 +54,11 @@ pub enum DestinationError {
 #[derive(Clone)]
 pub struct Destination {
     endpoint: Endpoint,
-    tls: Option<Arc<ArcSwap<TlsConnector>>>,
+    tls: Option<Arc<ArcSwap<UpstreamTls>>>,
 }
+
+/// What a collector was verified with.
+type Trust = (TrustGeneration, Arc<UpstreamTls>);
 
 impl Destination {
     /// `authorities` are in PEM; `None` means those that the node trusts.
@@ -64,8 +68,7 @@ impl Destination {
     /// certificate.
     pub fn new(endpoint: Endpoint, authorities: Option<&[u8]>) -> Result<Self, DestinationError> {
         let tls = if endpoint.is_tls() {
-            let connector = connector(endpoint.protocol, Authorities::Trusted)?;
-            Some(Arc::new(ArcSwap::from_pointee(connector)))
+            Some(Arc::new(ArcSwap::from_pointee(verifying(Authorities::Trusted)?)))
         } else {
             None
         };
@@ -76,15 +79,25 @@ impl Destination {
         Ok(destination)
     }
 
-    /// Verifies the collector with these authorities, from the next connection on.
+    /// Verifies the collector with these authorities, from the next batch on.
     ///
     /// # Errors
     /// As for [`Destination::new`]. Then nothing changes.
     pub fn trust(&self, authorities: &[u8]) -> Result<(), DestinationError> {
         let tls = self.tls.as_ref().ok_or(DestinationError::NotTls)?;
         let authorities = Authorities::Own(certificates(authorities)?);
-        tls.store(Arc::new(connector(self.endpoint.protocol, authorities)?));
+        tls.store(Arc::new(verifying(authorities)?));
         Ok(())
+    }
+
+    fn current_trust(&self) -> Option<Trust> {
+        let tls = self.tls.as_ref()?;
+        Some((TrustGeneration::current(), tls.load_full()))
+    }
+
+    fn is_current(&self, (generation, known): &Trust) -> bool {
+        let is_same = |tls: &Arc<ArcSwap<UpstreamTls>>| Arc::ptr_eq(&tls.load(), known);
+        generation.is_current() && self.tls.as_ref().is_some_and(is_same)
     }
 
     async fn connect(&self) -> Result<CollectorConnection, String> {
@@ -97,7 +110,12 @@ impl Destination {
             return self.handshake(stream).await;
         };
         let name = ServerName::try_from(host.clone()).map_err(to_text)?;
-        let connecting = tls.load().connect(name, stream);
+        let inside: &[u8] = match self.endpoint.protocol {
+            OtlpProtocol::Http => b"http/1.1",
+            OtlpProtocol::Grpc => b"h2",
+        };
+        let connector = TlsConnector::from(tls.load().config(None, Some(inside)));
+        let connecting = connector.connect(name, stream);
         let stream = connecting.await.map_err(to_text)?;
         self.handshake(stream).await
     }
@@ -174,17 +192,12 @@ impl Destination {
     }
 }
 
-fn connector(protocol: OtlpProtocol, authorities: Authorities) -> Result<TlsConnector, DestinationError> {
+fn verifying(authorities: Authorities) -> Result<UpstreamTls, rustls::Error> {
     let verification = Verification::Chain {
         authorities,
         depth: ANY_DEPTH,
     };
-    let upstream_tls = UpstreamTls::new(verification, None, None, &Arc::new(aws_lc_rs::default_provider()))?;
-    let inside: &[u8] = match protocol {
-        OtlpProtocol::Http => b"http/1.1",
-        OtlpProtocol::Grpc => b"h2",
-    };
-    Ok(TlsConnector::from(upstream_tls.config(None, Some(inside))))
+    UpstreamTls::new(verification, None, None, &Arc::new(aws_lc_rs::default_provider()))
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, DestinationError> {
@@ -237,6 +250,8 @@ impl CollectorConnection {
 pub(super) struct Collector {
     destination: Destination,
     connection: Option<CollectorConnection>,
+    /// Of the connection; `None` without TLS.
+    trust: Option<Trust>,
 }
 
 impl Collector {
@@ -244,6 +259,7 @@ impl Collector {
         Collector {
             destination,
             connection: None,
+            trust: None,
         }
     }
 
@@ -254,13 +270,20 @@ impl Collector {
     }
 
     async fn send_batch(&mut self, batch: Bytes) -> Result<(), String> {
+        let is_trusted = self
+            .trust
+            .as_ref()
+            .is_none_or(|trust| self.destination.is_current(trust));
         let mut connection = match self
             .connection
             .take()
-            .filter(|connection| !connection.is_closed())
+            .filter(|connection| is_trusted && !connection.is_closed())
         {
             Some(connection) => connection,
-            None => self.destination.connect().await?,
+            None => {
+                self.trust = self.destination.current_trust();
+                self.destination.connect().await?
+            }
         };
         let request = self.destination.request(batch)?;
         let (head, body) = connection.send(request).await.map_err(to_text)?.into_parts();

@@ -13,6 +13,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
+use troop_runtime::TrustGeneration;
 
 pub(super) async fn connect(
     lua: &Lua,
@@ -118,6 +119,7 @@ pub(super) async fn handshake(
     let peer = Peer {
         name: name.unwrap_or(host),
         verified: verify,
+        generation: TrustGeneration::current(),
         client_certificate: certificate.as_ref().map(|own| own.cert.clone()),
     };
     let shaking = async {

@@ -76,7 +76,8 @@ pub(super) async fn take(lua: &Lua, name: &str) -> Option<(Stream, u32)> {
     let mut pools = pools.pools.borrow_mut();
     let idle = &mut pools.get_mut(name)?.idle;
     while let Some(mut connection) = idle.pop_back() {
-        if connection.expires > Instant::now() && is_open(&mut connection.stream) {
+        let is_valid = connection.expires > Instant::now() && !connection.stream.has_old_trust();
+        if is_valid && is_open(&mut connection.stream) {
             return Some((connection.stream, connection.reused));
         }
     }

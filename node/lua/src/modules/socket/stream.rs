@@ -14,6 +14,7 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 use tokio_rustls::client::TlsStream;
+use troop_runtime::TrustGeneration;
 
 /// A failed operation: the text for the script.
 pub(super) type Failed = String;
@@ -36,10 +37,16 @@ pub(super) enum Stream {
 pub(super) struct Peer {
     pub name: String,
     pub verified: bool,
+    pub generation: TrustGeneration,
     pub client_certificate: Option<Vec<CertificateDer<'static>>>,
 }
 
 impl Stream {
+    /// Whether the server was verified with authorities that were replaced since.
+    pub fn has_old_trust(&self) -> bool {
+        matches!(self, Stream::Tls(_, peer) if peer.verified && !peer.generation.is_current())
+    }
+
     fn transport(&self) -> &Transport {
         match self {
             Stream::Plain(transport) => transport,

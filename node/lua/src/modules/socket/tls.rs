@@ -13,24 +13,24 @@ use std::{
     str::FromStr,
     sync::{Arc, LazyLock},
 };
-use troop_runtime::{NoVerification, TrustedAuthorities};
+use troop_runtime::{NoVerification, ResumingConfig, TrustedAuthorities};
 
-static VERIFIED: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+static VERIFIED: LazyLock<ResumingConfig> = LazyLock::new(|| {
     let verifier = TrustedAuthorities(Arc::new(aws_lc_rs::default_provider()));
     let config = builder()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    Arc::new(config)
+    ResumingConfig::new(config)
 });
 
-static UNVERIFIED: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+static UNVERIFIED: LazyLock<ResumingConfig> = LazyLock::new(|| {
     let verifier = NoVerification(Arc::new(aws_lc_rs::default_provider()));
     let config = builder()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    Arc::new(config)
+    ResumingConfig::new(config)
 });
 
 fn builder() -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
@@ -40,11 +40,15 @@ fn builder() -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
 }
 
 pub(super) fn client_config(verify: bool, certificate: Option<Arc<CertifiedKey>>) -> Arc<ClientConfig> {
-    let config = if verify { &*VERIFIED } else { &*UNVERIFIED };
-    let Some(certificate) = certificate else {
-        return Arc::clone(config);
+    let config = if verify {
+        VERIFIED.current()
+    } else {
+        UNVERIFIED.current()
     };
-    let mut config = ClientConfig::clone(config);
+    let Some(certificate) = certificate else {
+        return config;
+    };
+    let mut config = ClientConfig::clone(&config);
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
     // A resumed session would keep the client certificate of the first connection.
     config.resumption = Resumption::disabled();
