@@ -3,8 +3,9 @@
 //! Certificates are part of the configuration: a new one is used from the next handshake on. If there is none
 //! for a name, the node's own is used: from files if configured, else a self-signed one, as in Kong. Session
 //! tickets are encrypted with keys that rotate and that all workers share; a ticket is valid only for the
-//! name it was issued for.
+//! name and the certificate it was issued for.
 
+mod bound_tickets;
 pub(crate) mod default_certificate;
 mod openssl_names;
 mod parameters;
@@ -14,6 +15,7 @@ use crate::{
     downstream::{
         client_hello,
         tls::{
+            bound_tickets::with_bound_tickets,
             default_certificate::{CertificateError, OwnCertificates},
             parameters::TlsParameters,
         },
@@ -158,13 +160,12 @@ impl TlsAcceptor {
         } else {
             &pair.with_sni
         };
-        let stream = if options.without_resumption {
-            let config = parameters::without_tickets(acceptor.config());
-            tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(stream)
+        let config = if options.without_resumption {
+            Arc::new(parameters::without_tickets(acceptor.config()))
         } else {
-            acceptor.accept(stream)
+            with_bound_tickets(acceptor.config())
         };
-        let stream = stream.await?;
+        let stream = tokio_rustls::TlsAcceptor::from(config).accept(stream).await?;
         let (_, session) = stream.get_ref();
         let suite = session.negotiated_cipher_suite().map(|suite| suite.suite());
         let info = TlsInfo {

@@ -179,6 +179,28 @@ async fn a_session_is_resumed_only_with_the_same_sni() {
     harness.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_is_resumed_only_while_its_certificate_is_served() {
+    let (harness, address) = harness(TlsOptions::default()).await;
+    let origin = Origin::start("a").await;
+    harness.route_to("/", &origin, json!({})).await;
+    let record = || {
+        let pair = pair("a", &PKCS_ECDSA_P256_SHA256);
+        json!({"cert": pair.certificate, "key": pair.key})
+    };
+    let id = harness.insert("certificates", record()).await;
+    sni_for(&harness, "a.test", id).await;
+    for options in [TlsClientOptions::default(), TlsClientOptions::older()] {
+        assert!(!is_resumed(address, "a.test", &options).await);
+        harness.insert("certificates", record()).await;
+        assert!(is_resumed(address, "a.test", &options).await);
+        harness.update("certificates", id, record()).await;
+        assert!(!is_resumed(address, "a.test", &options).await);
+        assert!(is_resumed(address, "a.test", &options).await);
+    }
+    harness.close().await;
+}
+
 /// Whether the session was resumed. Sends a request, so that the client receives new tickets.
 async fn is_resumed(address: SocketAddr, name: &str, options: &TlsClientOptions) -> bool {
     let connection = connect(address, name, options.clone()).await;

@@ -1,0 +1,68 @@
+//! Session tickets that are valid only while the name has the certificate with which the session began.
+//!
+//! A resumed handshake shows no certificate, so clients would not see a replaced one for hours. The library tells
+//! a ticketer nothing about its handshake, but selects the certificate before it reads a ticket. So each handshake
+//! has one object that does both.
+
+use rustls::{
+    ServerConfig,
+    server::{ClientHello, ProducesTickets, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use std::sync::{Arc, OnceLock};
+
+/// A certificate ends with its signature, so its end tells it from others without hashing.
+const MARK_BYTES: usize = 32;
+
+/// For one handshake.
+pub(super) fn with_bound_tickets(config: &Arc<ServerConfig>) -> Arc<ServerConfig> {
+    if !config.ticketer.enabled() {
+        return Arc::clone(config);
+    }
+    let mut config = ServerConfig::clone(config);
+    let bound = Arc::new(BoundTickets {
+        resolver: config.cert_resolver,
+        tickets: config.ticketer,
+        selected: OnceLock::new(),
+    });
+    config.cert_resolver = Arc::clone(&bound) as Arc<dyn ResolvesServerCert>;
+    config.ticketer = bound;
+    Arc::new(config)
+}
+
+#[derive(Debug)]
+struct BoundTickets {
+    resolver: Arc<dyn ResolvesServerCert>,
+    tickets: Arc<dyn ProducesTickets>,
+    selected: OnceLock<[u8; MARK_BYTES]>,
+}
+
+impl ResolvesServerCert for BoundTickets {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let certified = self.resolver.resolve(hello)?;
+        if let Some(mark) = certified.cert.first().and_then(|own| own.last_chunk()) {
+            self.selected.get_or_init(|| *mark);
+        }
+        Some(certified)
+    }
+}
+
+impl ProducesTickets for BoundTickets {
+    fn enabled(&self) -> bool {
+        true
+    }
+
+    fn lifetime(&self) -> u32 {
+        self.tickets.lifetime()
+    }
+
+    fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
+        self.tickets
+            .encrypt(&[&self.selected.get()?[..], session].concat())
+    }
+
+    fn decrypt(&self, ticket: &[u8]) -> Option<Vec<u8>> {
+        let marked = self.tickets.decrypt(ticket)?;
+        marked.strip_prefix(self.selected.get()?).map(<[u8]>::to_vec)
+    }
+}
