@@ -46,6 +46,10 @@ impl AdminNode {
         })
     }
 
+    pub fn config_warnings(&self) -> Vec<String> {
+        self.metrics.gateway.warnings()
+    }
+
     pub fn certificate_warning(&self) -> Option<String> {
         self.metrics.certificates.warning_of_node()
     }

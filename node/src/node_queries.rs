@@ -49,6 +49,7 @@ impl QueryHandler for NodeQueries {
             .map(|(plugin, error)| {
                 format!("the latest version of the uploaded plugin '{plugin}' cannot be used here: {error}")
             })
+            .chain(self.node_info.config_warnings())
             .chain(self.backups.warning())
             .chain(self.encryption.warning())
             .chain(self.node_info.certificate_warning())

@@ -13,6 +13,7 @@ pub(crate) mod plugins;
 pub(crate) mod recorder;
 pub(crate) mod stream_routes;
 mod tls_clients;
+mod unusable;
 mod vaults;
 pub(crate) mod watcher;
 
@@ -24,9 +25,10 @@ use crate::{
         plugins::PluginInstances,
         stream_routes::StreamRoutes,
         tls_clients::UpstreamTlsCache,
+        unusable::UnusableRecords,
         vaults::Vaults,
     },
-    records::{PluginRecord, ServiceRecord, UpstreamRecord},
+    records::{KeyRecord, PluginRecord, ServiceRecord, UpstreamRecord},
 };
 use imbl::{HashMap, OrdMap, OrdSet};
 use std::sync::Arc;
@@ -47,6 +49,7 @@ pub(crate) struct CompiledConfig {
     pub certificates: Certificates,
     /// Routes for TCP, TLS passthrough and UDP.
     pub streams: StreamRoutes,
+    pub unusable: UnusableRecords,
     services: HashMap<Uuid, Arc<Service>>,
     /// All routes, including those that cannot be matched now.
     routes: HashMap<Uuid, Arc<RouteEntry>>,
@@ -63,6 +66,8 @@ pub(crate) struct CompiledConfig {
     tls_services: HashMap<Uuid, Arc<ServiceRecord>>,
     /// Plugins whose configuration contains vault references.
     vault_dependents: HashMap<Uuid, Arc<PluginRecord>>,
+    /// Keys with vault references. Only scripts use keys; they are here to be reported.
+    keys: HashMap<Uuid, Arc<KeyRecord>>,
     /// Instances of plugins whose code can change.
     code_dependents: HashMap<Uuid, Arc<PluginRecord>>,
 }

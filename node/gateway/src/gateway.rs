@@ -1,6 +1,7 @@
 //! Starts, drains and stops the data plane of one node, and gives access to its status.
 
 mod served_certificates;
+mod warnings;
 
 use crate::{
     balancing::{
@@ -462,7 +463,7 @@ fn set_up(
     let plugin_registry = plugin_registry
         .with_flavor(options.router_flavor)
         .with_client_keys(client_keys)
-        .with_vault_prefix(options.vault_env_prefix.as_deref());
+        .with_vaults(options.vault_env_prefix.as_deref(), options.has_env_vault);
     let config_watcher = ConfigWatcher::new(
         (plugins, plugin_registry),
         store,

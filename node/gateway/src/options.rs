@@ -64,6 +64,8 @@ pub struct GatewayOptions {
     pub tracing: Option<Tracing>,
     /// Beginning of the environment variables that references to the vault `env` mean.
     pub vault_env_prefix: Option<String>,
+    /// Whether references are resolved at all.
+    pub has_env_vault: bool,
     /// Limits that are not Kong settings.
     pub limits: Limits,
 }
@@ -320,6 +322,7 @@ impl Default for GatewayOptions {
             session_log_format: SessionFormat::default(),
             tracing: None,
             vault_env_prefix: None,
+            has_env_vault: true,
             limits: Limits::default(),
         }
     }

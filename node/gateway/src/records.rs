@@ -9,7 +9,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
 use troop_balancer::TargetError;
 use troop_expression::ExpressionError;
-use troop_plugin_api::Misconfigured;
 use troop_router::RouteError;
 use troop_schema::Record;
 use uuid::Uuid;
@@ -87,6 +86,7 @@ pub(crate) struct EndpointRecord {
 pub(crate) struct PluginRecord {
     pub id: Uuid,
     pub name: String,
+    pub instance_name: Option<String>,
     pub enabled: bool,
     pub config: Option<Record>,
     pub protocols: Option<Vec<String>>,
@@ -201,6 +201,27 @@ impl CertificateRecord {
     }
 }
 
+/// A key for tokens. Must not be logged.
+#[derive(Deserialize)]
+pub(crate) struct KeyRecord {
+    pub id: Uuid,
+    jwk: Option<String>,
+    pem: Option<BTreeMap<String, Option<String>>>,
+}
+
+impl KeyRecord {
+    /// Paths and texts of the fields that may be vault references.
+    pub fn texts(&self) -> impl Iterator<Item = (String, &str)> {
+        let pem = self.pem.iter().flatten();
+        let pem = pem.filter_map(|(name, text)| Some((format!("pem.{name}"), text.as_deref()?)));
+        self.jwk
+            .as_deref()
+            .map(|jwk| ("jwk".to_owned(), jwk))
+            .into_iter()
+            .chain(pem)
+    }
+}
+
 #[derive(Debug, Deserialize)]
 pub(crate) struct AuthorityRecord {
     pub id: Uuid,
@@ -237,15 +258,9 @@ pub(crate) enum CompileError {
     Expression(#[from] ExpressionError),
     #[error(transparent)]
     Target(#[from] TargetError),
-    /// The plugin is not part of this node.
-    #[error("plugin '{0}' is in use but not enabled")]
-    UnknownPlugin(String),
-    #[error("plugin '{plugin}': {source}")]
-    Misconfigured {
-        plugin: &'static str,
-        #[source]
-        source: Misconfigured,
-    },
+    /// Unlike after the other errors, the record took the place of its previous version. The log has the reason.
+    #[error("the record cannot be used on this node")]
+    Unusable,
     #[error(transparent)]
     Certificate(#[from] CertifiedKeyError),
     #[error("TLS towards upstreams: {0}")]
@@ -258,11 +273,12 @@ pub(crate) enum CompileError {
 }
 
 /// The entities that the compiled configuration consists of.
-pub(crate) const CONFIG_ENTITIES: [&str; 9] = [
+pub(crate) const CONFIG_ENTITIES: [&str; 10] = [
     "vaults",
     "certificates",
     "snis",
     "ca_certificates",
+    "keys",
     "services",
     "routes",
     "plugins",

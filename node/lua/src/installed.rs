@@ -32,7 +32,9 @@ use std::{
     sync::Arc,
 };
 use thiserror::Error;
-use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Plugin, PluginFiles, PluginLoader, Setup};
+use troop_plugin_api::{
+    AdminEndpoints, Handler, Misconfigured, Phases, Plugin, PluginFiles, PluginLoader, Setup,
+};
 use troop_schema::PluginSchema;
 use uuid::Uuid;
 use worker::Installation;
@@ -244,6 +246,10 @@ impl Plugin for InstalledPlugin {
 
     fn version(&self) -> &'static str {
         self.facts.version
+    }
+
+    fn only_observes(&self) -> bool {
+        self.facts.phases == Phases::LOG
     }
 
     fn schema(&self) -> PluginSchema {

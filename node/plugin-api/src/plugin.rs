@@ -56,6 +56,12 @@ pub trait Plugin: Send + Sync {
     /// The schema of its configuration.
     fn schema(&self) -> PluginSchema;
 
+    /// Whether it only reports requests, as logs, metrics or traces. An instance that cannot be configured then
+    /// reports nothing; one of any other plugin fails its requests.
+    fn only_observes(&self) -> bool {
+        false
+    }
+
     /// Writes the metrics that its instances collected on this node.
     fn report(&self, _node: &Node, _out: &mut Exposition) {}
 
@@ -90,7 +96,7 @@ pub trait Plugin: Send + Sync {
     /// Makes a handler for one instance. The configuration is parsed here, once.
     ///
     /// # Errors
-    /// [`Misconfigured`] names the field.
+    /// [`Misconfigured`] names the field. Requests of the instance then fail, see [`Plugin::only_observes`].
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured>;
 }
 

@@ -72,6 +72,10 @@ impl<S: Sink> Plugin for LogPlugin<S> {
         self.priority
     }
 
+    fn only_observes(&self) -> bool {
+        true
+    }
+
     fn schema(&self) -> PluginSchema {
         (self.schema)(&self.scripts)
     }

@@ -36,6 +36,10 @@ impl Plugin for OpenTelemetry {
         14
     }
 
+    fn only_observes(&self) -> bool {
+        true
+    }
+
     fn schema(&self) -> PluginSchema {
         schema()
     }

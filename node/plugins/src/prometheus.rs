@@ -31,6 +31,10 @@ impl Plugin for Prometheus {
         13
     }
 
+    fn only_observes(&self) -> bool {
+        true
+    }
+
     fn schema(&self) -> PluginSchema {
         schema()
     }

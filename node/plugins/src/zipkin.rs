@@ -28,6 +28,10 @@ impl Plugin for Zipkin {
         100_000
     }
 
+    fn only_observes(&self) -> bool {
+        true
+    }
+
     fn schema(&self) -> PluginSchema {
         schema()
     }

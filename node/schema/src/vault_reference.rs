@@ -9,7 +9,7 @@
 
 use crate::{
     entity::Entity,
-    field::{Field, Kind, Shape},
+    field::{Field, Kind},
     layers::Layers,
     plugin::PluginSchema,
     record::Record,
@@ -126,40 +126,84 @@ fn literal(field: &Field, value: &Value, path: &str, found: &mut Vec<String>) {
     }
 }
 
+/// Gets the path of a field and the reference in it, and returns the value.
+type Fetch<'f, E> = dyn FnMut(&str, &str) -> Result<String, E> + 'f;
+
 impl PluginSchema {
-    /// Replaces every reference in a configuration by the result of `fetch`.
-    pub fn dereference(&self, config: &mut Record, fetch: &mut dyn FnMut(&str) -> Value) {
-        record(self.config(), config, &mut |value| {
-            if let Value::String(text) = &*value
-                && is_vault_reference(value)
-            {
-                *value = fetch(text);
-            }
-        });
+    /// Replaces every reference in a configuration by its value. Paths begin with `config.`.
+    ///
+    /// # Errors
+    /// Those of `fetch`, for all references without a value. Then the configuration must not be used.
+    pub fn dereference<E>(&self, config: &mut Record, fetch: &mut Fetch<'_, E>) -> Result<(), Vec<E>> {
+        dereference(Layers::plain(self.config()), config, "config.", fetch)
     }
 }
 
-fn record(shape: &Shape, values: &mut Record, visit: &mut dyn FnMut(&mut Value)) {
-    let layers = Layers::plain(shape);
+impl Entity {
+    /// As [`PluginSchema::dereference`], for a record of this entity.
+    ///
+    /// # Errors
+    /// Those of `fetch`.
+    pub fn dereference<E>(&self, record: &mut Record, fetch: &mut Fetch<'_, E>) -> Result<(), Vec<E>> {
+        dereference(Layers::plain(self.shape()), record, "", fetch)
+    }
+}
+
+fn dereference<E>(
+    layers: Layers<'_>,
+    values: &mut Record,
+    parent_path: &str,
+    fetch: &mut Fetch<'_, E>,
+) -> Result<(), Vec<E>> {
+    let mut errors = Vec::new();
+    record(layers, values, parent_path, &mut |path, value| match fetch(
+        path,
+        value.as_str().unwrap_or_default(),
+    ) {
+        Ok(found) => *value = found.into(),
+        Err(error) => errors.push(error),
+    });
+    if errors.is_empty() { Ok(()) } else { Err(errors) }
+}
+
+/// Gets each reference with its path.
+type Visit<'v> = dyn FnMut(&str, &mut Value) + 'v;
+
+fn record(layers: Layers<'_>, values: &mut Record, parent_path: &str, visit: &mut Visit<'_>) {
     for (name, value) in values.iter_mut() {
-        if let Some(field) = layers.field(name) {
-            walk(field, value, visit);
+        if let Some(field) = layers.field(name).filter(|_| holds_reference(value)) {
+            walk(field, value, &format!("{parent_path}{name}"), visit);
         }
     }
 }
 
-fn walk(field: &Field, value: &mut Value, visit: &mut dyn FnMut(&mut Value)) {
-    if field.referenceable {
-        visit(value);
+/// Saves making the paths of all other fields.
+fn holds_reference(value: &Value) -> bool {
+    match value {
+        Value::Array(list) => list.iter().any(holds_reference),
+        Value::Object(map) => map.values().any(holds_reference),
+        other => is_vault_reference(other),
+    }
+}
+
+fn walk(field: &Field, value: &mut Value, path: &str, visit: &mut Visit<'_>) {
+    if field.referenceable && is_vault_reference(value) {
+        return visit(path, value);
     }
     match (&field.kind, value) {
         (Kind::Array(elements) | Kind::Set(elements), Value::Array(list)) => {
-            list.iter_mut().for_each(|inner| walk(elements, inner, visit));
+            for (at, inner) in list.iter_mut().enumerate() {
+                walk(elements, inner, &format!("{path}.{at}"), visit);
+            }
         }
         (Kind::Map(_, values), Value::Object(map)) => {
-            map.values_mut().for_each(|inner| walk(values, inner, visit))
+            for (name, inner) in map.iter_mut() {
+                walk(values, inner, &format!("{path}.{name}"), visit);
+            }
         }
-        (Kind::Record(shape), Value::Object(inner)) => record(shape, inner, visit),
+        (Kind::Record(shape), Value::Object(inner)) => {
+            record(Layers::plain(shape), inner, &format!("{path}."), visit);
+        }
         _ => {}
     }
 }
@@ -227,10 +271,18 @@ mod tests {
             "key": reference, "text": reference, "list": ["a", reference], "map": {"m": reference}, "inner": {"key": reference},
         });
         let mut config = config.as_object().cloned().unwrap();
-        plugin.dereference(&mut config, &mut |text| {
+        let missing = plugin.dereference(&mut config, &mut |path, _| Err(path.to_owned()));
+        let mut paths = missing.unwrap_err();
+        paths.sort();
+        assert_eq!(
+            paths,
+            ["config.inner.key", "config.key", "config.list.1", "config.map.m"]
+        );
+        let found = plugin.dereference::<()>(&mut config, &mut |_, text| {
             assert_eq!(text, reference);
-            json!("found")
+            Ok("found".to_owned())
         });
+        assert_eq!(found, Ok(()));
         let wanted = json!({
             "key": "found", "text": reference, "list": ["a", "found"], "map": {"m": "found"}, "inner": {"key": "found"},
         });

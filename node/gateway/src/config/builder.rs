@@ -14,10 +14,12 @@ use crate::{
         plugins::{PluginInstance, PluginRegistry},
         stream_routes::StreamEntry,
         tls_clients::UpstreamTlsKey,
+        unusable::listed,
+        vaults::is_reference,
     },
     records::{
-        AuthorityRecord, CertificateRecord, CompileError, PluginRecord, RouteRecord, ServiceRecord,
-        TargetRecord, UpstreamRecord,
+        AuthorityRecord, CertificateRecord, CompileError, KeyRecord, PluginRecord, RouteRecord,
+        ServiceRecord, TargetRecord, UpstreamRecord,
     },
 };
 use serde::de::DeserializeOwned;
@@ -47,7 +49,7 @@ fn may_hold_vault_reference(bytes: &[u8]) -> bool {
 impl ConfigBuilder {
     /// Starts from the current configuration, or from [`CompiledConfig::default`] to build a whole one.
     pub fn new(mut config: CompiledConfig, plugin_registry: Arc<PluginRegistry>) -> Self {
-        config.vaults.env_prefix = plugin_registry.vault_prefix().cloned();
+        config.vaults.settings = plugin_registry.vault_settings().clone();
         ConfigBuilder {
             config,
             plugin_registry,
@@ -61,9 +63,10 @@ impl ConfigBuilder {
     /// Applies a written record. `false` for an entity that is not part of the configuration.
     pub fn put(&mut self, schema: &str, bytes: &[u8]) -> Result<bool, CompileError> {
         match schema {
-            "certificates" => self.put_certificate(read(bytes)?)?,
+            "certificates" => self.put_certificate(&Arc::new(read(bytes)?))?,
             "snis" => self.config.certificates.put_sni(read(bytes)?),
             "ca_certificates" => self.put_authority(read(bytes)?)?,
+            "keys" => self.put_key(&Arc::new(read(bytes)?)),
             "services" => self.put_service_record(read(bytes)?)?,
             "routes" => self.put_route(bytes)?,
             "plugins" => self.put_plugin(bytes)?,
@@ -83,11 +86,16 @@ impl ConfigBuilder {
         match schema {
             "certificates" => {
                 self.config.certificates.remove(id);
+                self.config.unusable.set("certificates", id, None);
                 self.changed_certificates.insert(id);
             }
             "ca_certificates" => {
                 self.config.upstream_tls.remove_authority(id);
                 self.changed_certificates.insert(id);
+            }
+            "keys" => {
+                self.config.keys.remove(&id);
+                self.config.unusable.set("keys", id, None);
             }
             "snis" => self.config.certificates.remove_sni(id),
             "services" => {
@@ -134,12 +142,34 @@ impl ConfigBuilder {
         (self.config, rebuilt)
     }
 
-    fn put_certificate(&mut self, record: CertificateRecord) -> Result<(), CompileError> {
-        let CompiledConfig {
-            certificates, vaults, ..
-        } = &mut self.config;
-        self.changed_certificates.insert(record.id);
-        Ok(certificates.put(record, vaults, self.plugin_registry.provider())?)
+    fn put_certificate(&mut self, record: &Arc<CertificateRecord>) -> Result<(), CompileError> {
+        let (config, id) = (&mut self.config, record.id);
+        self.changed_certificates.insert(id);
+        let put = config
+            .certificates
+            .put(record, &config.vaults, self.plugin_registry.provider());
+        let problem = put.err().map(|reason| {
+            format!("certificate {id} fails handshakes for its names, and requests that need it: {reason}")
+        });
+        config.unusable.set("certificates", id, problem.as_deref());
+        problem.map_or(Ok(()), |_| Err(CompileError::Unusable))
+    }
+
+    fn put_key(&mut self, record: &Arc<KeyRecord>) {
+        let (config, id) = (&mut self.config, record.id);
+        let references: Vec<_> = record.texts().filter(|(_, text)| is_reference(text)).collect();
+        let unresolved: Vec<_> = references
+            .iter()
+            .filter_map(|(field, text)| config.vaults.resolve(field, text).err())
+            .collect();
+        let problem = (!unresolved.is_empty())
+            .then(|| format!("key {id} cannot be read by plugins: {}", listed(&unresolved)));
+        config.unusable.set("keys", id, problem.as_deref());
+        if references.is_empty() {
+            config.keys.remove(&id);
+        } else {
+            config.keys.insert(id, Arc::clone(record));
+        }
     }
 
     fn put_authority(&mut self, record: AuthorityRecord) -> Result<(), CompileError> {
@@ -296,23 +326,26 @@ impl ConfigBuilder {
         } else {
             self.config.code_dependents.insert(record.id, Arc::clone(&record));
         }
-        let instance = self.plugin_registry.compile(&record, &self.config.vaults)?;
+        let instance = self.plugin_registry.compile(&record, &self.config.vaults);
+        let is_usable = instance
+            .as_ref()
+            .is_none_or(|instance| instance.unusable.is_none());
         self.set_plugin_instance(record.id, instance);
-        Ok(())
+        is_usable.then_some(()).ok_or(CompileError::Unusable)
     }
 
-    /// Recompiles the instances of a plugin whose code changed. What cannot be recompiled stays as it was.
+    /// Recompiles the instances of a plugin whose code changed.
     pub fn replace_plugin(&mut self, name: &str) {
         let instances = self.config.code_dependents.clone();
-        self.recompile(
-            instances.values().filter(|record| record.name == name),
-            "plugin instance does not work with the new code; it continues with the former one",
-        );
+        self.recompile(instances.values().filter(|record| record.name == name));
     }
 
     /// Adds an instance for HTTP requests, stream sessions or both, and removes it where it no longer
     /// applies.
     fn set_plugin_instance(&mut self, id: Uuid, instance: Option<PluginInstance>) {
+        let unusable = instance.as_ref().and_then(|instance| instance.unusable.as_ref());
+        let problem = unusable.map(|unusable| &*unusable.problem);
+        self.config.unusable.set("plugins", id, problem);
         let for_requests = instance.as_ref().filter(|instance| instance.subsystems.requests);
         match for_requests {
             Some(instance) => self.config.instances.put(instance.clone()),
@@ -324,26 +357,23 @@ impl ConfigBuilder {
         }
     }
 
-    /// Recompiles the plugins with vault references. What cannot be recompiled stays as it was.
+    /// Recompiles all that has vault references.
     fn reload_vault_references(&mut self) {
-        let CompiledConfig {
-            certificates, vaults, ..
-        } = &mut self.config;
-        let reloaded = certificates.reload_vault_references(vaults, self.plugin_registry.provider());
-        self.changed_certificates.extend(reloaded);
+        for record in self.config.certificates.vault_dependents.clone().values() {
+            // A problem is noted and logged there.
+            let _ = self.put_certificate(record);
+        }
+        for record in self.config.keys.clone().values() {
+            self.put_key(record);
+        }
         let dependents = self.config.vault_dependents.clone();
-        self.recompile(
-            dependents.values(),
-            "plugin cannot be compiled after a vault change; keeping its previous configuration",
-        );
+        self.recompile(dependents.values());
     }
 
-    fn recompile<'r>(&mut self, records: impl Iterator<Item = &'r Arc<PluginRecord>>, failure: &'static str) {
+    fn recompile<'r>(&mut self, records: impl Iterator<Item = &'r Arc<PluginRecord>>) {
         for record in records {
-            match self.plugin_registry.compile(record, &self.config.vaults) {
-                Ok(instance) => self.set_plugin_instance(record.id, instance),
-                Err(error) => tracing::error!(plugin = %record.id, %error, "{failure}"),
-            }
+            let instance = self.plugin_registry.compile(record, &self.config.vaults);
+            self.set_plugin_instance(record.id, instance);
         }
     }
 
@@ -402,8 +432,7 @@ impl ConfigBuilder {
         targets.sort_by(|one, other| one.by_age(other));
         let certified_keys = record
             .client_certificate
-            .and_then(|certificate| self.config.certificates.certified_keys(certificate.id))
-            .cloned();
+            .map(|certificate| self.config.certificates.certified_keys(certificate.id));
         let before = self
             .config
             .upstreams

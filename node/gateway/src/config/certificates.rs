@@ -4,14 +4,13 @@
 //! compared byte by byte; a client that does not send lower case gets the default certificate.
 
 use crate::{
-    config::vaults::Vaults,
+    config::vaults::{Vaults, is_reference},
     records::{CertificateRecord, SniRecord},
-    tls::certified_keys::{CertifiedKeyError, CertifiedKeys, certified_key},
+    tls::certified_keys::{CertifiedKeys, certified_key},
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{ops::Range, sync::Arc};
-use troop_schema::VaultReference;
 use uuid::Uuid;
 
 /// The SNI of the default certificate.
@@ -25,27 +24,31 @@ pub(crate) struct Certificates {
     /// Name by SNI id.
     snis: HashMap<Uuid, Arc<str>>,
     /// Certificates with vault references.
-    vault_dependents: HashMap<Uuid, Arc<CertificateRecord>>,
+    pub vault_dependents: HashMap<Uuid, Arc<CertificateRecord>>,
 }
 
 impl Certificates {
-    /// Adds or replaces a certificate. On an error the previous version stays.
+    /// Adds or replaces a certificate. After an error, which has no secret, it is there but unusable.
     pub fn put(
         &mut self,
-        record: CertificateRecord,
+        record: &Arc<CertificateRecord>,
         vaults: &Vaults,
         provider: &CryptoProvider,
-    ) -> Result<(), CertifiedKeyError> {
+    ) -> Result<(), String> {
         let id = record.id;
-        let compiled = compile_keys(&record, vaults, provider);
+        let compiled = compile_keys(record, vaults, provider);
         // Also a certificate that cannot be compiled now: the vault that it needs may be created later.
         if record.texts().any(is_reference) {
-            self.vault_dependents.insert(id, Arc::new(record));
+            self.vault_dependents.insert(id, Arc::clone(record));
         } else {
             self.vault_dependents.remove(&id);
         }
-        self.keys.insert(id, Arc::new(compiled?));
-        Ok(())
+        let (keys, result) = match compiled {
+            Ok(keys) => (keys, Ok(())),
+            Err(reason) => (CertifiedKeys::UNUSABLE, Err(reason)),
+        };
+        self.keys.insert(id, Arc::new(keys));
+        result
     }
 
     pub fn remove(&mut self, id: Uuid) {
@@ -70,20 +73,6 @@ impl Certificates {
         }
     }
 
-    /// Resolves vault references again. Returns the ids of the certificates that contain any.
-    pub fn reload_vault_references(&mut self, vaults: &Vaults, provider: &CryptoProvider) -> Vec<Uuid> {
-        let referring = self.vault_dependents.clone();
-        for (id, record) in &referring {
-            match compile_keys(record, vaults, provider) {
-                Ok(certified_keys) => _ = self.keys.insert(*id, Arc::new(certified_keys)),
-                Err(error) => {
-                    tracing::error!(certificate = %id, %error, "certificate cannot be used after a vault change; keeping the previous one");
-                }
-            }
-        }
-        referring.keys().copied().collect()
-    }
-
     /// The names with the time in which the certificate of each is valid, in seconds since 1970.
     pub fn validities(&self) -> impl Iterator<Item = (&str, Range<u64>)> {
         self.names.iter().filter_map(|(name, (_, certificate))| {
@@ -92,8 +81,10 @@ impl Certificates {
         })
     }
 
-    pub fn certified_keys(&self, id: Uuid) -> Option<&Arc<CertifiedKeys>> {
-        self.keys.get(&id)
+    /// Unusable if there is no such certificate.
+    pub fn certified_keys(&self, id: Uuid) -> Arc<CertifiedKeys> {
+        let found = self.keys.get(&id).cloned();
+        found.unwrap_or_else(|| Arc::new(CertifiedKeys::UNUSABLE))
     }
 
     /// The certificate for an SNI; the default one for `None` or an unknown name.
@@ -126,24 +117,31 @@ impl Certificates {
     }
 }
 
-fn is_reference(text: &str) -> bool {
-    VaultReference::parse(text).is_some()
-}
-
 fn compile_keys(
     record: &CertificateRecord,
     vaults: &Vaults,
     provider: &CryptoProvider,
-) -> Result<CertifiedKeys, CertifiedKeyError> {
-    let resolved = |text: &str| match VaultReference::parse(text) {
-        Some(_) => vaults.resolve(text).as_str().unwrap_or_default().to_owned(),
-        None => text.to_owned(),
+) -> Result<CertifiedKeys, String> {
+    let resolved = |(field, text): (&str, &str)| {
+        if is_reference(text) {
+            vaults.resolve(field, text).map_err(|error| error.to_string())
+        } else {
+            Ok(text.to_owned())
+        }
     };
-    let first = certified_key(&resolved(&record.cert), &resolved(&record.key), provider)?;
+    let pair = |cert: (&str, &str), key: (&str, &str)| {
+        certified_key(&resolved(cert)?, &resolved(key)?, provider).map_err(|error| {
+            let references = [cert, key].into_iter().filter(|(_, text)| is_reference(text));
+            references.fold(error.to_string(), |reason, (field, text)| {
+                format!("{reason} (with {field} = {text})")
+            })
+        })
+    };
+    let first = pair(("cert", &record.cert), ("key", &record.key))?;
     let Some((cert, key)) = record.cert_alt.as_deref().zip(record.key_alt.as_deref()) else {
         return Ok(CertifiedKeys::new(first));
     };
-    let other = certified_key(&resolved(cert), &resolved(key), provider)?;
+    let other = pair(("cert_alt", cert), ("key_alt", key))?;
     Ok(CertifiedKeys::from_keys([first, other]).expect("invariant: two certificates are given"))
 }
 
@@ -170,7 +168,7 @@ mod tests {
                 key_alt: None,
             };
             certificates
-                .put(record, &Vaults::default(), &provider())
+                .put(&Arc::new(record), &Vaults::default(), &provider())
                 .expect("a certificate");
             for name in names {
                 certificates.put_sni(SniRecord {
@@ -187,10 +185,8 @@ mod tests {
     fn check(names: &[&str], sni: Option<&str>, own: bool) {
         let certificates = certificates_for(names);
         let found = certificates.find(sni).expect("a certificate");
-        let first = certificates
-            .certified_keys(Uuid::from_u128(1))
-            .expect("the first");
-        assert_eq!(Arc::ptr_eq(found, first), own, "{names:?} {sni:?}");
+        let first = certificates.certified_keys(Uuid::from_u128(1));
+        assert_eq!(Arc::ptr_eq(found, &first), own, "{names:?} {sni:?}");
     }
 
     #[test]
@@ -246,11 +242,7 @@ mod tests {
             },
         };
         certificates.put_sni(wider);
-        let first = Arc::clone(
-            certificates
-                .certified_keys(Uuid::from_u128(1))
-                .expect("the first"),
-        );
+        let first = certificates.certified_keys(Uuid::from_u128(1));
         let is_first = |certificates: &Certificates, name| {
             Arc::ptr_eq(certificates.find(Some(name)).expect("one"), &first)
         };

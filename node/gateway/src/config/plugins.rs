@@ -4,16 +4,21 @@
 //! consumer only, so workers cache it until the instances change.
 
 use crate::{
-    config::{recorder::Recorder, vaults::Vaults},
-    records::{CompileError, PluginRecord},
+    config::{
+        recorder::Recorder,
+        unusable::{UnusableInstance, listed},
+        vaults::{VaultSettings, Vaults},
+    },
+    records::PluginRecord,
     tls::certified_keys::CurrentKeys,
 };
 use imbl::{HashMap, OrdMap};
 use rustls::crypto::CryptoProvider;
 use std::{
     cmp::Ordering,
+    collections::BTreeSet,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -62,7 +67,7 @@ pub(crate) struct PluginRegistry {
     background_tasks: Arc<dyn BackgroundTasks>,
     provider: Arc<CryptoProvider>,
     client_keys: Option<CurrentKeys>,
-    vault_prefix: Option<Arc<str>>,
+    vault_settings: VaultSettings,
     flavor: Flavor,
 }
 
@@ -83,6 +88,8 @@ pub(crate) struct PluginInstance {
     pub scope: Scope,
     pub subsystems: Subsystems,
     pub handler: Arc<dyn Handler>,
+    /// The handler, if the instance cannot be used.
+    pub unusable: Option<Arc<UnusableInstance>>,
 }
 
 #[derive(Clone, Default)]
@@ -112,7 +119,7 @@ impl PluginRegistry {
             background_tasks,
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
             client_keys: None,
-            vault_prefix: None,
+            vault_settings: VaultSettings::default(),
             flavor: Flavor::default(),
         }
     }
@@ -149,16 +156,19 @@ impl PluginRegistry {
         PluginRegistry { client_keys, ..self }
     }
 
-    /// Sets the beginning of the variables that references to the vault `env` mean.
-    pub fn with_vault_prefix(self, prefix: Option<&str>) -> Self {
+    pub fn with_vaults(self, env_prefix: Option<&str>, is_on: bool) -> Self {
+        let vault_settings = VaultSettings {
+            env_prefix: env_prefix.map(Arc::from),
+            is_off: !is_on,
+        };
         PluginRegistry {
-            vault_prefix: prefix.map(Arc::from),
+            vault_settings,
             ..self
         }
     }
 
-    pub fn vault_prefix(&self) -> Option<&Arc<str>> {
-        self.vault_prefix.as_ref()
+    pub fn vault_settings(&self) -> &VaultSettings {
+        &self.vault_settings
     }
 
     /// The inputs of TLS towards upstreams: the provider and the default client certificate.
@@ -167,49 +177,98 @@ impl PluginRegistry {
     }
 
     /// Compiles an instance with its vault references resolved; `None` if it does not run on this node.
-    pub fn compile(
-        &self,
-        record: &PluginRecord,
-        vaults: &Vaults,
-    ) -> Result<Option<PluginInstance>, CompileError> {
-        let found = self
-            .plugins
-            .iter()
-            .find(|(plugin, _)| plugin.name() == record.name);
-        let Some((plugin, schema)) = found else {
-            return Err(CompileError::UnknownPlugin(record.name.clone()));
-        };
-        let serves = Subsystems::of(record.protocols.as_deref());
-        if !record.enabled || serves == Subsystems::NOTHING {
-            return Ok(None);
+    pub fn compile(&self, record: &PluginRecord, vaults: &Vaults) -> Option<PluginInstance> {
+        let subsystems = Subsystems::of(record.protocols.as_deref());
+        if !record.enabled || subsystems == Subsystems::NOTHING {
+            return None;
         }
-        let mut config: Record = record.config.clone().unwrap_or_default();
-        schema.dereference(&mut config, &mut |text| vaults.resolve(text));
         let scope = Scope {
             route: record.route.as_ref().map(|r| r.id),
             service: record.service.as_ref().map(|s| s.id),
             consumer: record.consumer.as_ref().map(|c| c.id),
         };
+        let found = self
+            .plugins
+            .iter()
+            .find(|(plugin, _)| plugin.name() == record.name);
+        let (position, configured) = match found {
+            Some(found @ (plugin, _)) => (
+                Position::new(plugin.priority(), plugin.name()),
+                self.configure(found, record, scope, vaults),
+            ),
+            // Last, so that it comes after whatever identifies its consumer.
+            None => (
+                Position::new(i32::MIN, kept(&record.name)),
+                Err("this node does not have the plugin; see the setting `plugins`".to_owned()),
+            ),
+        };
+        let (handler, unusable) = match configured {
+            Ok(handler) => (handler, None),
+            Err(reason) => {
+                let only_observes = found.is_some_and(|(plugin, _)| plugin.only_observes());
+                let unusable = Arc::new(UnusableInstance::new(record, &reason, only_observes));
+                (Arc::clone(&unusable) as Arc<dyn Handler>, Some(unusable))
+            }
+        };
+        Some(PluginInstance {
+            id: record.id,
+            position,
+            scope,
+            subsystems,
+            handler,
+            unusable,
+        })
+    }
+
+    /// The error has no value of a reference.
+    fn configure(
+        &self,
+        (plugin, schema): &(Arc<dyn Plugin>, PluginSchema),
+        record: &PluginRecord,
+        scope: Scope,
+        vaults: &Vaults,
+    ) -> Result<Arc<dyn Handler>, String> {
+        let mut config: Record = record.config.clone().unwrap_or_default();
+        let mut resolved = Vec::new();
+        let dereferenced = schema.dereference(&mut config, &mut |field, reference| {
+            let value = vaults.resolve(field, reference);
+            value.inspect(|value| resolved.push((format!("{field} = {reference}"), value.clone())))
+        });
+        dereferenced.map_err(|references| listed(&references))?;
         let setup = Setup {
             id: record.id,
             scope,
             config: &config,
             background_tasks: &self.background_tasks,
         };
-        let handler = plugin
-            .configure(&setup)
-            .map_err(|source| CompileError::Misconfigured {
-                plugin: plugin.name(),
-                source,
-            })?;
-        Ok(Some(PluginInstance {
-            id: record.id,
-            position: Position::new(plugin.priority(), plugin.name()),
-            scope,
-            subsystems: serves,
-            handler,
-        }))
+        plugin.configure(&setup).map_err(|error| {
+            let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
+            let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
+            let reason = format!(
+                "config.{}: {}",
+                error.field,
+                values.iter().fold(error.reason, hide)
+            );
+            if references.is_empty() {
+                reason
+            } else {
+                format!("{reason} (with {})", references.join(", "))
+            }
+        })
     }
+}
+
+/// The name of a plugin that this node does not have. Each is kept once, and only names of installed plugins get
+/// into the store.
+fn kept(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = names.get(name) {
+        return known;
+    }
+    let name: &'static str = name.to_owned().leak();
+    names.insert(name);
+    name
 }
 
 fn with_schema(plugin: Arc<dyn Plugin>) -> (Arc<dyn Plugin>, PluginSchema) {
@@ -243,6 +302,20 @@ impl Subsystems {
             },
         }
     }
+}
+
+impl PluginInstance {
+    fn fails_requests(&self) -> bool {
+        self.unusable
+            .as_ref()
+            .is_some_and(|unusable| unusable.fails_requests)
+    }
+}
+
+/// Whether an instance that works may take over once the consumer is known.
+fn may_be_replaced(scopes: &HashMap<Scope, Arc<PluginInstance>>) -> bool {
+    let mut instances = scopes.values();
+    instances.any(|instance| instance.scope.consumer.is_some() && !instance.fails_requests())
 }
 
 impl PluginInstances {
@@ -299,6 +372,7 @@ impl PluginInstances {
             scope: Scope::GLOBAL,
             subsystems: Subsystems::of(None),
             handler: recorder.last_handler(),
+            unusable: None,
         });
         recorded.recorder = Some(recorder);
         recorded
@@ -316,14 +390,32 @@ impl PluginInstances {
                 .preferred()
                 .find_map(|scope| scopes.get(&scope).map(Arc::clone))
         };
-        let chosen = self.by_position.iter().filter_map(|(_, scopes)| choose(scopes));
-        chosen
-            .map(|instance| PluginEntry {
+        let mut entries = Vec::new();
+        for scopes in self.by_position.values() {
+            let Some(instance) = choose(scopes) else {
+                continue;
+            };
+            let entry = PluginEntry {
                 position: instance.position,
                 phases: instance.handler.phases(),
                 handler: self.handler_of(&instance),
-            })
-            .collect()
+            };
+            if instance.fails_requests() && !may_be_replaced(scopes) {
+                // Also first: a plugin before it could respond with what it was to filter.
+                let position = Position::new(i32::MAX, instance.position.name);
+                entries.insert(
+                    0,
+                    PluginEntry {
+                        position,
+                        ..entry.clone()
+                    },
+                );
+            }
+            entries.push(entry);
+        }
+        // Nearly always sorted already.
+        entries.sort_by_key(|entry| entry.position);
+        entries
     }
 
     fn handler_of(&self, instance: &PluginInstance) -> Arc<dyn Handler> {
@@ -337,89 +429,4 @@ impl PluginInstances {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Named;
-
-    impl Handler for Named {
-        fn phases(&self) -> Phases {
-            Phases::ACCESS
-        }
-    }
-
-    /// Plugins with a higher priority run first.
-    fn instance(id: u128, priority: i32, scope: Scope) -> PluginInstance {
-        PluginInstance {
-            id: Uuid::from_u128(id),
-            position: Position::new(priority, "a"),
-            scope,
-            subsystems: Subsystems::of(None),
-            handler: Arc::new(Named),
-        }
-    }
-
-    fn scope(route: Option<u128>, consumer: Option<u128>) -> Scope {
-        Scope {
-            route: route.map(Uuid::from_u128),
-            service: None,
-            consumer: consumer.map(Uuid::from_u128),
-        }
-    }
-
-    /// The ids of the instances that run, found by the address of their handlers.
-    fn ids(instances: &PluginInstances, scope: Scope) -> Vec<u128> {
-        let chosen = instances.by_position.iter().filter_map(|(_, scopes)| {
-            scope
-                .preferred()
-                .find_map(|s| scopes.get(&s))
-                .map(|i| i.id.as_u128())
-        });
-        let chosen: Vec<_> = chosen.collect();
-        assert_eq!(instances.chain(scope).len(), chosen.len());
-        chosen
-    }
-
-    #[test]
-    fn the_most_specific_instance_of_each_plugin_runs() {
-        let mut instances = PluginInstances::default();
-        instances.put(instance(1, 5, Scope::GLOBAL));
-        instances.put(instance(2, 5, scope(Some(9), None)));
-        instances.put(instance(3, 5, scope(None, Some(7))));
-        instances.put(instance(4, 8, Scope::GLOBAL));
-        assert_eq!(ids(&instances, Scope::GLOBAL), [4, 1]);
-        assert_eq!(ids(&instances, scope(Some(9), None)), [4, 2]);
-        assert_eq!(ids(&instances, scope(Some(9), Some(7))), [4, 3]);
-        assert_eq!(ids(&instances, scope(Some(8), Some(6))), [4, 1]);
-    }
-
-    #[test]
-    fn a_moved_or_removed_instance_leaves_its_scope() {
-        let mut instances = PluginInstances::default();
-        instances.put(instance(1, 5, scope(Some(9), None)));
-        instances.put(instance(1, 5, scope(Some(8), None)));
-        assert!(ids(&instances, scope(Some(9), None)).is_empty());
-        assert_eq!(ids(&instances, scope(Some(8), None)), [1]);
-        instances.put(instance(2, 5, scope(Some(8), None)));
-        instances.remove(Uuid::from_u128(1));
-        assert_eq!(ids(&instances, scope(Some(8), None)), [2]);
-        instances.remove(Uuid::from_u128(2));
-        assert!(instances.is_empty() && instances.by_position.is_empty());
-    }
-
-    #[test]
-    fn has_for_consumer_follows_the_instances() {
-        let bob = Uuid::from_u128(7);
-        let mut instances = PluginInstances::default();
-        let mut check = |change: &dyn Fn(&mut PluginInstances), expected| {
-            change(&mut instances);
-            assert_eq!(instances.has_for_consumer(&bob), expected);
-        };
-        check(&|all| all.put(instance(1, 5, Scope::GLOBAL)), false);
-        check(&|all| all.put(instance(2, 5, scope(Some(9), Some(7)))), true);
-        check(&|all| all.put(instance(3, 6, scope(None, Some(7)))), true);
-        check(&|all| all.put(instance(2, 5, scope(Some(9), None))), true);
-        check(&|all| all.remove(Uuid::from_u128(3)), false);
-        check(&|all| all.remove(Uuid::from_u128(3)), false);
-    }
-}
+mod tests;

@@ -93,10 +93,7 @@ impl UpstreamTlsCache {
         if let Some(cached) = self.cached.get(key).and_then(Weak::upgrade) {
             return Ok(cached);
         }
-        let client_certificate = key
-            .client_certificate
-            .and_then(|id| certificates.certified_keys(id))
-            .cloned();
+        let client_certificate = key.client_certificate.map(|id| certificates.certified_keys(id));
         let cached = Arc::new(UpstreamTls::new(
             self.verification(key),
             client_certificate,

@@ -2,7 +2,7 @@
 //!
 //! Order: clear changed entries from the lookup cache, swap the configuration, then announce the revision as
 //! served. Every request that starts after that uses it. A record that cannot be compiled is logged and
-//! counted; its previous version stays in use.
+//! counted. Its previous version stays in use, but a plugin or certificate fails what depends on it.
 
 use crate::{
     balancing::{
@@ -18,7 +18,7 @@ use crate::{
         plugins::PluginRegistry,
     },
     lookup::{cache::LookupCache, record_writer::addressee},
-    records::{CONFIG_ENTITIES, Reference},
+    records::{CONFIG_ENTITIES, CompileError, Reference},
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -285,6 +285,9 @@ impl ConfigWatcher {
     fn put(&self, builder: &mut ConfigBuilder, schema: &str, bytes: &[u8]) {
         if let Err(error) = builder.put(schema, bytes) {
             self.records_skipped.fetch_add(1, Relaxed);
+            if matches!(error, CompileError::Unusable) {
+                return;
+            }
             let record = serde_json::from_slice::<Reference>(bytes);
             let id = record.ok().map(|record| tracing::field::display(record.id));
             tracing::error!(schema, id, %error, "record cannot be compiled; keeping its previous version");

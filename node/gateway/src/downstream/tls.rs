@@ -215,7 +215,7 @@ struct SingleCertificate(Arc<OwnCertificates>);
 
 impl ResolvesServerCert for SingleCertificate {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.key_for(hello.signature_schemes()))
+        self.0.key_for(hello.signature_schemes())
     }
 }
 
@@ -241,10 +241,10 @@ impl ResolvesServerCert for SniResolver {
             return self.sources.iter().find_map(|source| source.challenge(name?));
         }
         if let Some(certified_keys) = config.certificates.find(name) {
-            return Some(Arc::clone(certified_keys.key_for(hello.signature_schemes())));
+            return certified_keys.key_for(hello.signature_schemes()).cloned();
         }
         let found = self.sources.iter().find_map(|source| source.certificate(name?));
-        found.or_else(|| Some(self.default.key_for(hello.signature_schemes())))
+        found.or_else(|| self.default.key_for(hello.signature_schemes()))
     }
 }
 

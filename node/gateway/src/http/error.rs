@@ -53,6 +53,8 @@ pub(crate) enum ProxyError {
     UpstreamTimeout,
     /// Details are in the log; the client gets a general message.
     PluginFailed,
+    /// The client certificate for the service cannot be used on this node.
+    NoClientCertificate,
 }
 
 /// Seconds until an overloaded worker may be asked again. It measures its load ten times a second, and
@@ -133,7 +135,9 @@ impl ProxyError {
             ProxyError::NameResolution => (503, Kong, "name resolution failed"),
             ProxyError::NoBackend => (503, Kong, "failure to get a peer from the ring-balancer"),
             ProxyError::Overloaded => (503, Nginx, "The gateway is overloaded"),
-            ProxyError::PluginFailed => (500, Kong, "An unexpected error occurred"),
+            ProxyError::PluginFailed | ProxyError::NoClientCertificate => {
+                (500, Kong, "An unexpected error occurred")
+            }
             ProxyError::BodyLost => (500, Nginx, "An unexpected error occurred"),
             ProxyError::UpstreamFailed => (
                 502,

@@ -55,6 +55,7 @@ impl StreamError {
     pub fn status(&self) -> u16 {
         match self {
             StreamError::NoRoute | StreamError::PluginFailed(_) | StreamError::Handshake(_) => 500,
+            StreamError::NoBackend(ProxyError::NoClientCertificate) => 500,
             StreamError::NoService => 503,
             StreamError::Rejected(status) => *status,
             StreamError::NoBackend(_) => 503,
@@ -201,6 +202,9 @@ impl StreamSession {
         let mut retries_left = service.retries;
         loop {
             let mut picked = picker.next(&context).await.map_err(StreamError::NoBackend)?;
+            picked
+                .check_client_certificate(service)
+                .map_err(StreamError::NoBackend)?;
             attempt_log.picked_at = Some(Instant::now());
             match connect_to(&picked).await {
                 Ok(connected) => {

@@ -39,7 +39,8 @@ pub enum CertifiedKeyError {
 
 /// One certificate per key type.
 pub(crate) struct CertifiedKeys {
-    first: Arc<CertifiedKey>,
+    /// `None` if unusable.
+    first: Option<Arc<CertifiedKey>>,
     second: Option<Arc<CertifiedKey>>,
     /// When the one that expires first is valid, in seconds since 1970.
     validity_s: Option<Range<u64>>,
@@ -60,6 +61,13 @@ pub struct ServedCertificate {
 pub(crate) type CurrentKeys = Arc<ArcSwap<CertifiedKeys>>;
 
 impl CertifiedKeys {
+    /// Holds the place of a certificate that cannot be read, so that no other is sent instead.
+    pub const UNUSABLE: CertifiedKeys = CertifiedKeys {
+        first: None,
+        second: None,
+        validity_s: None,
+    };
+
     pub fn new(certified: CertifiedKey) -> Self {
         CertifiedKeys::of(Arc::new(certified), None)
     }
@@ -77,7 +85,7 @@ impl CertifiedKeys {
         let validities = all.filter_map(|certified| Certificate::validity_s(certified.cert.first()?));
         CertifiedKeys {
             validity_s: validities.min_by_key(|validity_s| validity_s.end),
-            first,
+            first: Some(first),
             second,
         }
     }
@@ -86,10 +94,14 @@ impl CertifiedKeys {
         self.validity_s.clone()
     }
 
+    pub fn is_usable(&self) -> bool {
+        self.first.is_some()
+    }
+
     /// The certificate for these signature schemes; the first one if none fits.
-    pub fn key_for(&self, schemes: &[SignatureScheme]) -> &Arc<CertifiedKey> {
+    pub fn key_for(&self, schemes: &[SignatureScheme]) -> Option<&Arc<CertifiedKey>> {
         let readable = |certified: &&Arc<CertifiedKey>| certified.key.choose_scheme(schemes).is_some();
-        self.keys().find(readable).unwrap_or(&self.first)
+        self.keys().find(readable).or(self.first.as_ref())
     }
 
     pub fn has_same_certificates(&self, other: &CertifiedKeys) -> bool {
@@ -98,7 +110,7 @@ impl CertifiedKeys {
     }
 
     fn keys(&self) -> impl Iterator<Item = &Arc<CertifiedKey>> {
-        std::iter::once(&self.first).chain(&self.second)
+        self.first.iter().chain(&self.second)
     }
 }
 
@@ -159,7 +171,8 @@ pub(crate) mod tests {
         let certified_keys =
             CertifiedKeys::from_keys([new_key(&PKCS_RSA_SHA256), new_key(&PKCS_ECDSA_P256_SHA256)])
                 .expect("two sides");
-        let algorithm_for = |schemes: &[SignatureScheme]| certified_keys.key_for(schemes).key.algorithm();
+        let algorithm_for =
+            |schemes: &[SignatureScheme]| certified_keys.key_for(schemes).expect("a key").key.algorithm();
         let (rsa, ecdsa) = (
             SignatureScheme::RSA_PSS_SHA256,
             SignatureScheme::ECDSA_NISTP256_SHA256,

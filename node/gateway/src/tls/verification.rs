@@ -49,7 +49,8 @@ pub(crate) enum Authorities {
 /// uses a connection that was verified with the old settings. (Kong goes on using such connections.)
 pub(crate) struct UpstreamTls {
     config: ResumingConfig,
-    has_client_certificate: bool,
+    /// Whether its own client certificate can be used, if it has one.
+    client_certificate_is_usable: Option<bool>,
     verifies: bool,
     verifier: Arc<dyn ServerCertVerifier>,
     /// The same with the other choice of `verifies`, once a request asked for it.
@@ -77,7 +78,7 @@ impl UpstreamTls {
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier));
-        let has_client_certificate = certified_keys.is_some();
+        let client_certificate_is_usable = certified_keys.as_ref().map(|own| own.is_usable());
         let client_certificate = match (certified_keys, default_keys) {
             (Some(own), _) => Some(ClientCertificate::Configured(own)),
             (None, default) => default.map(ClientCertificate::Default),
@@ -88,7 +89,7 @@ impl UpstreamTls {
         };
         Ok(UpstreamTls {
             config: ResumingConfig::new(config),
-            has_client_certificate,
+            client_certificate_is_usable,
             verifies: verify,
             verifier,
             other: OnceLock::new(),
@@ -102,7 +103,13 @@ impl UpstreamTls {
 
     /// Whether it has a client certificate of its own, which takes precedence.
     pub fn has_client_certificate(&self) -> bool {
-        self.has_client_certificate
+        self.client_certificate_is_usable.is_some()
+    }
+
+    /// Whether the client certificate to send cannot be used. `certified_keys` is as for [`UpstreamTls::config`].
+    pub fn lacks_client_certificate(&self, certified_keys: Option<&Arc<CertifiedKeys>>) -> bool {
+        let is_usable = self.client_certificate_is_usable;
+        is_usable.or_else(|| certified_keys.map(|keys| keys.is_usable())) == Some(false)
     }
 
     /// The same settings with or without verification. A certificate is verified as by [`DefaultTls`].
@@ -116,7 +123,7 @@ impl UpstreamTls {
             config.dangerous().set_certificate_verifier(Arc::clone(&verifier));
             Arc::new(UpstreamTls {
                 config: ResumingConfig::new(config),
-                has_client_certificate: self.has_client_certificate,
+                client_certificate_is_usable: self.client_certificate_is_usable,
                 verifies: verify,
                 verifier,
                 other: OnceLock::new(),
@@ -132,7 +139,7 @@ impl UpstreamTls {
         certified_keys: Option<&Arc<CertifiedKeys>>,
         protocol: Option<&[u8]>,
     ) -> Arc<ClientConfig> {
-        let certified_keys = certified_keys.filter(|_| !self.has_client_certificate);
+        let certified_keys = certified_keys.filter(|_| !self.has_client_certificate());
         let current = self.config.current();
         if certified_keys.is_none() && protocol.is_none() {
             return current;
@@ -196,10 +203,10 @@ enum ClientCertificate {
 
 impl ResolvesClientCert for ClientCertificate {
     fn resolve(&self, _roots: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(match self {
-            ClientCertificate::Configured(keys) => Arc::clone(keys.key_for(schemes)),
-            ClientCertificate::Default(keys) => Arc::clone(keys.load().key_for(schemes)),
-        })
+        match self {
+            ClientCertificate::Configured(keys) => keys.key_for(schemes).cloned(),
+            ClientCertificate::Default(keys) => keys.load().key_for(schemes).cloned(),
+        }
     }
 
     fn has_certs(&self) -> bool {

@@ -229,6 +229,17 @@ impl<'p> Picker<'p> {
 }
 
 impl<'p> PickedBackend<'p> {
+    /// An error if the service or its upstream names a client certificate that this node cannot use.
+    #[inline]
+    pub fn check_client_certificate(&self, service: &Service) -> Result<(), ProxyError> {
+        match &service.upstream_tls {
+            Some(tls) if tls.lacks_client_certificate(self.certified_keys.as_ref()) => {
+                Err(no_client_certificate(service))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// For a service without an upstream.
     fn plain(address: SocketAddr, service: &'p Service) -> Self {
         PickedBackend {
@@ -239,6 +250,12 @@ impl<'p> PickedBackend<'p> {
             active_request: None,
         }
     }
+}
+
+#[cold]
+fn no_client_certificate(service: &Service) -> ProxyError {
+    tracing::error!(service = %service.id, "the client certificate for the service cannot be used");
+    ProxyError::NoClientCertificate
 }
 
 fn picked_from<'p>(

@@ -337,6 +337,7 @@ impl<'a, 'p> Retries<'a, 'p> {
             None => (self.picker.next(self.context).await, Instant::now()),
         };
         let picked = picked.inspect_err(|error| self.log_missing_backend(error))?;
+        picked.check_client_certificate(self.service)?;
         self.attempt_log.picked_at = Some(sent_at);
         self.attempt_log.backend = Some(picked.address);
         let host = self.upstream_request.host.unwrap_or(&picked.host);

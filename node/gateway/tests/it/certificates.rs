@@ -275,15 +275,21 @@ async fn only_the_configured_tls_versions_are_offered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_key_can_be_a_vault_reference() {
     let (harness, address) = harness(TlsOptions::default()).await;
-    let default = served_certificate(address, "a.test").await;
     let pair = pair("a", &PKCS_ECDSA_P256_SHA256);
     // Cargo sets this variable for every test. Its value is not a valid key.
     let reference = "{vault://env/cargo-manifest-dir}";
     let broken = json!({"cert": pair.certificate, "key": reference});
     let id = harness.insert("certificates", broken).await;
     sni_for(&harness, "a.test", id).await;
-    assert!(served_certificate(address, "a.test").await == default);
+    let refused = TlsClientOptions::default().try_connect(address, "a.test").await;
+    assert!(refused.is_err(), "no other certificate takes its place");
+    let warnings = harness.gateway.status().warnings();
+    assert!(
+        warnings[0].contains(&format!("(with key = {reference})")),
+        "{warnings:?}"
+    );
     harness.update("certificates", id, json!({"key": pair.key})).await;
+    assert_eq!(harness.gateway.status().warnings(), Vec::<String>::new());
     assert!(served_certificate(address, "a.test").await == pair.der);
     harness.close().await;
 }

@@ -59,6 +59,8 @@ pub(super) enum CheckFailed {
     NotServing,
     #[error("no response in time")]
     TimedOut,
+    #[error("the client certificate of the upstream cannot be used")]
+    NoClientCertificate,
     #[error("TLS handshake failed: {0}")]
     Tls(#[source] io::Error),
     #[error(transparent)]
@@ -73,7 +75,10 @@ impl CheckFailed {
             // Kong: a response without a valid status counts like an unhealthy one.
             CheckFailed::Status(_) | CheckFailed::NoStatus | CheckFailed::NotServing => Report::HttpFailure,
             CheckFailed::TimedOut => Report::Timeout,
-            CheckFailed::Tls(_) | CheckFailed::Io(_) | CheckFailed::Http2(_) => Report::TcpFailure,
+            CheckFailed::NoClientCertificate
+            | CheckFailed::Tls(_)
+            | CheckFailed::Io(_)
+            | CheckFailed::Http2(_) => Report::TcpFailure,
         }
     }
 }
@@ -151,6 +156,9 @@ async fn connect_tls(
     let Some(wanted) = wanted else {
         return Ok(Box::new(stream));
     };
+    if certified_keys.is_some_and(|keys| !keys.is_usable()) {
+        return Err(CheckFailed::NoClientCertificate);
+    }
     let name = bare_name(wanted.sni.as_deref().unwrap_or(host));
     let name = tls_server_name(name, wanted.verify, stream.peer_addr()?.ip())?;
     let connector = TlsConnector::from(tls.upstream_tls(wanted.verify).config(certified_keys, protocol));

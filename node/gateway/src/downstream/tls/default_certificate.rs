@@ -77,8 +77,8 @@ impl OwnCertificates {
         Arc::clone(&self.current)
     }
 
-    pub(super) fn key_for(&self, schemes: &[SignatureScheme]) -> Arc<CertifiedKey> {
-        Arc::clone(self.current.load().key_for(schemes))
+    pub(super) fn key_for(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.current.load().key_for(schemes).cloned()
     }
 
     /// Its files, and when the first of their certificates expires. `None` for a self-signed one.
