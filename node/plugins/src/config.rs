@@ -17,6 +17,14 @@ impl<'a> Config<'a> {
         self.0.get(field).and_then(Value::as_str)
     }
 
+    /// An optional secret of which a key is made. Everybody could make that of a blank one.
+    pub fn secret(&self, field: &'static str) -> Result<Option<&'a str>, Misconfigured> {
+        match self.text(field) {
+            Some(secret) if secret.trim().is_empty() => Err(wrong(field, "is blank")),
+            secret => Ok(secret),
+        }
+    }
+
     /// An optional list of strings.
     pub fn optional_strings(&self, field: &'static str) -> Result<Option<Vec<String>>, Misconfigured> {
         match self.0.get(field) {

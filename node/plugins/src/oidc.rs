@@ -70,7 +70,7 @@ impl Plugin for Oidc {
             timeout,
             "ssl_verify",
         )?;
-        let cookie_keys = match config.text("session_secret") {
+        let cookie_keys = match config.secret("session_secret")? {
             Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
             None => {
                 if options.methods.login || options.methods.session {

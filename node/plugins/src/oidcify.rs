@@ -74,8 +74,8 @@ impl Plugin for Oidcify {
         let is_verified = !config.flag("insecure_skip_verify")?;
         let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?;
         let own = [
-            config.text("cookie_hash_key_hex"),
-            config.text("cookie_block_key_hex"),
+            config.secret("cookie_hash_key_hex")?,
+            config.secret("cookie_block_key_hex")?,
         ];
         let cookie_keys = if own.iter().any(Option::is_some) {
             Arc::new(CookieKeys::of_secret(

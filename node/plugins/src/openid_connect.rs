@@ -10,6 +10,7 @@ mod options;
 mod stored_sessions;
 
 use crate::{
+    config::Config,
     openid::{
         cluster_storage::{self, ClusterStorage},
         cookie_keys::{self, CookieKeys},
@@ -139,9 +140,9 @@ impl Plugin for OpenIdConnect {
         let records = self.records.get_or_init(|| tasks.records());
         self.client_keys.stored_in(|| Arc::clone(records));
         let (options, http) = options::read(setup.config, &self.client_keys, tasks)?;
-        let secret = setup.config.get("session_secret");
+        let secret = Config(setup.config).secret("session_secret")?;
         let needs_keys = options.methods.login || options.methods.session || options.possession.needs_nonce;
-        let cookie_keys = match secret.and_then(serde_json::Value::as_str) {
+        let cookie_keys = match secret {
             Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
             None => {
                 if needs_keys {

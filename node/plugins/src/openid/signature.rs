@@ -156,7 +156,7 @@ impl TokenRules {
             if !self.allows_secrets {
                 return Err(TokenError::Algorithm);
             }
-            let keys = secrets.iter().filter(|secret| !secret.is_empty());
+            let keys = secrets.iter().filter(|secret| !secret.trim().is_empty());
             let mut keys = keys.map(|secret| Key::Shared(hmac::Key::new(hash, secret.as_bytes())));
             return if keys.any(|key| verifies(&key)) {
                 Ok(())

@@ -90,7 +90,11 @@ impl SessionHandler {
         let request_headers = config.optional_strings("request_headers")?.unwrap_or_default();
         let own_headers = request_headers.iter().map(|fact| header_of(fact));
         Ok(SessionHandler {
-            keys: CookieKeys::of_secret(config.text("secret").ok_or_else(|| wrong("secret", "missing"))?),
+            keys: CookieKeys::of_secret(
+                config
+                    .secret("secret")?
+                    .ok_or_else(|| wrong("secret", "missing"))?,
+            ),
             audience: text("audience").unwrap_or_default(),
             cookie: CookieFormat::configure(&config, "cookie_name")?,
             timeouts,

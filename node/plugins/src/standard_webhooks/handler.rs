@@ -21,7 +21,7 @@ impl SignatureCheck {
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
         let config = Config(config);
         let secret = config
-            .text("secret_v1")
+            .secret("secret_v1")?
             .ok_or_else(|| wrong("secret_v1", "missing"))?;
         Ok(SignatureCheck {
             key: Key::new(HMAC_SHA256, secret.as_bytes()),
