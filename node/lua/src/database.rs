@@ -6,6 +6,7 @@ pub(crate) mod cache_keys;
 pub(crate) mod caches;
 mod entities;
 mod entities_of_requests;
+pub(crate) mod references;
 pub(crate) mod write;
 
 use entities::Entities;

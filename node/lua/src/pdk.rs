@@ -3,7 +3,7 @@
 //! phases and results are those of Kong 3.9.
 
 mod client;
-mod database;
+pub(crate) mod database;
 mod log;
 mod request;
 mod response;

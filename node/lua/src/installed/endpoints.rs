@@ -7,8 +7,14 @@ mod routes;
 
 use super::{definitions::Definitions, files};
 use crate::{
-    call, modules::base::error_text, pdk::catalog, phase::Phase, records::from_json_with, runtime::Runtime,
-    stage::Origin, vm::Vm,
+    call,
+    modules::base::error_text,
+    pdk::{catalog, database::SERVES_ADMIN_API},
+    phase::Phase,
+    records::from_json_with,
+    runtime::Runtime,
+    stage::Origin,
+    vm::Vm,
 };
 use bytes::Bytes;
 use exchange::{AdminExchange, response};
@@ -163,6 +169,7 @@ async fn run(
 
 fn prepare(vm: &Rc<Vm>, number: usize, params: &Params, request: &AdminRequest) -> Result<Function> {
     let lua = &vm.lua;
+    lua.set_named_registry_value(SERVES_ADMIN_API, true)?;
     let prepare = lua.app_data_ref::<Prepare>().map(|prepare| prepare.0.clone());
     let prepare = prepare.ok_or_else(|| Error::runtime("there are no routes"))?;
     let fields = from_json_with(lua, &Json::Object(request.fields.clone()), &Value::NULL)?;

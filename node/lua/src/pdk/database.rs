@@ -1,7 +1,7 @@
 //! `kong.db`: what `database.lua` needs to know of entities, and the calls of the store.
 
 use crate::{
-    database::{DatabaseError, RecordKey, write::Change},
+    database::{DatabaseError, RecordKey, references::References, write::Change},
     events::actor,
     records::{from_json_marked, to_json},
     runtime::Runtime,
@@ -19,6 +19,9 @@ use troop_store::ReadView;
 
 /// The most records of one page. A script gets larger ones in several.
 const PAGE_MAX: usize = 1_000;
+
+/// Set in the registry of the VM for routes of the Admin API. Kong: they get references, not their values.
+pub(crate) const SERVES_ADMIN_API: &str = "serves the Admin API";
 
 /// The built-in entities, for VMs without a store: they only check scripts.
 static BUILT_IN: LazyLock<Arc<Catalog>> = LazyLock::new(|| {
@@ -136,6 +139,9 @@ async fn run(lua: Lua, runtime: Weak<Runtime>, args: CallArgs) -> Result<(Value,
         body.insert("ttl".to_owned(), Json::Number(ttl));
     }
     let key = record_key(&key)?;
+    let serves_admin_api: bool = lua.named_registry_value(SERVES_ADMIN_API)?;
+    let references = runtime.upgrade().filter(|_| !serves_admin_api);
+    let references = references.map(|runtime| References::new(&runtime.options));
     let database = runtime
         .upgrade()
         .and_then(|runtime| runtime.database.get().cloned());
@@ -147,17 +153,29 @@ async fn run(lua: Lua, runtime: Weak<Runtime>, args: CallArgs) -> Result<(Value,
             "select" => {
                 let find = move |catalog: &Catalog, view: &dyn ReadView, now_ms| {
                     let selector = key.selector(catalog, &entity)?;
-                    catalog.find(view, &entity, &selector, now_ms)
+                    let Some(mut found) = catalog.find(view, &entity, &selector, now_ms)? else {
+                        return Ok(Ok(Json::Null));
+                    };
+                    let resolved = references.map_or(Ok(()), |references| {
+                        references.resolve((catalog, view, now_ms), &entity, &mut found.record)
+                    });
+                    Ok(resolved.map(|()| Json::Object(found.record)))
                 };
-                let found = database.read(find).await;
-                found.map(|found| found.map_or(Json::Null, |found| found.record.into()))
+                database.read(find).await.flatten()
             }
             "page" => {
                 let page = move |catalog: &Catalog, view: &dyn ReadView, now_ms| {
                     let query = page_query(catalog, &entity, &body)?;
-                    catalog.page(view, &entity, &query, now_ms)
+                    let mut page = catalog.page(view, &entity, &query, now_ms)?;
+                    let resolved = references.map_or(Ok(()), |references| {
+                        let mut records = page.data.iter_mut();
+                        records.try_for_each(|record| {
+                            references.resolve((catalog, view, now_ms), &entity, record)
+                        })
+                    });
+                    Ok(resolved.map(|()| page))
                 };
-                let page = database.read(page).await;
+                let page = database.read(page).await.flatten();
                 page.map(|page| {
                     let mut result = json!({ "rows": page.data });
                     if let Some(offset) = page.offset {

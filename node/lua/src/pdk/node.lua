@@ -125,6 +125,8 @@ function vault.get(reference)
     return nil, err
   elseif parsed.name ~= "env" then
     return nil, "vault '" .. parsed.name .. "' cannot be read by scripts"
+  elseif native.settings.vaults and native.settings.vaults[1] == "off" then
+    return nil, "vault not found (env)"
   end
   local prefix = parsed.config.prefix or native.settings.vault_env_prefix or ""
   local variable = (prefix .. parsed.resource):gsub("-", "_"):upper()
@@ -133,7 +135,8 @@ function vault.get(reference)
     local fields = require("cjson.safe").decode(value)
     value = type(fields) == "table" and fields[parsed.key] or nil
   end
-  if value == nil then
+  local is_scalar = type(value) == "string" or type(value) == "number" or type(value) == "boolean"
+  if not is_scalar or not tostring(value):find("%S") then
     return nil, "could not get value from external vault (no value found for " .. variable .. ")"
   end
   return tostring(value)
@@ -147,7 +150,8 @@ end
 function vault.update(options)
   for name, reference in pairs(options["$refs"] or {}) do
     if type(reference) == "string" then
-      options[name] = vault.get(reference) or ""
+      -- Kong goes on with an empty text, which would be a secret that everybody knows.
+      options[name] = assert(vault.get(reference))
     end
   end
   return options

@@ -313,6 +313,21 @@ fn vault_references_mean_variables_with_the_prefix_of_the_settings() {
 }
 
 #[test]
+fn a_missing_secret_is_not_an_empty_one() {
+    check(
+        &request(),
+        &[
+            // Cargo sets this variable for every test, and it is empty.
+            ("(kong.vault.get('{vault://env/cargo-pkg-version-pre}'))", "nil"),
+            (
+                "(pcall(kong.vault.update, { ['$refs'] = { a = '{vault://env/forgotten}' } }))",
+                "false",
+            ),
+        ],
+    );
+}
+
+#[test]
 fn a_slash_at_the_end_of_a_vault_reference_names_no_key() {
     check(
         &request(),
