@@ -16,7 +16,8 @@ use futures_util::future::LocalBoxFuture;
 use mlua::Function;
 use std::{rc::Rc, sync::Arc};
 use troop_plugin_api::{
-    AccessResult, Chunk, Exchange, Handler, Handshake, LogRecord, Phases, PluginError, Response, Shared,
+    AccessResult, Action, Chunk, Exchange, Handler, Handshake, LogRecord, Phases, PluginError, Response,
+    Session, Shared,
 };
 
 /// The code of a plugin with the configuration of one instance.
@@ -177,6 +178,14 @@ fn keep(stage: &ResponseStage<'_, '_>, upstream_status: u16) {
 impl<C: Code> Handler for Instance<C> {
     fn phases(&self) -> Phases {
         self.phases
+    }
+
+    /// The code cannot run, and it may be what keeps clients out.
+    fn preread(&self, _session: &Session<'_>) -> Result<Action, PluginError> {
+        Err(PluginError::new(format!(
+            "plugin {} has the phase preread, which Lua plugins do not support; remove tcp, tls and udp from its protocols",
+            self.origin.plugin
+        )))
     }
 
     fn certificate(&self, handshake: &Handshake<'_>) -> Result<(), PluginError> {

@@ -20,7 +20,7 @@ pub(super) struct HandlerFacts {
     pub starts_with_worker: bool,
 }
 
-const PHASES: [(&str, Phases); 7] = [
+const PHASES: [(&str, Phases); 8] = [
     ("certificate", Phases::CERTIFICATE),
     ("rewrite", Phases::REWRITE),
     ("access", Phases::ACCESS),
@@ -28,6 +28,7 @@ const PHASES: [(&str, Phases); 7] = [
     ("header_filter", Phases::HEADER_FILTER),
     ("body_filter", Phases::BODY_FILTER),
     ("log", Phases::LOG),
+    ("preread", Phases::PREREAD),
 ];
 
 pub(super) fn module(plugin: &str) -> String {
