@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use troop_settings::{Loaded, Settings, table};
 
 /// Lists in Kong. An unset one is an empty object.
-const LISTS: [&str; 21] = [
+const LISTS: [&str; 22] = [
     "admin_gui_url",
     "admin_listen",
     "admin_ssl_cert",
@@ -26,6 +26,7 @@ const LISTS: [&str; 21] = [
     "stream_listen",
     "tracing_instrumentations",
     "trusted_ips",
+    "vaults",
     // Ours.
     "join",
 ];

@@ -80,6 +80,7 @@ pub fn gateway_options(
         tracing: spans.and_then(|spans| tracing(settings, spans)),
         access_log_format: format,
         access_log_sampling_rate: settings.proxy_access_log_sampling.get(),
+        has_env_vault: settings.vaults.env,
         vault_env_prefix: settings.vault_env_prefix.clone(),
         ..gateway::GatewayOptions::default()
     }

@@ -94,6 +94,12 @@ fn run_command(
         false => arguments.words(),
     };
     if let Some(file) = arguments.option("--nginx-conf") {
+        if matches!(
+            words.first(),
+            Some(&("docker-start" | "start" | "restart" | "prepare"))
+        ) {
+            start::check_template(file)?;
+        }
         writeln!(
             errors,
             "warning: --nginx-conf {file} is ignored: troop has no nginx templates"

@@ -43,6 +43,7 @@ impl StartArgs {
             file,
             environment,
             read_file: Some(read_value),
+            list_files: Some(list_files),
             read_vault: Some(read_vault),
             flags: &self.given,
         })?)
@@ -86,7 +87,7 @@ pub(crate) fn with_reason(error: io::Error) -> io::Error {
 }
 
 /// Reads the value of a variable.
-fn read_value(path: &str) -> Result<String, String> {
+pub(crate) fn read_value(path: &str) -> Result<String, String> {
     let mut text = String::new();
     let file = File::open(path).map_err(|error| error.to_string())?;
     let read = file.take(VALUE_MAX_BYTES + 1).read_to_string(&mut text);
@@ -95,6 +96,17 @@ fn read_value(path: &str) -> Result<String, String> {
         Ok(_) if text.len() as u64 > VALUE_MAX_BYTES => Err("it is larger than 32 MiB".to_owned()),
         Ok(_) => Ok(text),
     }
+}
+
+fn list_files(directory: &str) -> Result<Vec<String>, String> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(|error| error.to_string())?,
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    names
+        .collect::<io::Result<_>>()
+        .map_err(|error| error.to_string())
 }
 
 /// Reads a vault reference in the settings. Vaults other than `env` are records, which a node has only after its start.

@@ -86,6 +86,14 @@ pub enum SettingError {
         path: String,
         reason: String,
     },
+    /// A setting of Kong that protects something there, or may, and would not here.
+    #[error("{name} ({origin}): {reason}")]
+    Protection {
+        name: String,
+        origin: SettingOrigin,
+        /// What would be lost, and what to do instead. Without the value, which may have a secret.
+        reason: String,
+    },
     /// Values that are valid alone but not together.
     #[error("{setting} = '{value}' ({origin}): {reason}")]
     Rule {

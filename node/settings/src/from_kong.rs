@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::error::{SettingError, SettingOrigin};
+use crate::load::Sources;
 use crate::log_format;
+use crate::nginx::{self, Inspector};
 
 /// Values by Kong's name in the settings file.
 #[derive(Debug, Default)]
@@ -53,31 +55,33 @@ const SILENT_DIRECTIVES: [&str; 8] = [
     "server_tokens",
 ];
 
-/// Directives that keep clients out or verify services, and what does so here. Ignored, they would leave the gateway
-/// without a protection that it had.
-const BARRIERS: [(&str, &str); 13] = [
-    ("nginx_http_ssl_verify_client", VERIFY_IN_FRONT),
-    ("nginx_proxy_ssl_verify_client", VERIFY_IN_FRONT),
-    ("nginx_http_deny", RESTRICT_ADDRESSES),
-    ("nginx_proxy_deny", RESTRICT_ADDRESSES),
-    ("nginx_admin_deny", RESTRICT_ADDRESSES),
-    ("nginx_http_auth_basic", ASK_FOR_PASSWORDS),
-    ("nginx_proxy_auth_basic", ASK_FOR_PASSWORDS),
-    ("nginx_admin_auth_basic", ASK_FOR_PASSWORDS),
-    ("nginx_http_proxy_ssl_verify", VERIFY_SERVICES),
-    ("nginx_proxy_proxy_ssl_verify", VERIFY_SERVICES),
-    ("nginx_location_proxy_ssl_verify", VERIFY_SERVICES),
-    ("nginx_http_grpc_ssl_verify", VERIFY_SERVICES),
-    ("nginx_proxy_grpc_ssl_verify", VERIFY_SERVICES),
+/// Protections of Kong Enterprise, the setting that gives each here if there is one, and a hint.
+const ENTERPRISE_PROTECTIONS: [(&str, Option<&str>, &str); 5] = [
+    (
+        "keyring_enabled",
+        Some("encryption_key"),
+        "set encryption_key to encrypt stored secrets",
+    ),
+    (
+        "data_plane_config_cache_mode",
+        Some("encryption_key"),
+        "set encryption_key to encrypt stored secrets",
+    ),
+    (
+        "pg_ssl_required",
+        Some("pg_ssl_verify"),
+        "set pg_ssl and pg_ssl_verify to require TLS",
+    ),
+    ("fips", None, "troop has no FIPS mode"),
+    (
+        "enforce_route_path_pattern",
+        None,
+        "limit the paths of a team in its role",
+    ),
 ];
-const VERIFY_IN_FRONT: &str = "no setting makes clients of the proxy present certificates; verify them in front of troop, or use \
-                               an authentication plugin, and remove the setting";
-const RESTRICT_ADDRESSES: &str = "directives of nginx do not restrict addresses here; use a firewall, or the plugin \
-                                  ip-restriction for the proxy, and remove the setting";
-const ASK_FOR_PASSWORDS: &str = "directives of nginx do not ask for passwords here; use the plugin basic-auth for the \
-                                 proxy, or admin_auth for the Admin API, and remove the setting";
-const VERIFY_SERVICES: &str = "no setting verifies the certificates of all services; set tls_verify and ca_certificates in the \
-                               services, and remove the setting";
+
+/// Where Kong's relative paths start.
+const DEFAULT_PREFIX: &str = "/usr/local/kong";
 
 const STANDARD_STREAMS: [&str; 4] = ["/dev/stdout", "/dev/stderr", "/proc/self/fd/1", "/proc/self/fd/2"];
 
@@ -97,17 +101,21 @@ impl KongSettings {
     }
 
     /// `written` is the text of a setting of the table, if there is one.
-    pub(crate) fn translate(mut self, written: &dyn Fn(&str) -> Option<String>) -> Translated {
+    pub(crate) fn translate(
+        mut self,
+        written: &dyn Fn(&str) -> Option<String>,
+        sources: &Sources<'_>,
+    ) -> Translated {
         self.values
             .retain(|_, (value, _)| !value.is_empty() && value != "NONE");
         let mut translated = Translated::default();
-        self.prefix(&mut translated);
         self.client_certificates(written, &mut translated);
+        self.protections(written, sources, &mut translated);
+        self.prefix(&mut translated);
         self.header_buffers(&mut translated);
         self.newer_dns_client(&mut translated);
         self.compression(&mut translated);
         self.access_control(written, &mut translated);
-        self.barriers(&mut translated);
         self.values.retain(|name, (value, _)| !is_satisfied(name, value));
         if !self.values.is_empty() {
             let names = self.values.iter().map(|(name, (_, origin))| named(name, origin));
@@ -137,11 +145,18 @@ impl KongSettings {
         };
         let authorities = self.values.remove("nginx_admin_ssl_client_certificate");
         let listen = written("admin_listen").unwrap_or_default();
-        let has_tls = listen.split([' ', ',']).any(|flag| flag == "ssl");
-        if !has_tls || written("admin_ssl_client_ca").is_some() {
+        // What a reference stands for is not known yet.
+        let has_tls = listen
+            .split([' ', '\t', ','])
+            .any(|flag| flag == "ssl" || flag.starts_with('{'));
+        if listen == "off" || written("admin_ssl_client_ca").is_some() {
             return;
         }
         match authorities {
+            Some(_) if !has_tls => translated.warnings.push(format!(
+                "{} has no effect, as in Kong: admin_listen has no address with the flag ssl",
+                named(VERIFY, &origin)
+            )),
             Some((path, origin)) => translated.settings.push(("admin_ssl_client_ca", path, origin)),
             None => translated.errors.push(SettingError::Rule {
                 setting: VERIFY,
@@ -220,19 +235,31 @@ impl KongSettings {
     }
 
     /// Nobody may find out from a line in the log that a protection is gone.
-    fn barriers(&mut self, translated: &mut Translated) {
-        for (setting, reason) in BARRIERS {
-            // `optional` lets clients without a certificate in.
-            let protects = |value: &str| value != "off" && !value.starts_with("optional");
-            if self.values.get(setting).is_none_or(|(value, _)| !protects(value)) {
-                continue;
-            }
-            if let Some((value, origin)) = self.values.remove(setting) {
-                translated.errors.push(SettingError::Rule {
-                    setting,
-                    value,
-                    origin,
-                    reason: reason.to_owned(),
+    fn protections(
+        &self,
+        written: &dyn Fn(&str) -> Option<String>,
+        sources: &Sources<'_>,
+        translated: &mut Translated,
+    ) {
+        let mut inspector = Inspector {
+            sources,
+            written,
+            prefix: self
+                .values
+                .get("prefix")
+                .map_or(DEFAULT_PREFIX, |(prefix, _)| prefix),
+            files_read: 0,
+        };
+        for (name, (value, origin)) in &self.values {
+            let checked = match nginx::split(name) {
+                Some((block, directive)) => inspector.check(block, directive, value),
+                None => check_enterprise_protection(name, value, written),
+            };
+            if let Err(reason) = checked {
+                translated.errors.push(SettingError::Protection {
+                    name: name.clone(),
+                    origin: origin.clone(),
+                    reason,
                 });
             }
         }
@@ -257,17 +284,30 @@ impl KongSettings {
     }
 }
 
+fn check_enterprise_protection(
+    name: &str,
+    value: &str,
+    written: &dyn Fn(&str) -> Option<String>,
+) -> Result<(), String> {
+    let is_on = |value: &str| !matches!(value, "off" | "false" | "unencrypted");
+    let mut protections = ENTERPRISE_PROTECTIONS.into_iter();
+    match protections.find(|(own, ..)| *own == name && is_on(value)) {
+        Some((_, instead, hint)) if !instead.and_then(written).is_some_and(|own| is_on(&own)) => Err(
+            format!("is a protection that would have no effect; {hint}, and remove the setting"),
+        ),
+        _ => Ok(()),
+    }
+}
+
 fn is_satisfied(name: &str, value: &str) -> bool {
     let servers = ["nginx_http_", "nginx_proxy_", "nginx_stream_"];
     if let Some(directive) = servers.iter().find_map(|prefix| name.strip_prefix(prefix)) {
         return SILENT_DIRECTIVES.contains(&directive) || directive.starts_with("gzip_");
     }
     let first = value.split_whitespace().next().unwrap_or_default();
-    let is_off = value == "off" && !name.starts_with("nginx_") && !name.starts_with("vault");
-    let is_env = |vault: &str| matches!(vault.trim(), "bundled" | "env");
+    let is_off = value == "off" && !name.starts_with("nginx_");
     SILENT.contains(&name)
         || is_off
-        || (name == "vaults" && value.split(',').all(is_env))
         || (name.ends_with("_log") && (first == "off" || STANDARD_STREAMS.contains(&first)))
 }
 

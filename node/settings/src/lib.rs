@@ -8,7 +8,7 @@
 //! errors are reported at once, each with the place where the value was written.
 //!
 //! This crate opens no file and reads no environment: [`load()`] takes both as arguments. Kong's settings that are
-//! not in the table are translated or ignored.
+//! not in the table are translated, refused or ignored.
 
 mod admin_access;
 mod backup_target;
@@ -26,6 +26,7 @@ mod listen;
 mod load;
 mod log_format;
 mod names;
+mod nginx;
 mod pem;
 mod port_maps;
 mod quantity;
@@ -42,6 +43,7 @@ mod trusted_certificates;
 mod trusted_ips;
 mod value;
 mod value_files;
+mod vaults;
 mod web_origin;
 
 pub use backup_target::BackupTarget;
@@ -59,6 +61,7 @@ pub use ipnet::IpNet;
 pub use listen::{HostPort, Listen};
 pub use load::{Effective, Loaded, ReadVault, Sources, load};
 pub use names::nearest as nearest_name;
+pub use nginx::protection_in_template;
 pub use port_maps::PortMaps;
 pub use quantity::ByteSize;
 pub use real_ip::RealIpHeader;
@@ -72,5 +75,6 @@ pub use tls::{CipherSuite, Protocols};
 pub use tracing::Instrumentations;
 pub use trusted_certificates::TrustedCertificates;
 pub use trusted_ips::TrustedIps;
-pub use value_files::ReadFile;
+pub use value_files::{ListFiles, ReadFile};
+pub use vaults::Vaults;
 pub use web_origin::{ApiUrl, WebOrigin};

@@ -4,6 +4,8 @@
 //! value that is overridden is no error. An empty value or Kong's `NONE` also overrides lower sources and
 //! selects the default. A value may be a vault reference.
 
+mod references;
+
 use crate::admin_access::is_admin_listen_kongs;
 use crate::check;
 use crate::conf_file::{self, ConfFile};
@@ -14,11 +16,10 @@ use crate::log_format;
 use crate::names::{self, Variable};
 use crate::table::{Setting, Settings, table};
 use crate::tls::without_old_versions;
-use crate::value::items;
-use crate::value_files::{ReadFile, variables};
-
-/// How vault references such as `{vault://env/NAME}` begin.
-const REFERENCE: &str = "{vault://";
+use crate::value::Value as _;
+use crate::value_files::{ListFiles, ReadFile, variables};
+use crate::vaults::Vaults;
+use references::{hide_value, look_up, look_up_items, refuse_reference};
 
 /// The setting with the prefix of variables that references mean.
 const VAULT_PREFIX: &str = "vault_env_prefix";
@@ -34,6 +35,8 @@ pub struct Sources<'a> {
     pub environment: &'a [(String, String)],
     /// Reads the files that variables such as `TROOP_TOKEN_FILE` name.
     pub read_file: Option<ReadFile>,
+    /// Finds the files that nginx would include for a pattern.
+    pub list_files: Option<ListFiles>,
     /// Looks up values such as `{vault://env/NAME}`.
     pub read_vault: Option<ReadVault>,
     /// Flags given, by the name of the setting.
@@ -68,13 +71,15 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, InvalidSettings> {
     layers.add_variables(sources);
     layers.add_flags(sources.flags);
     layers.split_log_formats();
-    layers.translate_kong_settings();
+    layers.translate_kong_settings(sources);
     layers.into_loaded(sources)
 }
 
 /// Values by index of the setting in the table. A later write replaces an earlier one.
 struct Layers {
     written: Vec<Option<(String, SettingOrigin)>>,
+    /// Of the names with which they were written, see [`names::specificity`].
+    specificities: Vec<usize>,
     /// Kong's settings that are not in the table.
     kong: KongSettings,
     /// For references in all other settings.
@@ -87,6 +92,7 @@ impl Layers {
     fn new() -> Self {
         Layers {
             written: vec![None; table().len()],
+            specificities: vec![0; table().len()],
             kong: KongSettings::default(),
             vault_prefix: None,
             errors: Vec::new(),
@@ -96,6 +102,19 @@ impl Layers {
 
     fn write(&mut self, index: usize, value: &str, origin: SettingOrigin) {
         self.written[index] = Some((trimmed(value).to_owned(), origin));
+    }
+
+    /// As `write`, for a name that Kong may have.
+    fn write_as(&mut self, name: &str, index: usize, value: &str, origin: SettingOrigin) {
+        let specificity = names::specificity(name);
+        if specificity >= self.specificities[index] {
+            self.specificities[index] = if is_unset(value.trim()) { 0 } else { specificity };
+            self.write(index, value, origin);
+        } else {
+            self.warnings.push(format!(
+                "{name} ({origin}) has no effect, as in Kong: a directive of nginx sets the same"
+            ));
+        }
     }
 
     fn add_file(&mut self, file: Option<ConfFile<'_>>) {
@@ -122,7 +141,7 @@ impl Layers {
                 ));
             }
             seen.push(index);
-            self.write(index, &line.value, line.origin);
+            self.write_as(&line.name, index, &line.value, line.origin);
         }
     }
 
@@ -134,11 +153,11 @@ impl Layers {
             let origin = SettingOrigin::Environment {
                 variable: variable.written_as,
             };
+            let name = variable.name.trim_start_matches("KONG_").to_lowercase();
             if let Some(index) = names::of_kong_variable(&variable.name) {
-                self.write(index, &variable.value, origin);
+                self.write_as(&name, index, &variable.value, origin);
                 continue;
             }
-            let name = variable.name.trim_start_matches("KONG_").to_lowercase();
             match names::nearest_setting(&name).filter(|_| !is_kong_setting(&name)) {
                 Some(nearest) => self.warnings.push(format!(
                     "{} is not supported and is ignored; did you mean {nearest}?",
@@ -220,12 +239,12 @@ impl Layers {
         }
     }
 
-    fn translate_kong_settings(&mut self) {
+    fn translate_kong_settings(&mut self, sources: &Sources<'_>) {
         let written = |name: &str| {
             let (text, _) = self.written[names::in_file(name)?].as_ref()?;
-            Some(text.clone())
+            Some(text.clone()).filter(|text| !is_unset(text))
         };
-        let translated = std::mem::take(&mut self.kong).translate(&written);
+        let translated = std::mem::take(&mut self.kong).translate(&written, sources);
         self.errors.extend(translated.errors);
         self.warnings.extend(translated.warnings);
         for (name, value, origin) in translated.settings {
@@ -240,6 +259,11 @@ impl Layers {
         }
     }
 
+    fn has_env_vault(&self) -> bool {
+        let written = names::in_file("vaults").and_then(|index| self.written[index].as_ref());
+        written.is_none_or(|(text, _)| is_unset(text) || Vaults::parse(text).is_ok_and(|vaults| vaults.env))
+    }
+
     fn find_vault_prefix(&self, sources: &Sources<'_>) -> Option<String> {
         let (written, _) = self.written[names::in_file(VAULT_PREFIX)?].as_ref()?;
         let prefix = match look_up(written, None, sources) {
@@ -247,20 +271,34 @@ impl Layers {
             // An error is reported with the setting itself.
             Some(found) => found.ok()?,
         };
-        Some(prefix).filter(|prefix| !prefix.is_empty() && prefix != "NONE")
+        Some(prefix).filter(|prefix| !is_unset(prefix))
     }
 
     fn into_loaded(mut self, sources: &Sources<'_>) -> Result<Loaded, InvalidSettings> {
+        let sources = &Sources {
+            read_vault: if self.has_env_vault() {
+                sources.read_vault
+            } else {
+                Some(refuse_reference)
+            },
+            ..*sources
+        };
         self.vault_prefix = self.find_vault_prefix(sources);
         let mut settings = Settings::defaults();
         let mut written_at = Vec::with_capacity(table().len());
         for (setting, written) in table().iter().zip(std::mem::take(&mut self.written)) {
             let origin = match written {
-                Some((value, origin)) if value.is_empty() || value == "NONE" => origin,
+                Some((value, origin)) if is_unset(&value) => origin,
                 Some((value, origin)) => self.fill(&mut settings, setting, value, origin, sources),
                 None => SettingOrigin::Default,
             };
             written_at.push(origin);
+        }
+        if !settings.vaults.unsupported.is_empty() {
+            let names = settings.vaults.unsupported.join(", ");
+            self.warnings.push(format!(
+                "vaults: {names} is not supported; references to it have no value"
+            ));
         }
         check::check_rules(&settings, &written_at, &mut self.errors, &mut self.warnings);
         if !self.errors.is_empty() {
@@ -399,32 +437,8 @@ impl Layers {
     }
 }
 
-/// The value of a vault reference; `None` if it is none.
-fn look_up(written: &str, prefix: Option<&str>, sources: &Sources<'_>) -> Option<Result<String, String>> {
-    let read = written.starts_with(REFERENCE).then_some(sources.read_vault)?;
-    let value = match read {
-        Some(read) => read(written, prefix, sources.environment),
-        None => Err("is a vault reference, which is not looked up here".to_owned()),
-    };
-    Some(value.map(|value| trimmed(&value).to_owned()))
-}
-
-/// The same for a list. Kong: each of its items may be a reference.
-fn look_up_items(
-    written: &str,
-    prefix: Option<&str>,
-    sources: &Sources<'_>,
-) -> Option<Result<String, String>> {
-    if !items(written).any(|item| item.starts_with(REFERENCE)) {
-        return None;
-    }
-    let found = items(written)
-        .map(|item| look_up(item, prefix, sources).unwrap_or_else(|| Ok(item.to_owned())))
-        .collect::<Result<Vec<_>, _>>();
-    Some(found.map(|mut found| {
-        found.retain(|value| !value.is_empty());
-        found.join(", ")
-    }))
+fn is_unset(value: &str) -> bool {
+    value.is_empty() || value == "NONE"
 }
 
 /// The value without surrounding space. The first line of a longer text keeps its indentation, which has a
@@ -437,16 +451,6 @@ fn trimmed(value: &str) -> &str {
     }
     let before = &value[..value.len() - text.len()];
     &value[before.rfind('\n').map_or(0, |at| at + 1)..]
-}
-
-/// The reason why a value is not valid, without the value. The reason for a list quotes a part of it.
-fn hide_value(reason: &str, value: &str) -> String {
-    let hidden = reason.replace(&format!("'{value}'"), "'******'");
-    if hidden == reason && reason.contains('\'') {
-        "the value that was looked up is not valid".to_owned()
-    } else {
-        hidden
-    }
 }
 
 #[cfg(test)]

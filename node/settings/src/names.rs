@@ -79,10 +79,20 @@ pub(crate) fn in_file(name: &str) -> Option<usize> {
 fn of_kong_name(name: &str) -> Option<usize> {
     let alias = ALIASES.iter().find(|(alias, _)| *alias == name);
     let name = alias.map_or(name, |(_, own)| *own);
-    let for_all = name
+    let directive = name
         .strip_prefix("nginx_proxy_")
-        .map(|directive| format!("nginx_http_{directive}"));
+        .or_else(|| name.strip_prefix("nginx_location_"));
+    let for_all = directive.map(|directive| format!("nginx_http_{directive}"));
     position(|setting| setting.kong == Some(for_all.as_deref().unwrap_or(name)))
+}
+
+/// Of two names for one setting, that with the higher number counts in Kong, wherever each is written: a directive
+/// goes before Kong's own setting, and an inner block before an outer one.
+pub(crate) fn specificity(name: &str) -> usize {
+    let mut blocks = ["nginx_http_", "nginx_proxy_", "nginx_location_"].into_iter();
+    blocks
+        .position(|block| name.starts_with(block))
+        .map_or(0, |at| at + 1)
 }
 
 /// Index of the setting that a `KONG_*` variable sets.

@@ -22,7 +22,8 @@ Settings of one process. A setting can be given in five places; later ones take 
 An empty value, or `NONE`, selects the default. `TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`, and so on for every variable.
 `{vault://env/NAME}` as a value stands for the environment variable `NAME`.
 
-A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment. Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
+A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment, unless they
+[may protect something](../moving-from-kong.md). Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
 unknown variables are ignored with a warning. `troop settings` prints the value of every setting and where it was written.
 ";
 

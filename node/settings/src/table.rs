@@ -33,6 +33,7 @@ use crate::tracing::Instrumentations;
 use crate::trusted_certificates::TrustedCertificates;
 use crate::trusted_ips::TrustedIps;
 use crate::value::Value;
+use crate::vaults::Vaults;
 use crate::web_origin::{ApiUrl, WebOrigin};
 
 #[derive(Debug)]
@@ -302,6 +303,8 @@ settings! {
         /// Whether clients of the Admin API may upload the code of plugins, which then runs on all nodes. `auto`
         /// allows it if `admin_listen` has only loopback addresses and unix sockets.
         lua_plugin_upload: PluginUpload = "auto";
+        /// With `off`, or a list without `bundled` and `env`, no vault reference has a value on this node.
+        vaults: Vaults = "bundled", kong "vaults";
         /// Beginning of the environment variables that references such as `{vault://env/KEY}` mean: with
         /// `SHOP_`, this one is `SHOP_KEY`. Counts for settings and for fields of entities; a `vaults` entity
         /// has a prefix of its own.

@@ -7,6 +7,9 @@ use crate::names;
 /// Reads a file completely, or says why it cannot be read.
 pub type ReadFile = fn(&str) -> Result<String, String>;
 
+/// The names of the files in a directory, none if it does not exist, or why it cannot be read.
+pub type ListFiles = fn(&str) -> Result<Vec<String>, String>;
+
 const END: &str = "_FILE";
 
 /// A variable of the environment.

@@ -12,6 +12,10 @@ use crate::start::SettingsFailure;
 pub(crate) enum KongError {
     #[error("{0}; `kong --help` lists commands and options")]
     Usage(String),
+    #[error("--nginx-conf {file}, {reason}")]
+    Template { file: String, reason: String },
+    #[error("the setting vaults turns the vault env off")]
+    VaultsOff,
     #[error("Kong is already running in {}", .0.display())]
     AlreadyRunning(PathBuf),
     #[error("Kong is not running at {}", .0.display())]

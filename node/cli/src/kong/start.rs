@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, access};
 use rustix::process::getuid;
-use troop_settings::{Database, Loaded, SettingOrigin, Settings};
+use troop_settings::{Database, Loaded, SettingOrigin, Settings, protection_in_template};
 
 use super::arguments::Arguments;
 use super::error::KongError;
 use super::running::find;
-use crate::start::{StartArgs, with_reason};
+use crate::start::{StartArgs, read_value, with_reason};
 
 const DEFAULT_PREFIX: &str = "/usr/local/kong";
 const DEFAULT_FILES: [&str; 2] = ["/etc/kong/kong.conf", "/etc/kong.conf"];
@@ -245,6 +245,19 @@ fn wait_until_running(instance: &Instance, child: &mut Child) -> Result<Started,
         }
         sleep(POLL_INTERVAL);
     }
+}
+
+/// A template of nginx has no effect, so it must have no protection. One that does not exist has none.
+pub(super) fn check_template(file: &str) -> Result<(), KongError> {
+    let refused = |reason| KongError::Template {
+        file: file.to_owned(),
+        reason,
+    };
+    if !Path::new(file).exists() {
+        return Ok(());
+    }
+    let text = read_value(file).map_err(refused)?;
+    protection_in_template(&text).map(refused).map_or(Ok(()), Err)
 }
 
 /// `kong prepare`.

@@ -9,7 +9,7 @@ use troop_schema::VaultReference;
 
 use super::error::KongError;
 use super::running::find;
-use super::start::Instance;
+use super::start::{Instance, settings};
 use crate::args::Target;
 use crate::error::CommandError;
 
@@ -43,6 +43,9 @@ pub(super) fn get(
             "{reference} is no vault reference: write env/NAME or {{vault://env/NAME}}"
         ))
     })?;
+    if settings(instance.conf.as_deref(), environment).is_ok_and(|settings| !settings.vaults.env) {
+        return Err(KongError::VaultsOff);
+    }
     let variables = match parsed.vault {
         ENV => instance.vault_prefix.clone(),
         vault => prefix_of_vault(vault, &instance.prefix)?,

@@ -21,15 +21,29 @@ fn load_from(
         file,
         environment: &environment,
         read_file: Some(read_file),
+        list_files: Some(|_| Ok(vec!["health.conf".to_owned(), "private.inc".to_owned()])),
         read_vault: Some(read_vault),
         flags: &flags,
     })
 }
 
-/// A file contains its own name.
+/// A server for metrics, as older charts of Kong include one.
+const SERVERS: &str = "server {
+    listen 0.0.0.0:9542;
+    location /metrics { content_by_lua_block { require('exporter'):collect({}) } }
+    location /nginx_status { allow 127.0.0.1; deny all; stub_status; }
+}";
+
+/// Most files contain their own name.
 fn read_file(path: &str) -> Result<String, String> {
     match path {
         "/missing" => Err("No such file or directory".to_owned()),
+        "/servers.conf" => Ok(SERVERS.to_owned()),
+        "/conf.d/health.conf" => Ok("location = /health { access_log off; return 200 'ok'; }".to_owned()),
+        "/conf.d/private.inc" | "/usr/local/kong/private.inc" => {
+            Ok("location /private { if ($remote_addr != ::1) { return 403; } }".to_owned())
+        }
+        "/loop.conf" => Ok("include /loop.conf;".to_owned()),
         _ => Ok(format!("{}\n\n", path.trim_start_matches('/'))),
     }
 }
@@ -241,3 +255,4 @@ fn a_variable_can_name_a_file_with_the_value() {
 
 mod containers;
 mod kong;
+mod protections;

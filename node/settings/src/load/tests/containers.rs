@@ -209,7 +209,7 @@ const ROWS: &[Row<'_>] = &[
         &["responses are not compressed"],
     ),
     (
-        &[("KONG_NGINX_HTTP_INCLUDE", "/a.conf")],
+        &[("KONG_NGINX_HTTP_INCLUDE", "/servers.conf")],
         &[],
         &["ignored: KONG_NGINX_HTTP_INCLUDE"],
     ),

@@ -203,7 +203,7 @@ fn the_only_vault_can_be_listed() {
     check_silent(&[("KONG_VAULTS", "bundled, env")]);
     assert_eq!(
         load_variables(&[("KONG_VAULTS", "env,hcv")]).warnings,
-        ["not supported and ignored: KONG_VAULTS"]
+        ["vaults: hcv is not supported; references to it have no value"]
     );
 }
 

@@ -1,0 +1,54 @@
+//! Vault references as values of settings.
+
+use super::{Sources, trimmed};
+use crate::value::items;
+
+/// How vault references such as `{vault://env/NAME}` begin.
+const REFERENCE: &str = "{vault://";
+
+/// The value of a vault reference; `None` if it is none.
+pub(super) fn look_up(
+    written: &str,
+    prefix: Option<&str>,
+    sources: &Sources<'_>,
+) -> Option<Result<String, String>> {
+    let read = written.starts_with(REFERENCE).then_some(sources.read_vault)?;
+    let value = match read {
+        Some(read) => read(written, prefix, sources.environment),
+        None => Err("is a vault reference, which is not looked up here".to_owned()),
+    };
+    Some(value.map(|value| trimmed(&value).to_owned()))
+}
+
+/// The same for a list. Kong: each of its items may be a reference.
+pub(super) fn look_up_items(
+    written: &str,
+    prefix: Option<&str>,
+    sources: &Sources<'_>,
+) -> Option<Result<String, String>> {
+    if !items(written).any(|item| item.starts_with(REFERENCE)) {
+        return None;
+    }
+    let found = items(written)
+        .map(|item| look_up(item, prefix, sources).unwrap_or_else(|| Ok(item.to_owned())))
+        .collect::<Result<Vec<_>, _>>();
+    Some(found.map(|mut found| {
+        found.retain(|value| !value.is_empty());
+        found.join(", ")
+    }))
+}
+
+/// The reason why a value is not valid, without the value. The reason for a list quotes a part of it.
+pub(super) fn hide_value(reason: &str, value: &str) -> String {
+    let hidden = reason.replace(&format!("'{value}'"), "'******'");
+    if hidden == reason && reason.contains('\'') {
+        "the value that was looked up is not valid".to_owned()
+    } else {
+        hidden
+    }
+}
+
+/// Reads references while the setting `vaults` allows none.
+pub(super) fn refuse_reference(_: &str, _: Option<&str>, _: &[(String, String)]) -> Result<String, String> {
+    Err("is a vault reference, but the setting vaults turns the vault env off".to_owned())
+}

@@ -1,0 +1,232 @@
+//! Directives of nginx, which Kong takes as `nginx_BLOCK_DIRECTIVE` settings, in included files and in templates.
+//!
+//! None of them runs here. One that is known to protect nothing is ignored, and every other stops the start:
+//! nginx and its modules have too many ways to keep clients out for a list of those.
+
+mod harmless;
+mod syntax;
+
+use crate::load::Sources;
+use harmless::{Context, is_harmless};
+use syntax::Directive;
+
+/// The blocks that Kong injects directives into. Longer names come before those they begin with.
+const BLOCKS: [&str; 13] = [
+    "main",
+    "events",
+    "http",
+    "upstream",
+    "proxy",
+    "location",
+    "status",
+    "admin_gui",
+    "admin",
+    "stream",
+    "supstream",
+    "sproxy",
+    "wasm",
+];
+
+/// Files that include each other would be read for ever.
+const INCLUDES_MAX: usize = 1_000;
+
+/// For the same reason.
+const INCLUDE_DEPTH_MAX: usize = 8;
+
+/// The block and the directive that a setting of Kong names.
+pub(crate) fn split(setting: &str) -> Option<(&'static str, &str)> {
+    if setting.starts_with("lua_ssl_") {
+        return Some(("http", setting));
+    }
+    let rest = setting.strip_prefix("nginx_")?;
+    BLOCKS
+        .into_iter()
+        .find_map(|block| Some((block, rest.strip_prefix(block)?.strip_prefix('_')?)))
+}
+
+/// Finds the protections in directives.
+pub(crate) struct Inspector<'a> {
+    pub(crate) sources: &'a Sources<'a>,
+    /// The text of a setting of the table, if there is one.
+    pub(crate) written: &'a dyn Fn(&str) -> Option<String>,
+    /// Where relative paths start.
+    pub(crate) prefix: &'a str,
+    pub(crate) files_read: usize,
+}
+
+impl Inspector<'_> {
+    /// The error says which protection would be lost, and what gives it here.
+    pub(crate) fn check(&mut self, block: &str, name: &str, value: &str) -> Result<(), String> {
+        // They tune the event loop, and filters that cannot be configured.
+        if matches!(block, "events" | "wasm") && !hint(name).1 {
+            return Ok(());
+        }
+        // Kong pastes the value into its template, so it may bring further directives along.
+        let directives = match syntax::parse(&format!("{name} {value}\n;")) {
+            Some(directives) if value.contains(';') || !value.contains('{') => directives,
+            None if value.contains(';') => return Err("is not in the syntax of nginx".to_owned()),
+            _ => vec![Directive::of_words(name, value)],
+        };
+        self.check_all(block, &directives, 0)
+    }
+
+    fn check_all(&mut self, block: &str, directives: &[Directive], depth: usize) -> Result<(), String> {
+        for directive in directives {
+            let context = Context {
+                block,
+                written: self.written,
+            };
+            match directive.name.as_str() {
+                "include" => self.check_included(block, directive.first(), depth)?,
+                // A server of its own is not opened here, and the others only define things.
+                "server" | "upstream" | "map" | "geo" | "geoip2" | "split_clients" | "types" => {}
+                "location" | "if" | "http" | "stream" | "events" => {
+                    self.check_all(block, &directive.inner, depth)?;
+                }
+                _ if is_harmless(directive, &context) => {}
+                name => return Err(lost(name)),
+            }
+        }
+        Ok(())
+    }
+
+    fn check_included(&mut self, block: &str, pattern: &str, depth: usize) -> Result<(), String> {
+        let unknown = |path: &str, reason: &str| {
+            format!(
+                "cannot tell whether {path} has a protection: {reason}; included files have no effect, so remove the setting"
+            )
+        };
+        let pattern = match pattern.starts_with('/') {
+            true => pattern.to_owned(),
+            false => format!("{}/{pattern}", self.prefix.trim_end_matches('/')),
+        };
+        for path in self
+            .matching(&pattern)
+            .map_err(|reason| unknown(&pattern, &reason))?
+        {
+            self.files_read += 1;
+            if self.files_read > INCLUDES_MAX || depth >= INCLUDE_DEPTH_MAX {
+                return Err(unknown(&path, "too many files are included"));
+            }
+            let read = self.sources.read_file.ok_or_else(|| unknown(&path, NOT_READ))?;
+            let text = read(&path).map_err(|reason| unknown(&path, &reason))?;
+            let directives =
+                syntax::parse(&text).ok_or_else(|| unknown(&path, "it is not in the syntax of nginx"))?;
+            self.check_all(block, &directives, depth + 1)
+                .map_err(|reason| format!("in {path}, {reason}"))?;
+        }
+        Ok(())
+    }
+
+    /// The files that a path means. Its last part may have one `*`.
+    fn matching(&self, pattern: &str) -> Result<Vec<String>, String> {
+        let (directory, name) = pattern.rsplit_once('/').unwrap_or_default();
+        let Some((start, end)) = name.split_once('*') else {
+            return Ok(vec![pattern.to_owned()]);
+        };
+        if [directory, start, end].concat().contains(['*', '?', '[']) {
+            return Err("only one * in the name of a file is understood".to_owned());
+        }
+        let mut names = self.sources.list_files.ok_or(NOT_READ)?(&format!("{directory}/"))?;
+        names.retain(|name| !name.starts_with('.') && name.starts_with(start) && name.ends_with(end));
+        names.sort();
+        Ok(names.iter().map(|name| format!("{directory}/{name}")).collect())
+    }
+}
+
+const NOT_READ: &str = "files are not read here";
+
+/// Why a template for `kong start --nginx-conf` must not be ignored, if it has a well-known protection.
+///
+/// Templates are copies of Kong's own, with lines of Lua and hundreds of directives that troop replaces. So here
+/// a list of protections decides, and the parts for hybrid mode are left out.
+pub fn protection_in_template(text: &str) -> Option<String> {
+    let mut conditions = Vec::new();
+    for (index, line) in text.lines().enumerate() {
+        if let Some(code) = line.trim().strip_prefix('>').map(str::trim) {
+            if code.starts_with("if") || code.starts_with("for") {
+                conditions.push(code.contains("cluster") || code == "if role == \"control_plane\" then");
+            } else if code.starts_with("end") {
+                conditions.pop();
+            }
+            continue;
+        }
+        let code = line.split('#').next().filter(|_| !conditions.contains(&true));
+        for statement in code.unwrap_or_default().split([';', '{', '}']) {
+            let mut words = statement.split_whitespace();
+            let (Some(name), Some(value)) = (words.next(), words.next()) else {
+                continue;
+            };
+            if hint(name).1 && value != "off" && value != "=" && !value.starts_with("optional") {
+                return Some(format!("line {}: {}", index + 1, lost(name)));
+            }
+        }
+    }
+    None
+}
+
+fn lost(directive: &str) -> String {
+    let (hint, is_known) = hint(directive);
+    let what = if is_known { "is" } else { "may be" };
+    format!(
+        "the directive {directive} {what} a protection, and troop has no nginx to run it; {hint}, and remove the directive"
+    )
+}
+
+/// What does the work of a directive here, and whether the directive exists only to protect.
+fn hint(directive: &str) -> (&'static str, bool) {
+    match directive {
+        "ssl_verify_client" | "ssl_crl" | "ssl_ocsp" => (
+            "for clients of the proxy, verify them in front of troop or use an authentication plugin; the Admin API has admin_ssl_client_ca",
+            true,
+        ),
+        "deny" => ("use a firewall, or the plugin ip-restriction for the proxy", true),
+        "allow" => (hint("deny").0, false),
+        "auth_basic" | "auth_basic_user_file" => (
+            "use the plugin basic-auth for the proxy, or admin_auth for the Admin API",
+            true,
+        ),
+        "auth_request" | "auth_jwt" => ("use an authentication plugin, or pre-function", true),
+        "proxy_ssl_verify" | "grpc_ssl_verify" => {
+            ("set tls_verify and ca_certificates in the services", true)
+        }
+        "proxy_ssl_trusted_certificate" | "grpc_ssl_trusted_certificate" => {
+            (hint("proxy_ssl_verify").0, false)
+        }
+        "limit_req" | "limit_conn" => ("use the plugin rate-limiting, or connections_per_ip", true),
+        "limit_except" => ("set methods in the routes", true),
+        "modsecurity" => ("put the firewall in front of troop", true),
+        "lua_ssl_trusted_certificate" => ("set trusted_certificates", false),
+        "ssl_protocols" | "ssl_ciphers" | "ssl_session_tickets" => (
+            "set ssl_protocols, ssl_ciphers or ssl_session_tickets, which count for all listeners",
+            false,
+        ),
+        "client_max_body_size" => ("set client_max_body_size or admin_client_max_body_size", false),
+        "add_header" | "more_set_headers" | "more_clear_headers" | "proxy_hide_header" => {
+            ("use the plugin response-transformer", false)
+        }
+        "proxy_set_header" | "more_clear_input_headers" | "more_set_input_headers" => {
+            ("use the plugin request-transformer", false)
+        }
+        "return" | "rewrite" => ("use the plugin request-termination or redirect", false),
+        name if name.contains("_by_lua") => ("move the code into the plugin pre-function", false),
+        _ => (
+            "do its work with a plugin or in front of troop if you need it",
+            false,
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_template_is_refused_for_protections_that_kongs_own_does_not_have() {
+        let own = "events {}\nhttp {\n  include 'nginx-kong.conf';\n  # deny all;\n  auth_basic off;\n\
+                   > if role == \"control_plane\" then\n> if x then\n> end\n  ssl_verify_client on;\n> end\n";
+        assert_eq!(protection_in_template(own), None);
+        let found = protection_in_template(&format!("{own}location /a {{ allow ::1; deny all; }}")).unwrap();
+        assert!(found.starts_with("line 11: the directive deny"), "{found}");
+    }
+}
