@@ -3,6 +3,7 @@
 //! set.
 
 use std::cell::RefCell;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -68,11 +69,15 @@ impl StartArgs {
     }
 }
 
-/// The process's environment. Variables that are not valid UTF-8 are left out: they cannot be settings.
+/// The process's environment. Variables that are not valid UTF-8 are left out, unless they may be settings: those
+/// get replacement characters, and are refused.
 pub fn environment() -> Vec<(String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
+    let variable = |(name, value): (OsString, OsString)| {
+        let name = name.into_string().ok()?;
+        let may_be_setting = name.starts_with("TROOP_") || name.starts_with("KONG_");
+        (may_be_setting || value.to_str().is_some()).then(|| (name, value.to_string_lossy().into_owned()))
+    };
+    std::env::vars_os().filter_map(variable).collect()
 }
 
 /// An error of reading a file, with the usual reason why a container has a directory instead.

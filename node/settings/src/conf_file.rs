@@ -19,6 +19,9 @@ pub(crate) struct Assignment {
     pub(crate) origin: SettingOrigin,
 }
 
+/// How `troop settings` ends the line of a setting that is unset. Its output can be pasted into the file.
+const AS_PRINTED: &str = "# default";
+
 /// The assignments in order. Other lines are reported in `errors`.
 pub(crate) fn parse(file: ConfFile<'_>, errors: &mut Vec<SettingError>) -> Vec<Assignment> {
     let mut lines = Vec::new();
@@ -27,6 +30,7 @@ pub(crate) fn parse(file: ConfFile<'_>, errors: &mut Vec<SettingError>) -> Vec<A
             path: file.path.to_owned(),
             line: index + 1,
         };
+        let is_default = text.trim_end().ends_with(AS_PRINTED);
         let text = without_comment(text.trim_start_matches('\u{feff}'));
         let text = text.trim();
         if text.is_empty() {
@@ -39,7 +43,12 @@ pub(crate) fn parse(file: ConfFile<'_>, errors: &mut Vec<SettingError>) -> Vec<A
             Some((name, value)) if !name.is_empty() && !name.contains(char::is_whitespace) => {
                 lines.push(Assignment {
                     name: name.to_owned(),
-                    value: value.to_owned(),
+                    value: if value.is_empty() && is_default {
+                        "NONE"
+                    } else {
+                        value
+                    }
+                    .to_owned(),
                     origin,
                 });
             }

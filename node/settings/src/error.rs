@@ -86,6 +86,17 @@ pub enum SettingError {
         path: String,
         reason: String,
     },
+    /// A secret or a protection that is named but has no value.
+    #[error("{setting} ({origin}): {what} is empty; give it a value, or remove it to do without")]
+    Empty {
+        setting: &'static str,
+        origin: SettingOrigin,
+        /// Such as `the file /run/secrets/key`.
+        what: String,
+    },
+    /// A variable with bytes that are no text.
+    #[error("{variable} is not text in UTF-8")]
+    NotText { variable: String },
     /// A setting of Kong that protects something there, or may, and would not here.
     #[error("{name} ({origin}): {reason}")]
     Protection {

@@ -18,6 +18,7 @@ mod ciphers;
 mod conf_file;
 mod dead_node_timeout;
 mod dns;
+mod empty_values;
 mod error;
 mod from_kong;
 mod headers;

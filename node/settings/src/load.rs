@@ -2,9 +2,12 @@
 //!
 //! Per setting, the source with the highest precedence counts, and only that value is parsed: an invalid
 //! value that is overridden is no error. An empty value or Kong's `NONE` also overrides lower sources and
-//! selects the default. A value may be a vault reference.
+//! selects the default, but not for secrets and protections. A value may be a vault reference.
 
+mod as_in_kong;
 mod references;
+
+use std::collections::BTreeSet;
 
 use crate::admin_access::is_admin_listen_kongs;
 use crate::check;
@@ -15,7 +18,6 @@ use crate::kong_names::is_kong_setting;
 use crate::log_format;
 use crate::names::{self, Variable};
 use crate::table::{Setting, Settings, table};
-use crate::tls::without_old_versions;
 use crate::value::Value as _;
 use crate::value_files::{ListFiles, ReadFile, variables};
 use crate::vaults::Vaults;
@@ -78,6 +80,8 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, InvalidSettings> {
 /// Values by index of the setting in the table. A later write replaces an earlier one.
 struct Layers {
     written: Vec<Option<(String, SettingOrigin)>>,
+    /// Those whose value took the place of another.
+    replaced: BTreeSet<usize>,
     /// Of the names with which they were written, see [`names::specificity`].
     specificities: Vec<usize>,
     /// Kong's settings that are not in the table.
@@ -92,6 +96,7 @@ impl Layers {
     fn new() -> Self {
         Layers {
             written: vec![None; table().len()],
+            replaced: BTreeSet::new(),
             specificities: vec![0; table().len()],
             kong: KongSettings::default(),
             vault_prefix: None,
@@ -101,6 +106,12 @@ impl Layers {
     }
 
     fn write(&mut self, index: usize, value: &str, origin: SettingOrigin) {
+        if self.written[index]
+            .as_ref()
+            .is_some_and(|(before, _)| !is_unset(before))
+        {
+            self.replaced.insert(index);
+        }
         self.written[index] = Some((trimmed(value).to_owned(), origin));
     }
 
@@ -254,7 +265,8 @@ impl Layers {
 
     fn write_unless_set(&mut self, name: &str, value: &str, origin: SettingOrigin) {
         let index = names::in_file(name).expect("invariant: Kong's settings become settings of the table");
-        if self.written[index].is_none() {
+        let is_missing = |(own, _): &(String, SettingOrigin)| is_unset(own) && table()[index].is_protection();
+        if self.written[index].as_ref().is_none_or(is_missing) {
             self.write(index, value, origin);
         }
     }
@@ -286,8 +298,16 @@ impl Layers {
         self.vault_prefix = self.find_vault_prefix(sources);
         let mut settings = Settings::defaults();
         let mut written_at = Vec::with_capacity(table().len());
-        for (setting, written) in table().iter().zip(std::mem::take(&mut self.written)) {
+        for (index, written) in std::mem::take(&mut self.written).into_iter().enumerate() {
+            let setting = &table()[index];
+            let needs_value =
+                setting.is_required_if_named() || (setting.is_protection() && self.replaced.contains(&index));
             let origin = match written {
+                Some((value, origin)) if value.is_empty() && needs_value => {
+                    self.empty(setting, origin, "the value")
+                }
+                // So that it is printed as a line that can be read again.
+                Some((value, _)) if value == "NONE" && needs_value => SettingOrigin::Default,
                 Some((value, origin)) if is_unset(&value) => origin,
                 Some((value, origin)) => self.fill(&mut settings, setting, value, origin, sources),
                 None => SettingOrigin::Default,
@@ -327,6 +347,15 @@ impl Layers {
         })
     }
 
+    fn empty(&mut self, setting: &Setting, origin: SettingOrigin, what: &str) -> SettingOrigin {
+        self.errors.push(SettingError::Empty {
+            setting: setting.name,
+            origin: origin.clone(),
+            what: what.to_owned(),
+        });
+        origin
+    }
+
     fn fill(
         &mut self,
         settings: &mut Settings,
@@ -343,6 +372,9 @@ impl Layers {
         };
         let value = match found {
             None => written.clone(),
+            Some(Ok(value)) if value.is_empty() && setting.is_sensitive() => {
+                return self.empty(setting, origin, &format!("the value of {written}"));
+            }
             Some(Ok(value)) if value.is_empty() => return origin,
             Some(Ok(value)) => value,
             // Kong: this prevents the start, too.
@@ -390,50 +422,6 @@ impl Layers {
             });
         }
         origin
-    }
-
-    /// Kong: old versions in the list have no effect, unless `ssl_cipher_suite` asks for them, too.
-    fn versions_as_in_kong(&mut self, value: String, origin: &SettingOrigin) -> String {
-        let Some((offered, old)) = without_old_versions(&value) else {
-            return value;
-        };
-        self.warnings.push(format!(
-            "ssl_protocols ({origin}): {old} is insecure and is not offered"
-        ));
-        offered
-    }
-
-    /// nginx: a second time is for the response header `Keep-Alive`.
-    fn timeout_as_in_nginx(&mut self, value: String, origin: &SettingOrigin) -> String {
-        match value.split_once(char::is_whitespace) {
-            Some((timeout, announced)) if troop_stdx::parse_duration(announced.trim()).is_ok() => {
-                self.warnings.push(format!(
-                    "client_keepalive_timeout ({origin}): the second time has no effect, as responses have no header Keep-Alive"
-                ));
-                timeout.to_owned()
-            }
-            _ => value,
-        }
-    }
-
-    /// Kong: everything except `on` and `true` means off.
-    fn switch_as_in_kong(
-        &mut self,
-        setting: &Setting,
-        value: String,
-        written: &str,
-        origin: &SettingOrigin,
-    ) -> String {
-        match value.as_str() {
-            "on" | "true" | "off" | "false" => value,
-            _ => {
-                self.warnings.push(format!(
-                    "{} = '{written}' ({origin}) means off, as in Kong; write on or off",
-                    setting.name
-                ));
-                "off".to_owned()
-            }
-        }
     }
 }
 

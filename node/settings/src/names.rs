@@ -100,9 +100,9 @@ pub(crate) fn of_kong_variable(variable: &str) -> Option<usize> {
     of_kong_name(&variable.strip_prefix("KONG_")?.to_lowercase())
 }
 
-/// Whether this environment variable sets a setting.
-pub(crate) fn is_variable(variable: &str) -> bool {
-    of_kong_variable(variable).is_some() || position(|setting| setting.variable() == variable).is_some()
+/// Index of the setting that a `KONG_*` or `TROOP_*` variable sets.
+pub(crate) fn of_any_variable(variable: &str) -> Option<usize> {
+    of_kong_variable(variable).or_else(|| position(|setting| setting.variable() == variable))
 }
 
 /// Kubernetes tells every pod about a service called `kong-proxy` through variables such as
@@ -143,6 +143,12 @@ pub(crate) fn of_variable(variable: &str, value: &str) -> Variable {
 /// The variable that this one misspells. At most a quarter of the letters may differ, not counting the common
 /// prefix.
 fn misspelt(variable: &str) -> Option<String> {
+    if let Some(name) = variable
+        .strip_suffix("_FILE")
+        .filter(|name| !NOT_SETTINGS.contains(name))
+    {
+        return misspelt(name).map(|meant| format!("{meant}_FILE"));
+    }
     let own = |name: &str| name.trim_start_matches("TROOP_").to_owned();
     let allowed = (own(variable).len() / 4).max(1);
     let candidates = table().iter().map(Setting::variable);

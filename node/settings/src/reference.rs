@@ -19,7 +19,9 @@ Settings of one process. A setting can be given in five places; later ones take 
 4. a `TROOP_*` environment variable: the name in capitals (`TROOP_PROXY_LISTEN`),
 5. a flag of `troop start`: the name with dashes (`--proxy-listen`).
 
-An empty value, or `NONE`, selects the default. `TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`, and so on for every variable.
+An empty value, or `NONE`, selects the default. For secrets and protections, an empty file, vault reference or `TROOP_*_FILE` variable
+stops the start, and so does an empty `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`, `tracing_ca_cert`, `lua_plugin_upload` or key for backups.
+`TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`, and so on for every variable.
 `{vault://env/NAME}` as a value stands for the environment variable `NAME`.
 
 A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment, unless they

@@ -1,8 +1,9 @@
 //! Variables whose value is in a file: `TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`. Docker and
 //! Kubernetes provide secrets as files.
 
-use crate::error::SettingError;
+use crate::error::{SettingError, SettingOrigin};
 use crate::names;
+use crate::table::table;
 
 /// Reads a file completely, or says why it cannot be read.
 pub type ReadFile = fn(&str) -> Result<String, String>;
@@ -30,9 +31,22 @@ pub(crate) fn variables(
     errors: &mut Vec<SettingError>,
 ) -> Vec<Variable> {
     let mut found = Vec::new();
+    let is_set = |name: &str| {
+        environment
+            .iter()
+            .any(|(other, value)| other == name && !value.is_empty())
+    };
     for (variable, value) in environment.iter().filter(|(name, _)| name.starts_with(prefix)) {
-        let named = variable.strip_suffix(END).filter(|name| names::is_variable(name));
-        let Some(name) = named else {
+        let named = variable.strip_suffix(END);
+        let Some((name, index)) = named.and_then(|name| Some((name, names::of_any_variable(name)?))) else {
+            if value.contains(char::REPLACEMENT_CHARACTER) && names::of_any_variable(variable).is_some() {
+                errors.push(SettingError::NotText {
+                    variable: variable.clone(),
+                });
+            }
+            if value.is_empty() && is_set(&format!("{variable}{END}")) {
+                continue;
+            }
             found.push(Variable {
                 name: variable.clone(),
                 value: value.clone(),
@@ -40,17 +54,31 @@ pub(crate) fn variables(
             });
             continue;
         };
-        if value.is_empty() {
+        let setting = &table()[index];
+        let empty = |what: String| SettingError::Empty {
+            setting: setting.name,
+            origin: SettingOrigin::Environment {
+                variable: variable.clone(),
+            },
+            what,
+        };
+        if value.trim().is_empty() {
+            // Kong: its image takes such a variable for unset.
+            if setting.is_sensitive() && prefix != "KONG_" && !is_set(name) {
+                errors.push(empty("the variable".to_owned()));
+            }
             continue;
         }
-        let has_value = |(other, value): &(String, String)| other == name && !value.is_empty();
-        if environment.iter().any(has_value) {
+        if is_set(name) {
             errors.push(SettingError::ValueAndFile {
                 variable: name.to_owned(),
             });
             continue;
         }
         match read.map_or_else(|| Err("files are not read here".to_owned()), |read| read(value)) {
+            Ok(text) if text.trim().is_empty() && setting.is_sensitive() => {
+                errors.push(empty(format!("the file {value}")));
+            }
             Ok(text) => found.push(Variable {
                 name: name.to_owned(),
                 value: text.trim_end_matches(['\n', '\r']).to_owned(),

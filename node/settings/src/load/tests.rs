@@ -43,6 +43,7 @@ fn read_file(path: &str) -> Result<String, String> {
         "/conf.d/private.inc" | "/usr/local/kong/private.inc" => {
             Ok("location /private { if ($remote_addr != ::1) { return 403; } }".to_owned())
         }
+        "/blank" => Ok(" \n".to_owned()),
         "/loop.conf" => Ok("include /loop.conf;".to_owned()),
         _ => Ok(format!("{}\n\n", path.trim_start_matches('/'))),
     }
@@ -254,5 +255,6 @@ fn a_variable_can_name_a_file_with_the_value() {
 }
 
 mod containers;
+mod empty_values;
 mod kong;
 mod protections;

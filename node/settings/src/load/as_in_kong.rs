@@ -1,0 +1,52 @@
+//! Values that were written for Kong are read as leniently as there, with a warning.
+
+use super::Layers;
+use crate::error::SettingOrigin;
+use crate::table::Setting;
+use crate::tls::without_old_versions;
+
+impl Layers {
+    /// Kong: old versions in the list have no effect, unless `ssl_cipher_suite` asks for them, too.
+    pub(super) fn versions_as_in_kong(&mut self, value: String, origin: &SettingOrigin) -> String {
+        let Some((offered, old)) = without_old_versions(&value) else {
+            return value;
+        };
+        self.warnings.push(format!(
+            "ssl_protocols ({origin}): {old} is insecure and is not offered"
+        ));
+        offered
+    }
+
+    /// nginx: a second time is for the response header `Keep-Alive`.
+    pub(super) fn timeout_as_in_nginx(&mut self, value: String, origin: &SettingOrigin) -> String {
+        match value.split_once(char::is_whitespace) {
+            Some((timeout, announced)) if troop_stdx::parse_duration(announced.trim()).is_ok() => {
+                self.warnings.push(format!(
+                    "client_keepalive_timeout ({origin}): the second time has no effect, as responses have no header Keep-Alive"
+                ));
+                timeout.to_owned()
+            }
+            _ => value,
+        }
+    }
+
+    /// Kong: everything except `on` and `true` means off.
+    pub(super) fn switch_as_in_kong(
+        &mut self,
+        setting: &Setting,
+        value: String,
+        written: &str,
+        origin: &SettingOrigin,
+    ) -> String {
+        match value.as_str() {
+            "on" | "true" | "off" | "false" => value,
+            _ => {
+                self.warnings.push(format!(
+                    "{} = '{written}' ({origin}) means off, as in Kong; write on or off",
+                    setting.name
+                ));
+                "off".to_owned()
+            }
+        }
+    }
+}
