@@ -3,8 +3,12 @@
 //! Only variables that begin with `DECK_` are allowed, so that a file cannot read other secrets of the
 //! machine. The value becomes part of the text: if it may contain a colon, the file must quote the
 //! placeholder, `"${{ env "DECK_KEY" }}"`. Line breaks are kept there and in blocks of text.
+//!
+//! Pipelines make an empty variable of a secret that they lack, and YAML makes null of that: no password, or a
+//! generated key. So an empty variable may be a part of a word, but a whole value only where it is no secret.
 
 use crate::path::Position;
+use std::cell::RefCell;
 use thiserror::Error;
 
 const OPEN: &str = "${{";
@@ -13,6 +17,20 @@ const CLOSE: &str = "}}";
 const PREFIX: &str = "DECK_";
 /// More than any text is indented; a bound for what a wrong number can ask for.
 const INDENT_MAX: usize = 1_000;
+
+/// Fields that files leave empty in some environments, and that protect nothing.
+const MAY_BE_EMPTY: [&str; 10] = [
+    "custom_id",
+    "description",
+    "host_header",
+    "instance_name",
+    "message",
+    "name",
+    "path",
+    "prefix",
+    "realm",
+    "tags",
+];
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{position}: {kind}")]
@@ -25,6 +43,8 @@ pub struct EnvironmentError {
 pub enum EnvironmentErrorKind {
     #[error("environment variable '{0}' is not set")]
     Missing(String),
+    #[error("environment variable '{0}' is empty; give it a value, or remove the field")]
+    Empty(String),
     #[error("'{0}' does not begin with {PREFIX}")]
     Forbidden(String),
     /// The value is not printed, because it may be a secret.
@@ -77,6 +97,11 @@ fn replace(
         // Go templates: a dash removes the whitespace on its side.
         let (inner, trims_before) = strip_dash(inner.strip_prefix('-'), inner);
         let (inner, trims_after) = strip_dash(inner.strip_suffix('-'), inner);
+        let variable = RefCell::default();
+        let lookup = &|name: &str| {
+            variable.replace(name.to_owned());
+            lookup(name)
+        };
         let value = Placeholder { rest: inner, lookup }.value();
         let value = match (value, &mut missing) {
             (Err(ErrorKind::Missing(name)), Some(missing)) => {
@@ -87,12 +112,39 @@ fn replace(
         };
         let before = &rest[..at];
         out.push_str(if trims_before { before.trim_end() } else { before });
+        if value.trim().is_empty() && !may_be_empty(&out, after) {
+            let error = failed(ErrorKind::Empty(variable.take()));
+            match &mut missing {
+                Some(missing) => missing.push(error),
+                None => return Err(error),
+            }
+        }
         let value = in_place(value, &out, after);
         out.push_str(&value);
         rest = if trims_after { after.trim_start() } else { after };
     }
     out.push_str(rest);
     Ok(out)
+}
+
+fn may_be_empty(before: &str, after: &str) -> bool {
+    let line = before[before.rfind('\n').map_or(0, |end| end + 1)..].trim_start();
+    let is_in_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '-' | '_' | '.' | '/');
+    // The last word before the placeholder, if a colon follows it.
+    let field = line
+        .trim_end_matches([' ', '"', '\'', '['])
+        .strip_suffix(':')
+        .map(|start| {
+            let start = start.trim_end_matches(['"', '\'']);
+            start
+                .rsplit(|letter| !is_in_word(letter))
+                .next()
+                .unwrap_or_default()
+        });
+    line.starts_with('#')
+        || line.ends_with(is_in_word)
+        || after.starts_with(is_in_word)
+        || field.is_some_and(|field| MAY_BE_EMPTY.contains(&field))
 }
 
 /// A value in the form that its place in the file needs.
@@ -267,6 +319,7 @@ mod tests {
             let value = match name {
                 "DECK_X" => "42",
                 "DECK_T" => "T",
+                "DECK_EMPTY" => "",
                 "DECK_LINES" => "one\ntwo",
                 "DECK_QUOTES" => r#"x"y\"z\"#,
                 _ => return None,
@@ -293,6 +346,21 @@ mod tests {
             Ok(r#"a: "x42y42""#),
         );
         check(r#"{"a": "${{ env \"DECK_X\" }}"}"#, Ok(r#"{"a": "42"}"#));
+    }
+
+    #[test]
+    fn an_empty_variable_is_no_secret() {
+        for (text, column) in [
+            ("key: ${{ env `DECK_EMPTY` }}", 6),
+            ("- \"Authorization: Bearer ${{ env `DECK_EMPTY` }}\"", 26),
+            ("{\"name\": \"a\", \"secret\": \"${{ env `DECK_EMPTY` }}\"}", 26),
+        ] {
+            let reason = "environment variable 'DECK_EMPTY' is empty; give it a value, or remove the field";
+            check(text, Err(&format!("line 1, column {column}: {reason}")));
+        }
+        check("host: api${{ env `DECK_EMPTY` }}.test", Ok("host: api.test"));
+        check("- path: ${{ env `DECK_EMPTY` }}", Ok("- path: "));
+        check("# key: ${{ env `DECK_EMPTY` }}", Ok("# key: "));
     }
 
     #[test]
