@@ -21,6 +21,8 @@ mod client_limits;
 mod content_types;
 #[path = "it/early_responses.rs"]
 mod early_responses;
+#[path = "it/echo.rs"]
+mod echo;
 #[path = "it/example_plugin.rs"]
 mod example_plugin;
 #[path = "it/grpc.rs"]

@@ -4,9 +4,13 @@
 //! another machine by now.
 
 pub(crate) mod dns_client;
+mod echo;
 
 use crate::{
-    balancing::resolver::dns_client::{DnsClient, ResolvedAddress, is_not_found},
+    balancing::resolver::{
+        dns_client::{AddressOrigin, DnsClient, ResolvedAddress, is_not_found},
+        echo::Echo,
+    },
     limits::Limits,
     options::DnsOptions,
 };
@@ -73,6 +77,7 @@ pub(crate) struct Resolver {
     cached: ArcSwap<HashMap<Arc<str>, Arc<Resolution>>>,
     pending: Mutex<std::collections::HashMap<Arc<str>, PendingLookup>>,
     dns_client: DnsClient,
+    echo: Arc<Echo>,
     /// How long an answer is used; `None`: as long as it says itself.
     valid_ttl: Option<Duration>,
     /// How long "no such name" is cached.
@@ -152,6 +157,7 @@ impl Resolver {
             cached: ArcSwap::default(),
             pending: Mutex::default(),
             dns_client,
+            echo: Echo::new(control.clone()),
             valid_ttl: options.valid_ttl,
             not_found_ttl: options.not_found_ttl,
             control,
@@ -227,6 +233,13 @@ impl Resolver {
     }
 
     async fn look_up(&self, name: &Arc<str>) -> Arc<Resolution> {
+        if echo::is_host(name) {
+            let address = ResolvedAddress {
+                ip: echo::IP,
+                origin: AddressOrigin::Echo(Arc::clone(&self.echo)),
+            };
+            return self.store(name, Resolution::new(Ok(vec![address]), TTL_MAX));
+        }
         let _permit = self.lookups.acquire().await;
         let not_found = || Resolution::new(Err(NameError::NotFound), self.not_found_ttl);
         let resolution = match self.dns_client.find(name).await {

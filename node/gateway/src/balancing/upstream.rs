@@ -271,7 +271,7 @@ impl Upstream {
         let found = resolutions
             .get(entry.target.host())
             .and_then(|resolution| resolution.addresses().ok()?.first());
-        entry.target.host().starts_with('_') || found.is_some_and(|address| address.service.is_some())
+        entry.target.host().starts_with('_') || found.is_some_and(|address| address.service().is_some())
     }
 
     pub fn has_names(&self) -> bool {

@@ -6,7 +6,10 @@
 
 mod resolv_conf;
 
-use crate::options::{DnsOptions, DnsRecord};
+use crate::{
+    balancing::resolver::echo::Echo,
+    options::{DnsOptions, DnsRecord},
+};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use hickory_resolver::{
     Hosts, Name, ResolveError, TokioResolver,
@@ -67,8 +70,15 @@ struct Failures {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ResolvedAddress {
     pub ip: IpAddr,
-    /// The `SRV` record that named this address, if any.
-    pub service: Option<SrvRecord>,
+    pub origin: AddressOrigin,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AddressOrigin {
+    /// An `A` or `AAAA` record, or the hosts file.
+    Host,
+    Service(SrvRecord),
+    Echo(Arc<Echo>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -262,7 +272,7 @@ impl DnsClient {
         hosts.sort_by_key(|(at, ..)| *at);
         let addresses = hosts.into_iter().flat_map(|(_, service, addresses)| {
             addresses.into_iter().map(move |address| ResolvedAddress {
-                service: Some(service.clone()),
+                origin: AddressOrigin::Service(service.clone()),
                 ..address
             })
         });
@@ -341,25 +351,35 @@ impl Failures {
 
 impl ResolvedAddress {
     pub fn of(ip: IpAddr) -> Self {
-        ResolvedAddress { ip, service: None }
+        ResolvedAddress {
+            ip,
+            origin: AddressOrigin::Host,
+        }
     }
 
-    /// The port of the `SRV` record, or else `port`.
+    /// The port of the `SRV` record or of the echo, or else `port`.
     pub fn port_or(&self, port: u16) -> u16 {
-        match &self.service {
-            Some(service) if service.port > 0 => service.port,
-            _ => port,
+        match &self.origin {
+            AddressOrigin::Service(service) if service.port > 0 => service.port,
+            AddressOrigin::Echo(echo) => echo.port_for(port),
+            AddressOrigin::Host | AddressOrigin::Service(_) => port,
+        }
+    }
+
+    /// The `SRV` record that named this address, if any.
+    pub fn service(&self) -> Option<&SrvRecord> {
+        match &self.origin {
+            AddressOrigin::Service(service) => Some(service),
+            AddressOrigin::Host | AddressOrigin::Echo(_) => None,
         }
     }
 
     /// The weight of the `SRV` record. Kong: zero counts as one.
     pub fn weight(&self) -> Option<u32> {
-        self.service
-            .as_ref()
-            .map(|service| u32::from(service.weight.max(1)))
+        self.service().map(|service| u32::from(service.weight.max(1)))
     }
 
     pub fn name(&self) -> Option<&Arc<str>> {
-        self.service.as_ref().map(|service| &service.name)
+        self.service().map(|service| &service.name)
     }
 }

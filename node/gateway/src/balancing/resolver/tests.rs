@@ -189,10 +189,12 @@ fn a_retry_goes_to_another_address() {
 fn resolved(last: u8, service: Option<(u16, u16)>) -> ResolvedAddress {
     ResolvedAddress {
         ip: [10, 0, 0, last].into(),
-        service: service.map(|(port, weight)| SrvRecord {
-            port,
-            weight,
-            name: "h.test".into(),
+        origin: service.map_or(AddressOrigin::Host, |(port, weight)| {
+            AddressOrigin::Service(SrvRecord {
+                port,
+                weight,
+                name: "h.test".into(),
+            })
         }),
     }
 }

@@ -1,0 +1,182 @@
+//! The built-in echo: the resolver answers [`HOST`] with HTTP/1.1 servers of this process, so that a request takes
+//! the same path as to any other service.
+//!
+//! Each port that a service or target names gets a loopback listener on a free port, at its first use. Ports beyond
+//! the limit share one listener, whose responses have no `port`. Connections beyond the limit are closed.
+
+mod response;
+
+use self::response::{Ports, respond};
+use arc_swap::ArcSwap;
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    fmt, io,
+    net::{self, IpAddr, Ipv4Addr},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    runtime::Handle,
+    sync::Semaphore,
+    task::JoinSet,
+};
+
+/// `.internal` is reserved for private use, so no public name server has it.
+const HOST: &str = "echo.troop.internal";
+
+pub(crate) const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// Each is a socket that stays open. Examples of load balancing need a few.
+const PORTS_MAX: usize = 64;
+
+/// Of all listeners together. Each may hold a request body in memory.
+const CONNECTIONS_MAX: usize = 512;
+
+/// Longer than the default of `upstream_keepalive_idle_timeout`, so that the proxy closes first.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// nginx's limit for a request. hyper's default of 100 would refuse requests that the proxy accepts.
+const HEADERS_MAX: usize = 1_000;
+
+/// After an error of `accept`, which is usually a lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) struct Echo {
+    /// The port that listens, by the port that was named. `None`: the listener that the others share.
+    ports: ArcSwap<BTreeMap<Option<u16>, u16>>,
+    /// Locked only to add one. Dropping the set ends the listeners and their connections.
+    listeners: Mutex<JoinSet<()>>,
+    connections: Arc<Semaphore>,
+    control: Handle,
+}
+
+pub(crate) fn is_host(name: &str) -> bool {
+    name.strip_suffix('.').unwrap_or(name).eq_ignore_ascii_case(HOST)
+}
+
+impl Echo {
+    /// Opens nothing yet. The servers will run on `control`.
+    pub fn new(control: Handle) -> Arc<Self> {
+        Arc::new(Echo {
+            ports: ArcSwap::default(),
+            listeners: Mutex::default(),
+            connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            control,
+        })
+    }
+
+    /// The port that stands for `named`. If no listener can be opened it is 0, where connections are refused.
+    #[cold]
+    pub fn port_for(&self, named: u16) -> u16 {
+        self.known_port(named).unwrap_or_else(|| {
+            self.listen(named).unwrap_or_else(|error| {
+                tracing::warn!(%error, "the built-in echo cannot listen");
+                0
+            })
+        })
+    }
+
+    fn known_port(&self, named: u16) -> Option<u16> {
+        let ports = self.ports.load();
+        ports.get(&Some(named)).or_else(|| ports.get(&None)).copied()
+    }
+
+    fn listen(&self, named: u16) -> io::Result<u16> {
+        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(port) = self.known_port(named) {
+            return Ok(port);
+        }
+        let listener = net::TcpListener::bind((IP, 0))?;
+        listener.set_nonblocking(true)?;
+        let mut known = BTreeMap::clone(&self.ports.load());
+        let ports = Ports {
+            named: (known.len() < PORTS_MAX).then_some(named),
+            listening: listener.local_addr()?.port(),
+        };
+        let _on_control = self.control.enter();
+        let listener = TcpListener::from_std(listener)?;
+        listeners.spawn(accept(listener, ports, Arc::clone(&self.connections)));
+        known.insert(ports.named, ports.listening);
+        self.ports.store(Arc::new(known));
+        Ok(ports.listening)
+    }
+}
+
+async fn accept(listener: TcpListener, ports: Ports, limit: Arc<Semaphore>) {
+    let mut connections = JoinSet::new();
+    loop {
+        let accepted = listener.accept().await;
+        while connections.try_join_next().is_some() {}
+        match (accepted, Arc::clone(&limit).try_acquire_owned()) {
+            (Ok((stream, _)), Ok(permit)) => {
+                connections.spawn(async move {
+                    serve(stream, ports).await;
+                    drop(permit);
+                });
+            }
+            (Ok(_), Err(_)) => tracing::warn!(
+                limit = CONNECTIONS_MAX,
+                "the built-in echo has too many connections"
+            ),
+            (Err(_), _) => tokio::time::sleep(ACCEPT_PAUSE).await,
+        }
+    }
+}
+
+async fn serve(stream: TcpStream, ports: Ports) {
+    // Without it, responses are only slower.
+    let _ = stream.set_nodelay(true);
+    let service =
+        service_fn(move |request| async move { Ok::<_, Infallible>(respond(request, ports).await) });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT)
+        .max_headers(HEADERS_MAX)
+        // Clients of stream routes, such as `nc`, close their side after the request.
+        .half_close(true)
+        .serve_connection(TokioIo::new(stream), service);
+    if let Err(error) = connection.await {
+        tracing::debug!(%error, "a connection to the built-in echo failed");
+    }
+}
+
+impl fmt::Debug for Echo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Echo")
+    }
+}
+
+/// Two echoes have different listeners.
+impl PartialEq for Echo {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Eq for Echo {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn only_its_own_name_is_the_echo() {
+        assert!(is_host("echo.troop.internal") && is_host("Echo.Troop.Internal."));
+        assert!(!is_host("my.echo.troop.internal") && !is_host("echo.troop.internal.example"));
+    }
+
+    #[tokio::test]
+    async fn a_port_keeps_its_listener_and_ports_beyond_the_limit_share_one() {
+        let echo = Echo::new(Handle::current());
+        assert!(echo.ports.load().is_empty());
+        let listening = || (1..=200).map(|named| echo.port_for(named)).collect::<Vec<_>>();
+        let first = listening();
+        assert_eq!(first, listening());
+        assert_eq!(BTreeSet::from_iter(first).len(), PORTS_MAX + 1);
+    }
+}
