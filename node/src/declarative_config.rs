@@ -147,8 +147,8 @@ impl DeclarativeConfig {
 
 /// Whether this node had a store before, or gets that of a cluster.
 fn may_have_store(settings: &Settings) -> bool {
-    let mut files = fs::read_dir(&settings.data_dir).into_iter().flatten();
-    !settings.join.is_empty() || files.next().is_some()
+    let mut files = fs::read_dir(&settings.data_dir).into_iter().flatten().flatten();
+    !settings.join.is_empty() || files.any(|file| file.file_name() != troop_cli::LOG_FILE)
 }
 
 /// Logs warnings.

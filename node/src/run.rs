@@ -27,11 +27,11 @@ use crate::{
     stop::{Background, DrainTimes, STOP_TIMEOUT, end, stop},
 };
 use anyhow::{Context, Result, anyhow};
-use std::{net::TcpListener, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{net::TcpListener, process::ExitCode, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use troop_admin::Service;
 use troop_backup::Target;
-use troop_cli::{StartArgs, environment};
+use troop_cli::{StartArgs, Starter, environment};
 use troop_cluster::{
     bootstrap::{self, BootstrapError, Bootstrapped, JoinOptions},
     cluster::{Cluster, ClusterAddresses, Departure},
@@ -128,7 +128,7 @@ pub struct Prepared {
     token: Option<JoinToken>,
     request_logs: RequestLogs,
     error_pages: ErrorPages,
-    kong_prefix: Option<PathBuf>,
+    starter: Starter,
 }
 
 impl Prepared {
@@ -137,7 +137,7 @@ impl Prepared {
             token: join_token(settings)?,
             request_logs: RequestLogs::read(settings)?,
             error_pages: error_pages::read(settings)?,
-            kong_prefix: args.kong_prefix.clone(),
+            starter: args.starter.clone(),
         })
     }
 }
@@ -174,7 +174,7 @@ async fn run_parts(
         token,
         request_logs,
         error_pages,
-        kong_prefix,
+        starter,
     } = prepared;
     let shutdown = Shutdown::new();
     let tasks = TaskSet::new();
@@ -330,7 +330,7 @@ async fn run_parts(
     let mut api_options = part_options::admin_options(settings, &hostname);
     api_options.logins = AdminLogins::of(settings, background_work)?;
     let listeners = kong_listeners::all(settings, &gateway, [&bound.admin, &bound.status], &bound.console);
-    let node_info = AdminNode::new(loaded, listeners, node_uuid, hostname, metrics, log_level);
+    let node_info = AdminNode::new(loaded, listeners.clone(), node_uuid, hostname, metrics, log_level);
     let syncing = counter_sync::sync_counters(Arc::clone(&cluster), Arc::clone(&counts), shutdown.clone());
     tasks.spawn("counter sync", syncing);
     cluster.set_query_handler(Arc::new(NodeQueries {
@@ -376,10 +376,8 @@ async fn run_parts(
         bound.admin,
         api_tls.admin.as_ref(),
     )?;
-    if let Some(prefix) = kong_prefix
-        && let Err(error) = troop_cli::announce(&prefix, settings)
-    {
-        tracing::warn!(%error, ?prefix, "cannot write to the prefix; `kong health` will not find this node");
+    if let Err(warning) = starter.tell_ready(settings, &listeners) {
+        tracing::warn!("{warning}");
     }
 
     let exit_reason = wait_for_exit(&cluster, &shutdown).await;

@@ -27,8 +27,8 @@ use troop_raft_store::{Backup, Restore};
 use troop_runtime::hostname;
 use troop_settings::Settings;
 
-/// What may be in an empty data directory: its lock, and what ext4 puts into every file system.
-const NOTHING: [&str; 2] = ["node.lock", "lost+found"];
+/// What may be in an empty data directory: its lock, the log of a failed start, and what ext4 puts into every file system.
+const NOTHING: [&str; 3] = ["node.lock", troop_cli::LOG_FILE, "lost+found"];
 
 pub fn restore(file: &Path, args: &StartArgs) -> ExitCode {
     run(args, |settings| restore_with(file, settings))

@@ -32,6 +32,7 @@ mod edges;
 mod edges_after_recovery;
 mod encryption;
 mod failover;
+mod first_steps;
 mod full_disks;
 mod history;
 mod import;

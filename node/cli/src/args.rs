@@ -47,8 +47,17 @@ Exit codes: 0 success, 1 refused or failed, 2 wrong command line or settings, 3 
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a node in the foreground: a new cluster on an empty data directory, or a member with --join.
-    Start(StartArgs),
+    /// Run a node: a new cluster on an empty data directory, or a member with --join.
+    Start {
+        /// Run in the background, with the log in `troop.log` in the data directory. Returns when the node is ready.
+        #[arg(long, short = 'd')]
+        detach: bool,
+        /// Set by --detach for the node that it starts.
+        #[arg(long, hide = true, conflicts_with = "detach")]
+        report_ready: bool,
+        #[command(flatten)]
+        start: StartArgs,
+    },
     /// Stop a node: it finishes its open requests first. Returns when the process has ended.
     Stop(Target),
     /// Show the state of a node and the lag of every member.

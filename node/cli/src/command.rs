@@ -5,6 +5,7 @@ mod audit;
 mod cert;
 mod completions;
 mod config;
+mod detach;
 mod encryption;
 mod health;
 mod history;
@@ -25,6 +26,8 @@ mod wait;
 
 use std::io::Write;
 
+pub use self::detach::LOG_FILE;
+pub(crate) use self::detach::report_ready;
 use crate::args::{Command, ConfigCommand, Tables};
 use crate::error::CommandError;
 use crate::exit;
@@ -36,7 +39,10 @@ pub(crate) fn run(
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
     match command {
-        Command::Start(_) | Command::Recover { .. } => {
+        Command::Start {
+            detach: true, start, ..
+        } => detach::run(&start, output, errors),
+        Command::Start { .. } | Command::Recover { .. } => {
             unreachable!("invariant: commands that need the store never get here")
         }
         Command::Config(ConfigCommand::History(args)) => history::run(args, output, errors),

@@ -73,6 +73,13 @@ pub enum CommandError {
         "the node at {address} still runs after {waited:?}; it ends with its longest open request, at the latest after drain_timeout (--timeout sets how long to wait)"
     )]
     StillRunning { address: AdminAddress, waited: Duration },
+    /// A node in the background did not become ready.
+    #[error("{reason}")]
+    NotStarted {
+        reason: String,
+        /// That of the node, if it ended by itself.
+        code: u8,
+    },
     #[error(transparent)]
     Settings(#[from] SettingsFailure),
     #[error("{path}: {reason}")]
@@ -109,7 +116,7 @@ impl CommandError {
             | CommandError::StillRunning { .. }
             | CommandError::Unfinished(_) => exit::UNKNOWN,
             CommandError::Settings(_) | CommandError::Usage(_) => exit::USAGE,
-            CommandError::Unhealthy { code, .. } => *code,
+            CommandError::Unhealthy { code, .. } | CommandError::NotStarted { code, .. } => *code,
             CommandError::Unexpected { .. }
             | CommandError::Refused { .. }
             | CommandError::Incomplete { .. }

@@ -15,7 +15,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::Write;
 use std::path::Path;
 
-pub use running::announce;
+pub(crate) use running::announce;
 
 use self::arguments::Arguments;
 use self::error::KongError;

@@ -10,6 +10,7 @@ mod client;
 mod columns;
 mod command;
 mod connect;
+mod daemon;
 mod download;
 mod error;
 pub mod exit;
@@ -17,11 +18,13 @@ mod history_args;
 mod http;
 mod import;
 mod kong;
+mod listeners;
 mod member_args;
 mod progress;
 mod snapshot_args;
 mod start;
 mod start_document;
+mod starter;
 mod target_args;
 
 use std::ffi::OsString;
@@ -30,12 +33,13 @@ use std::path::PathBuf;
 
 pub use args::{KnownPlugins, Tables};
 use clap::Parser;
+pub use command::LOG_FILE;
 pub use connect::AdminAddress;
 pub use error::CommandError;
 pub use import::{OwnAdminApi, Report, import_database, import_from_api};
-pub use kong::announce;
 pub use start::{SettingsFailure, StartArgs, environment};
 pub use start_document::StartDocument;
+pub use starter::Starter;
 
 use args::{Cli, Command};
 use snapshot_args::SnapshotCommand;
@@ -83,8 +87,18 @@ fn begin_with(
     }
     let command = match Cli::try_parse_from(args) {
         Ok(Cli {
-            command: Command::Start(args),
-        }) => return Begin::Start(args),
+            command:
+                Command::Start {
+                    detach: false,
+                    report_ready,
+                    mut start,
+                },
+        }) => {
+            if report_ready {
+                start.starter = Starter::Detach;
+            }
+            return Begin::Start(start);
+        }
         Ok(Cli {
             command: Command::Recover { start, yes },
         }) => return Begin::Recover { start, yes },

@@ -13,6 +13,8 @@ use thiserror::Error;
 use troop_schema::VaultReference;
 use troop_settings::{ConfFile, InvalidSettings, Loaded, Setting, Sources, table};
 
+use crate::starter::Starter;
+
 /// Read when neither `--conf` nor `TROOP_CONF` names a file, and only if it exists.
 const DEFAULT_FILE: &str = "/etc/troop/troop.conf";
 /// Largest file for the value of a variable: it may be a declarative configuration. A device would never end.
@@ -23,8 +25,7 @@ pub struct StartArgs {
     pub conf: Option<PathBuf>,
     /// Name and text of the settings given as flags.
     pub given: Vec<(&'static str, String)>,
-    /// Kong's prefix, if the program was called as `kong`. Its commands find the running node there.
-    pub kong_prefix: Option<PathBuf>,
+    pub starter: Starter,
 }
 
 #[derive(Debug, Error)]
@@ -48,6 +49,18 @@ impl StartArgs {
             read_vault: Some(read_vault),
             flags: &self.given,
         })?)
+    }
+
+    /// The flags from which another process gets the same arguments.
+    pub(crate) fn flags(&self) -> Vec<OsString> {
+        let conf = self.conf.iter().map(|path| {
+            let mut flag = OsString::from("--conf=");
+            flag.push(path);
+            flag
+        });
+        let given = self.given.iter();
+        let given = given.map(|(name, value)| format!("--{}={value}", name.replace('_', "-")).into());
+        conf.chain(given).collect()
     }
 
     fn read_file(
@@ -243,6 +256,13 @@ mod tests {
             let args = parse(&[&format!("--{}", setting.flag()), "x"]);
             assert_eq!(args.given, [(setting.name, "x".to_owned())]);
         }
+    }
+
+    #[test]
+    fn the_flags_of_arguments_give_the_same_arguments() {
+        let args = parse(&["-c", "a b", "--insecure-admin", "--name=-x=1", "--join", ""]);
+        let flags = [OsString::from("troop")].into_iter().chain(args.flags());
+        assert_eq!(Only::try_parse_from(flags).unwrap().start, args);
     }
 
     #[test]

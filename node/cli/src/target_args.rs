@@ -6,6 +6,8 @@ use clap::{Args, ValueEnum};
 
 use crate::connect::{AdminAddress, TlsArgs};
 
+pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:8001";
+
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
     /// Admin API of the node: HOST:PORT, https://HOST:PORT, or unix:/PATH.
@@ -13,7 +15,7 @@ pub(crate) struct Target {
         long,
         value_name = "ADDRESS",
         env = "TROOP_ADMIN",
-        default_value = "127.0.0.1:8001"
+        default_value = DEFAULT_ADMIN
     )]
     #[arg(value_parser = AdminAddress::parse)]
     pub(crate) admin: AdminAddress,

@@ -41,7 +41,7 @@ fn status_file(prefix: &Path) -> PathBuf {
 }
 
 /// Makes this process known as the node that runs at `prefix`, until it ends.
-pub fn announce(prefix: &Path, settings: &Settings) -> io::Result<()> {
+pub(crate) fn announce(prefix: &Path, settings: &Settings) -> io::Result<()> {
     let path = pid_file(prefix);
     fs::create_dir_all(prefix.join("pids"))?;
     let address = |listeners| local_address(listeners).unwrap_or_default();

@@ -2,12 +2,10 @@
 //! place for the node's data. `start` runs the node in a process of its own, unless `nginx_daemon` is off.
 
 use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use rustix::fs::{Access, access};
 use rustix::process::getuid;
@@ -16,17 +14,14 @@ use troop_settings::{Database, Loaded, SettingOrigin, Settings, protection_in_te
 use super::arguments::Arguments;
 use super::error::KongError;
 use super::running::find;
+use crate::daemon::{Daemon, Started};
 use crate::start::{StartArgs, read_value, with_reason};
+use crate::starter::Starter;
 
 const DEFAULT_PREFIX: &str = "/usr/local/kong";
 const DEFAULT_FILES: [&str; 2] = ["/etc/kong/kong.conf", "/etc/kong.conf"];
 /// The volume that the image declares. It outlives the container, as Kong's database does.
 const VOLUME: &str = "/var/lib/troop";
-/// A node starts in a second. One that joins a cluster copies its state first.
-const START_MAX: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How much of the log is printed when a node does not start.
-const LOG_TAIL_BYTES: u64 = 4096;
 
 pub(super) type Environment = [(String, String)];
 
@@ -88,7 +83,7 @@ impl Instance {
             args.given.push(("data_dir", directory.display().to_string()));
         }
         let loaded = args.load(environment)?;
-        args.kong_prefix = Some(self.prefix.clone());
+        args.starter = Starter::Kong(self.prefix.clone());
         Ok((args, loaded))
     }
 
@@ -191,8 +186,7 @@ fn start_daemon(instance: &Instance) -> Result<(), KongError> {
         let file = File::options().create(true).append(true).read(true).open(&path);
         file.map_err(|source| file_error(&path, source))
     };
-    let (requests, mut log) = (open("access.log")?, open("error.log")?);
-    let start = log.seek(SeekFrom::End(0))?;
+    let (requests, log) = (open("access.log")?, open("error.log")?);
     let mut command = Command::new(std::env::current_exe()?);
     command
         .arg0("kong")
@@ -204,46 +198,15 @@ fn start_daemon(instance: &Instance) -> Result<(), KongError> {
     }
     command
         .env("KONG_NGINX_DAEMON", "off")
-        .stdin(std::process::Stdio::null());
-    // In a process group of its own, so that Ctrl-C in the terminal does not end it.
-    command.stdout(requests).stderr(log.try_clone()?).process_group(0);
-    let mut child = command.spawn()?;
-    let started = wait_until_running(instance, &mut child)?;
-    if started == Started::Yes {
-        return Ok(());
-    }
-    let end = log.seek(SeekFrom::End(0))?;
-    log.seek(SeekFrom::Start(start.max(end.saturating_sub(LOG_TAIL_BYTES))))?;
-    let mut text = Vec::new();
-    log.take(LOG_TAIL_BYTES).read_to_end(&mut text)?;
-    Err(KongError::NotStarted {
-        timed_out: started == Started::TimedOut,
-        log: String::from_utf8_lossy(&text).trim().to_owned(),
-    })
-}
-
-#[derive(PartialEq)]
-enum Started {
-    Yes,
-    Ended,
-    TimedOut,
-}
-
-fn wait_until_running(instance: &Instance, child: &mut Child) -> Result<Started, KongError> {
-    let deadline = Instant::now() + START_MAX;
-    loop {
-        if find(&instance.prefix).is_some() {
-            return Ok(Started::Yes);
-        }
-        if child.try_wait()?.is_some() {
-            return Ok(Started::Ended);
-        }
-        if Instant::now() >= deadline {
-            child.kill()?;
-            child.wait()?;
-            return Ok(Started::TimedOut);
-        }
-        sleep(POLL_INTERVAL);
+        .stdin(Stdio::null())
+        .stdout(requests);
+    let mut daemon = Daemon::spawn(command, log)?;
+    match daemon.wait_until(|| find(&instance.prefix).is_some())? {
+        Started::Ready => Ok(()),
+        started => Err(KongError::NotStarted {
+            timed_out: started == Started::TimedOut,
+            log: daemon.log_tail()?,
+        }),
     }
 }
 
