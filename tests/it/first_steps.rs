@@ -107,3 +107,43 @@ fn a_detached_start_refuses_settings_in_a_pipe() {
     let refused = program::run(&["start", "-d", "--conf", pipe.to_str().unwrap()]);
     assert!(refused.expecting(2).stderr.contains("is a pipe"));
 }
+
+#[test]
+fn route_add_gives_a_route_that_answers_without_another_server() {
+    let node = Node::single(&[]);
+    let added = node.run_command(&["route", "add", "hello", "--path", "/hello"]);
+    let curl = format!("curl -i http://{}/hello\n", node.addresses().proxy);
+    assert!(added.stdout.ends_with(&curl), "{added:?}");
+    let echoed = node.fetch("/hello/world?a=b").expecting(200).json();
+    assert_eq!([&echoed["path"], &echoed["query"]], ["/world", "a=b"]);
+    let url = "http://echo.troop.internal/status/418";
+    let add = [
+        "route", "add", "tea", "--path", "/", "--host", "tea.test", "--url", url,
+    ];
+    let added = node.run_command(&[&add[..], &["--output", "json"]].concat());
+    let added = added.expecting(0).json();
+    assert_eq!(added["route"]["service"]["id"], added["service"]["id"]);
+    assert_eq!(added["route"]["hosts"][0], "tea.test");
+    assert_eq!(added["service"]["path"], "/status/418");
+}
+
+#[test]
+fn route_add_creates_both_entities_or_neither_and_says_why() {
+    let node = Node::single(&[]);
+    let add = |name, path| node.run_command(&["route", "add", name, "--path", path]);
+    add("a", "/a").expecting(0);
+    let route = serde_json::json!({"name": "b", "paths": ["/b"]});
+    node.admin().post("/routes", &route).expecting(201);
+    for (name, path, reason) in [
+        ("a", "/c", "a service named 'a' exists already"),
+        ("b", "/c", "a route named 'b' exists already"),
+        ("c", "c", "the route cannot be created: schema violation (paths"),
+    ] {
+        let refused = add(name, path).expecting(1);
+        assert!(refused.stderr.contains(reason), "{refused:?}");
+    }
+    let refused = node.run_command(&["route", "add", "d", "--path", "/d", "--url", "localhost:3000"]);
+    assert!(refused.expecting(2).stderr.contains("begins with its scheme"));
+    let services = node.admin().get("/services").json();
+    assert_eq!(services["data"].as_array().map(Vec::len), Some(1));
+}

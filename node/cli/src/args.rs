@@ -14,6 +14,7 @@ use crate::access_args::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
 use crate::connect::{Source, secret};
 use crate::history_args::{HistoryArgs, RollbackArgs};
 use crate::member_args::{CertCommand, EncryptionCommand, VoterCommand, node_id};
+use crate::route_args::RouteCommand;
 use crate::snapshot_args::SnapshotCommand;
 use crate::start::StartArgs;
 pub(crate) use crate::target_args::{Output, Target};
@@ -135,7 +136,7 @@ pub(crate) enum Command {
     /// Manage plugins in Lua that run on all nodes.
     #[command(subcommand)]
     Plugin(PluginCommand),
-    /// Find out how requests are routed.
+    /// Add a route, and find out how requests are routed.
     #[command(subcommand)]
     Route(RouteCommand),
     /// Copy the configuration of a Kong into the cluster, with ids, credentials and certificates.
@@ -267,28 +268,6 @@ pub(crate) enum PluginCommand {
         /// Its name.
         #[arg(value_parser = id)]
         name: String,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum RouteCommand {
-    /// Show which route a request matches, and why the others do not.
-    Explain {
-        /// Request method.
-        method: String,
-        /// Full URL, with scheme and host, as a client would send it.
-        url: String,
-        /// Request header; may be repeated.
-        #[arg(long = "header", short = 'H', value_name = "NAME:VALUE", value_parser = header)]
-        headers: Vec<(String, String)>,
-        /// Also send the request from the node, and show what each plugin did with it.
-        #[arg(long)]
-        send: bool,
-        /// Body of the request that is sent.
-        #[arg(long, short = 'd', value_name = "TEXT", requires = "send")]
-        data: Option<String>,
         #[command(flatten)]
         target: Target,
     },
@@ -467,11 +446,6 @@ fn interval(text: &str) -> Result<Duration, String> {
     } else {
         Err("expected 100ms to 1h".to_owned())
     }
-}
-
-fn header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once(':').ok_or("a header is NAME:VALUE")?;
-    Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
 #[cfg(test)]

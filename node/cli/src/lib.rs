@@ -21,6 +21,7 @@ mod kong;
 mod listeners;
 mod member_args;
 mod progress;
+mod route_args;
 mod snapshot_args;
 mod start;
 mod start_document;

@@ -1,0 +1,63 @@
+//! The arguments of `troop route`.
+
+use clap::{Args, Subcommand};
+
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RouteCommand {
+    /// Create a service and a route to it, both or neither, and print a request to try.
+    Add(AddArgs),
+    /// Show which route a request matches, and why the others do not.
+    Explain(ExplainArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    /// Name of the service and of the route.
+    pub(crate) name: String,
+    /// Match requests whose path begins with this; the service gets the rest of the path. May be repeated.
+    #[arg(long = "path", value_name = "PATH", required = true)]
+    pub(crate) paths: Vec<String>,
+    /// Match only requests for this host; may be repeated.
+    #[arg(long = "host", value_name = "HOST")]
+    pub(crate) hosts: Vec<String>,
+    /// Where requests are sent. The default is the built-in echo, which responds with the request.
+    #[arg(long, default_value = "http://echo.troop.internal", value_parser = url)]
+    pub(crate) url: String,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExplainArgs {
+    /// Request method.
+    pub(crate) method: String,
+    /// Full URL, with scheme and host, as a client would send it.
+    pub(crate) url: String,
+    /// Request header; may be repeated.
+    #[arg(long = "header", short = 'H', value_name = "NAME:VALUE", value_parser = header)]
+    pub(crate) headers: Vec<(String, String)>,
+    /// Also send the request from the node, and show what each plugin did with it.
+    #[arg(long)]
+    pub(crate) send: bool,
+    /// Body of the request that is sent.
+    #[arg(long, short = 'd', value_name = "TEXT", requires = "send")]
+    pub(crate) data: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// The Admin API would read `localhost:3000` as a scheme and a path, and report three other fields.
+fn url(text: &str) -> Result<String, &'static str> {
+    if text.contains("://") {
+        Ok(text.to_owned())
+    } else {
+        Err("a URL begins with its scheme, as in http://localhost:3000")
+    }
+}
+
+fn header(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once(':').ok_or("a header is NAME:VALUE")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
+}
