@@ -20,6 +20,20 @@ const DEFAULT_FILE: &str = "/etc/troop/troop.conf";
 /// Largest file for the value of a variable: it may be a declarative configuration. A device would never end.
 const VALUE_MAX_BYTES: u64 = 32 << 20;
 
+/// The settings that `-h` shows, each with a line for it: those of a first node and of a first cluster.
+const FIRST_DAY: [(&str, &str); 10] = [
+    ("proxy_listen", "Addresses for clients' requests"),
+    ("admin_listen", "Addresses of the Admin API"),
+    ("status_listen", "Addresses of the status API"),
+    ("peer_listen", "Address for other nodes"),
+    ("data_dir", "Directory of the node's data"),
+    ("node_name", "Name of this node; default: the host name"),
+    ("join", "Peer addresses of the cluster to join"),
+    ("token", "Join token, as `troop token create` prints it"),
+    ("declarative_config", "File with services, routes and plugins"),
+    ("log_level", "debug, info, notice, warn or error"),
+];
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StartArgs {
     pub conf: Option<PathBuf>,
@@ -171,10 +185,14 @@ impl Args for StartArgs {
             .short('c')
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf));
-        let conf = conf.help(format!(
+        let conf = conf.help("Settings file: lines of `name = value`").long_help(format!(
             "Settings file: lines of `name = value`; default: the file in TROOP_CONF, or {DEFAULT_FILE} if it exists"
         ));
-        command.arg(conf).args(table().iter().map(flag))
+        command
+            .arg(conf)
+            .args(table().iter().map(flag))
+            .after_help("Every setting is a flag; --help lists all of them.")
+            .after_long_help("`troop settings` prints the value of every setting, and where it comes from.")
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -187,9 +205,12 @@ fn flag(setting: &'static Setting) -> Arg {
         "" => String::new(),
         default => format!(" [default: {default}]"),
     };
-    let arg = Arg::new(setting.name)
-        .long(setting.flag())
-        .help(without_links(&setting.description()) + &default);
+    let description = without_links(&setting.description()) + &default;
+    let arg = Arg::new(setting.name).long(setting.flag());
+    let arg = match FIRST_DAY.iter().find(|(name, _)| *name == setting.name) {
+        Some((_, line)) => arg.help(format!("{line}{default}")).long_help(description),
+        None => arg.help(description).hide_short_help(true),
+    };
     let arg = arg.value_name("VALUE").help_heading(setting.section.title());
     match setting.name {
         "node_name" => arg.alias("name"),
