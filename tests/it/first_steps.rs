@@ -147,3 +147,38 @@ fn route_add_creates_both_entities_or_neither_and_says_why() {
     let services = node.admin().get("/services").json();
     assert_eq!(services["data"].as_array().map(Vec::len), Some(1));
 }
+
+#[test]
+fn a_misspelt_plugin_gets_the_nearest_name_as_a_hint() {
+    let node = Node::single(&[]);
+    let create = |name: &str| {
+        let refused = node
+            .admin()
+            .post("/plugins", &serde_json::json!({ "name": name }));
+        refused.expecting(400).json()
+    };
+    let refused = create("rate-limitting");
+    assert_eq!(refused["hint"], "did you mean 'rate-limiting'?");
+    let kongs = "plugin 'rate-limitting' not enabled; add it to the 'plugins' configuration property";
+    assert_eq!(refused["fields"]["name"], kongs);
+    assert_eq!(refused["message"], format!("schema violation (name: {kongs})"));
+    assert_eq!(create("my-own-plugin").get("hint"), None);
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    fs::write(
+        path,
+        "_format_version: '3.0'\nplugins:\n- name: key_auth\n- name: CORS\n",
+    )
+    .unwrap();
+    let mut with_file = Node::new("with-file", &[("declarative_config", path)]);
+    for refused in [
+        program::run(&["config", "validate", path]),
+        node.run_command(&["config", "apply", path]),
+        with_file.start_refused(),
+    ] {
+        for hint in ["did you mean 'key-auth'?", "did you mean 'cors'?"] {
+            assert!(refused.stderr.contains(hint), "{refused:?}");
+        }
+    }
+}

@@ -96,6 +96,7 @@ impl Admin {
             Err(refused) => Err(refused),
         };
         let mut response = reply.unwrap_or_else(ApiError::into_response);
+        crate::hint::add_hint(&mut response, self.catalog.load().registry());
         response_headers::add_headers(&mut response, sender, started.elapsed(), &self.options);
         response
     }

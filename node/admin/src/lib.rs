@@ -21,6 +21,7 @@ mod endpoint;
 mod entities;
 mod error;
 mod form;
+mod hint;
 mod history;
 mod idempotency;
 mod log_level_change;

@@ -254,7 +254,7 @@ pub(crate) fn no_source(address: &AdminAddress, source: io::Error) -> CommandErr
     }
 }
 
-/// The `message` of the error object, or the body as text.
+/// The `message` of the error object with its `hint`, or the body as text.
 pub(crate) fn message_of(body: &[u8]) -> String {
     let document: Option<Value> = serde_json::from_slice(body).ok();
     let message = document
@@ -262,7 +262,10 @@ pub(crate) fn message_of(body: &[u8]) -> String {
         .and_then(|document| document.get("message")?.as_str());
     match message {
         Some(NO_ROUTE) => format!("{NO_ROUTE}. This is the port of the proxy: name that of the Admin API"),
-        Some(message) => message.to_owned(),
+        Some(message) => match document.as_ref().and_then(|document| document["hint"].as_str()) {
+            Some(hint) => format!("{message}; {hint}"),
+            None => message.to_owned(),
+        },
         None => String::from_utf8_lossy(body).trim().to_owned(),
     }
 }

@@ -202,6 +202,7 @@ impl<'r> Loader<'r> {
         let select_tags = &deck_options.select_tags;
         let validated = self.validated(collections, select_tags, context, &mut load_errors);
         if !load_errors.is_empty() {
+            load_errors.add_hints(self.registry);
             return Err(LoadError::Invalid(load_errors));
         }
         let flavor = self.registry.flavor();

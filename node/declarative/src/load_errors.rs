@@ -18,7 +18,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::fmt;
 use thiserror::Error;
-use troop_schema::{ENTITY, Entity, FieldError, FieldErrors, Record};
+use troop_schema::{ENTITY, Entity, FieldError, FieldErrors, Record, Registry, unknown_plugin_in};
 
 /// Kong: the number of this sort of error.
 const CODE: u64 = 14;
@@ -162,6 +162,16 @@ impl LoadErrors {
     /// Adds the path of an error.
     pub(crate) fn add_path(&mut self, path: &Path, text: &str) {
         diagnostic::add(&mut self.diagnostics, DIAGNOSTICS_MAX, path, None, text);
+    }
+
+    /// Names the plugins that misspelt ones may mean. Only in the lines for people: Kong's forms stay as they are.
+    pub(crate) fn add_hints(&mut self, registry: &Registry) {
+        for diagnostic in &mut self.diagnostics {
+            let name = unknown_plugin_in(&diagnostic.text);
+            if let Some(hint) = name.and_then(|name| registry.plugin_hint(&name.to_lowercase())) {
+                diagnostic.text = format!("{}; {hint}", diagnostic.text);
+            }
+        }
     }
 
     fn locate(&mut self, field_error: &FieldError, path: &Path) {

@@ -24,6 +24,8 @@ mod targets;
 mod upstreams;
 mod vaults;
 
+pub use plugins::unknown_plugin_in;
+
 use crate::{entity::Entity, plugin::PluginSchema};
 use std::collections::BTreeMap;
 use troop_expression::Flavor;

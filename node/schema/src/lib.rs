@@ -42,6 +42,7 @@ mod vault_reference;
 mod write_context;
 
 pub use check::{Branch, Check, Match};
+pub use entities::unknown_plugin_in;
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};

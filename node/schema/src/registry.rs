@@ -134,6 +134,12 @@ impl Registry {
         self.plugins.get(name)
     }
 
+    /// "did you mean …?", if the name is similar to that of a plugin.
+    pub fn plugin_hint(&self, name: &str) -> Option<String> {
+        let names = self.plugins().map(|plugin| plugin.name().to_owned());
+        troop_stdx::nearest(name, names).map(|nearest| format!("did you mean '{nearest}'?"))
+    }
+
     /// Sorted by name.
     pub fn plugins(&self) -> impl Iterator<Item = &PluginSchema> {
         self.plugins.values()

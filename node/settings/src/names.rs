@@ -4,6 +4,8 @@
 //! Variables that Kubernetes sets for a service called `troop` are recognized and ignored.
 
 use crate::table::{Setting, table};
+use troop_stdx::distance;
+pub use troop_stdx::nearest;
 
 /// Variables of ours that are not settings: read by the command line and by the `ci` script.
 const NOT_SETTINGS: [&str; 7] = [
@@ -164,33 +166,6 @@ pub(crate) fn nearest_setting(name: &str) -> Option<String> {
 
 fn position(matches: impl Fn(&Setting) -> bool) -> Option<usize> {
     table().iter().position(matches)
-}
-
-/// The candidate that this name misspells, if one is similar enough.
-pub fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
-    // A third of the letters wrong is the most that still looks like a typo rather than another word.
-    let allowed = (name.len() / 3).max(1);
-    let ranked = candidates.map(|candidate| (distance(name, &candidate), candidate));
-    ranked
-        .filter(|(distance, _)| *distance <= allowed)
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, name)| name)
-}
-
-/// Levenshtein distance: characters added, removed or changed.
-fn distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let changed = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

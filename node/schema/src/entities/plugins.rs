@@ -82,6 +82,18 @@ fn scope(reference: &'static str) -> Field {
         .on_delete(OnDelete::Cascade)
 }
 
+/// Kong: the message for an unknown plugin, before and behind its name.
+const NOT_ENABLED: [&str; 2] = [
+    "plugin '",
+    "' not enabled; add it to the 'plugins' configuration property",
+];
+
 fn not_enabled(name: &str) -> String {
-    format!("plugin '{name}' not enabled; add it to the 'plugins' configuration property")
+    NOT_ENABLED.join(name)
+}
+
+/// The name of the plugin that a text of validation errors calls unknown.
+pub fn unknown_plugin_in(errors: &str) -> Option<&str> {
+    let (start, _) = errors.split_once(NOT_ENABLED[1])?;
+    start.rsplit_once(NOT_ENABLED[0]).map(|(_, name)| name)
 }

@@ -1,0 +1,31 @@
+//! Finds the name that a misspelt one means, for a "did you mean".
+
+/// The candidate that this name misspells, if one is similar enough.
+pub fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
+    // A third of the letters wrong is the most that still looks like a typo rather than another word.
+    let allowed = (name.len() / 3).max(1);
+    // The distance is at least the difference of the lengths, so a long input costs no comparison.
+    let length = name.chars().count();
+    let candidates = candidates.filter(|candidate| candidate.chars().count().abs_diff(length) <= allowed);
+    let ranked = candidates.map(|candidate| (distance(name, &candidate), candidate));
+    ranked
+        .filter(|(distance, _)| *distance <= allowed)
+        .min_by_key(|(distance, _)| *distance)
+        .map(|(_, name)| name)
+}
+
+/// Levenshtein distance: characters added, removed or changed.
+pub fn distance(left: &str, right: &str) -> usize {
+    let right: Vec<char> = right.chars().collect();
+    let mut row: Vec<usize> = (0..=right.len()).collect();
+    for (i, a) in left.chars().enumerate() {
+        let mut diagonal = row[0];
+        row[0] = i + 1;
+        for (j, b) in right.iter().enumerate() {
+            let changed = diagonal + usize::from(a != *b);
+            diagonal = row[j + 1];
+            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
+        }
+    }
+    row[right.len()]
+}
