@@ -81,7 +81,7 @@ pub(crate) enum Command {
         target: Target,
     },
     /// Make a stopped node a new cluster with one member, keeping its state. Only for when more than half of
-    /// the voters are lost for good.
+    /// the voters are lost permanently.
     Recover {
         /// Do not ask for confirmation.
         #[arg(long)]
@@ -110,7 +110,7 @@ pub(crate) enum Command {
     /// Manage the tokens with which people and programs use the Admin API.
     #[command(subcommand)]
     AdminToken(AdminTokenCommand),
-    /// Manage what the holders of Admin tokens see and may change.
+    /// Manage RBAC roles: what Admin tokens may read and change.
     #[command(subcommand)]
     AdminRole(AdminRoleCommand),
     /// Export and verify the log of changes and refused requests that each node keeps.
@@ -141,7 +141,7 @@ pub(crate) enum Command {
     Route(RouteCommand),
     /// Copy the configuration of a Kong into the cluster, with ids, credentials and certificates.
     Import(ImportArgs),
-    /// Validate, diff, apply or export the configuration as a file; its history, and the way back.
+    /// Validate, diff, apply or export the configuration as a file; list its history, and roll back.
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Save the state of the cluster as a file, restore it, and look into such files.
@@ -230,7 +230,7 @@ pub(crate) enum NodeCommand {
     },
     #[command(flatten)]
     Voters(VoterCommand),
-    /// Remove a member or an edge for good. It may be the leader, or the node that gets the command.
+    /// Remove a member or an edge permanently. It may be the leader, or the node that gets the command.
     Remove {
         /// Its id, as `node list` prints it.
         #[arg(value_parser = node_id)]
@@ -300,7 +300,7 @@ pub(crate) enum ConfigCommand {
         /// Show what would change, and change nothing.
         #[arg(long)]
         dry_run: bool,
-        /// Delete nothing: keep records that the file does not have.
+        /// Delete nothing: keep entities that the file does not have.
         #[arg(long)]
         keep_others: bool,
         /// Leave consumers, their credentials and their plugins as they are.
@@ -330,10 +330,10 @@ pub(crate) enum ConfigCommand {
         /// Export the state of this node, also without a quorum.
         #[arg(long)]
         local: bool,
-        /// Export only records with this tag; may be repeated: records with all of the tags.
+        /// Export only entities with this tag; may be repeated: entities with all of the tags.
         #[arg(long = "select-tag", value_name = "TAG")]
         select_tags: Vec<String>,
-        /// Include records that nodes create at run time: OAuth 2.0 tokens and codes, sessions, ACME storage.
+        /// Include entities that nodes create at run time: OAuth 2.0 tokens and codes, sessions, ACME storage.
         #[arg(long)]
         run_time: bool,
         /// Leave out consumers, their credentials and their plugins. Apply the file with the same flag.
@@ -356,7 +356,7 @@ pub(crate) struct DocumentArgs {
     /// configuration. `-` is standard input.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// Manage only records with this tag, and add it to all records of the file; may be repeated.
+    /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.
     #[arg(long = "select-tag", value_name = "TAG")]
     pub(crate) select_tags: Vec<String>,
 }

@@ -9,7 +9,7 @@ use crate::target_args::Target;
 pub(crate) struct HistoryArgs {
     #[command(subcommand)]
     pub(crate) command: Option<HistoryCommand>,
-    /// List only changes of these records: `routes`, or `routes/NAME` with a name or id.
+    /// List only changes of these entities: `routes`, or `routes/NAME` with a name or id.
     #[arg(long, value_name = "ENTITY")]
     pub(crate) entity: Option<String>,
     /// List only changes after this: a revision, a time such as 2026-12-24T10:00:00Z, or an age such as 2d.
@@ -43,7 +43,7 @@ pub(crate) enum HistoryCommand {
         from: String,
         /// The later one; default: now.
         to: Option<String>,
-        /// Compare only these records: `routes`, or `routes/NAME` with a name or id.
+        /// Compare only these entities: `routes`, or `routes/NAME` with a name or id.
         #[arg(long, value_name = "ENTITY")]
         entity: Option<String>,
         /// Show the values of secrets.
@@ -52,8 +52,8 @@ pub(crate) enum HistoryCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Remove older revisions for good, with the secrets in them. The configuration stays as it is, but there is no way
-    /// back to them.
+    /// Remove older revisions permanently, with the secrets in them. The configuration stays as it is, but a rollback
+    /// to them is no longer possible.
     Purge {
         /// The first revision to keep; or a time or an age: everything until then is removed.
         #[arg(long, value_name = "WHEN")]
@@ -79,7 +79,7 @@ pub(crate) struct RollbackArgs {
     /// Undo only the change made at this revision, and keep later ones.
     #[arg(long, value_name = "REVISION")]
     pub(crate) only: Option<u64>,
-    /// Restore only these records: `routes`, or `routes/NAME` with a name or id; may be repeated.
+    /// Restore only these entities: `routes`, or `routes/NAME` with a name or id; may be repeated.
     #[arg(long = "entity", value_name = "ENTITY")]
     pub(crate) entities: Vec<String>,
     /// Show what would change, and change nothing.

@@ -35,7 +35,7 @@ usage: kong COMMAND [OPTIONS]
   reload                      read the declarative configuration again
   drain                       report that the node is not ready for new clients; it keeps serving
   health                      exit code 0 if the node works
-  version                     Kong's version that this program is compatible with
+  version                     Kong's version that troop is compatible with
   check [FILE]                validate a settings file
   prepare                     validate the settings and make the prefix directory
   migrations COMMAND          nothing: there is no database to migrate

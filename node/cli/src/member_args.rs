@@ -21,7 +21,7 @@ pub(crate) enum VoterCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Take the vote of members. They go on proxying as learners.
+    /// Make voters learners. They continue to proxy.
     Demote {
         /// Their ids, as `node list` prints them.
         #[arg(required = true, value_parser = node_id)]
@@ -29,7 +29,7 @@ pub(crate) enum VoterCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Give the vote of a member to a learner, and remove that member for good, in one step.
+    /// Give the vote of a member to a learner, and remove that member permanently, in one step.
     Replace {
         /// Id of the member that leaves.
         #[arg(value_parser = node_id)]
@@ -54,7 +54,7 @@ pub(crate) enum CertCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Replace the authority that signs the certificates of the nodes, for instance after its key was stolen.
+    /// Replace the CA that signs the certificates of the nodes, for instance after its key was stolen.
     /// Returns when the old one is no longer trusted. Join tokens made before become invalid.
     RotateAuthority(Target),
 }

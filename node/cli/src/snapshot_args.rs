@@ -30,7 +30,7 @@ impl KeyArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Write the state of a running cluster to a file: configuration, history and access rules, with secrets.
+    /// Write the state of a running cluster to a file: configuration, history and RBAC roles, with secrets.
     Save {
         /// The file. It appears when it is complete and verified.
         file: PathBuf,
@@ -59,7 +59,7 @@ pub(crate) enum SnapshotCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Show what a file is and how many records it has.
+    /// Show what a file is and how many entities it has.
     Inspect {
         /// The file.
         file: PathBuf,

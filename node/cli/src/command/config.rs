@@ -63,7 +63,13 @@ pub(super) fn run(
             }
             let count = document.records().len();
             let report = json!({"valid": true, "records": count});
-            print(format, &report, |_| format!("valid: {count} records\n"), output)?;
+            let entities = if count == 1 { "entity" } else { "entities" };
+            print(
+                format,
+                &report,
+                |_| format!("valid: {count} {entities}\n"),
+                output,
+            )?;
             Ok(exit::OK)
         }
         ConfigCommand::Diff {

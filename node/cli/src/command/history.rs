@@ -60,7 +60,7 @@ pub(super) fn run(
             let path = format!("/troop/history?before={}", escaped(&before));
             let planned = target.delete(&format!("{path}&dry_run=1"))?;
             let question = format!(
-                "Remove all revisions before {}? There is no way back to them. [y/N] ",
+                "Remove all revisions before {}? A rollback to them is then impossible. [y/N] ",
                 cell(planned.get("first_revision"))
             );
             if !yes && !is_confirmed(&question, errors)? {

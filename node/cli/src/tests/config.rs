@@ -39,7 +39,7 @@ fn a_file_is_validated_without_a_node() {
     let result = run_command(&["config", "validate", good.path()]);
     assert_eq!(
         (result.code, result.output.as_str()),
-        (0, "valid: 1 records\n"),
+        (0, "valid: 1 entity\n"),
         "{}",
         result.errors
     );
@@ -64,7 +64,7 @@ fn a_file_is_validated_without_its_variables_and_not_applied() {
     let service = "_format_version: '3.0'\nservices:\n- name: s\n  host: ${{ env \"DECK_TROOP_HOST\" }}\n";
     let file = TempFile::new("variables.yaml", service);
     let result = run_command(&["config", "validate", file.path()]);
-    assert_eq!((result.code, result.output.as_str()), (0, "valid: 1 records\n"));
+    assert_eq!((result.code, result.output.as_str()), (0, "valid: 1 entity\n"));
     let missing = "environment variable 'DECK_TROOP_HOST' is not set";
     assert!(result.errors.contains(missing), "{}", result.errors);
     let (result, requests) = run(&["apply", file.path()], Vec::new());
@@ -98,7 +98,7 @@ fn several_files_and_folders_are_one_configuration() {
         &format!("{folder_path}/a.yaml"),
     ]);
     std::fs::remove_dir_all(&folder).unwrap();
-    assert_eq!(valid.output, "valid: 2 records\n", "{}", valid.errors);
+    assert_eq!(valid.output, "valid: 2 entities\n", "{}", valid.errors);
     assert_eq!(twice.code, 1);
     assert!(
         twice.errors.contains("a.yaml: services[0]: uniqueness violation"),

@@ -79,7 +79,7 @@ fn flavor(word: &Value) -> Result<Flavor, String> {
 }
 
 fn unknown(what: &str, name: &str) -> String {
-    format!("this version of troop does not know the {what} '{name}'; use the program of that node")
+    format!("this version of troop does not know the {what} '{name}'; use the binary of that node")
 }
 
 #[cfg(test)]

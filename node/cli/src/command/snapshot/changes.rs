@@ -34,7 +34,7 @@ pub(super) fn apply(
         let registry = Arc::new(registry);
         if let Some(entity) = wanted.unknown_entities(&registry).first() {
             return Err(CommandError::Inapplicable(format!(
-                "the snapshot has records of '{entity}', which this cluster does not know: add the plugin that defines them (`troop plugin add`)"
+                "the snapshot has entities of '{entity}', which this cluster does not know: add the plugin that defines them (`troop plugin add`)"
             )));
         }
         let changes = differences(&registry, &records, &wanted.configuration(&registry)?);
@@ -61,7 +61,7 @@ pub(super) fn diff(
             for entity in newer.unknown_entities(&registry) {
                 writeln!(
                     errors,
-                    "troop: warning: records of '{entity}' are not compared: the plugin that defines them is not installed here"
+                    "troop: warning: entities of '{entity}' are not compared: the plugin that defines them is not installed here"
                 )?;
             }
             let records = newer.configuration(&registry)?;
