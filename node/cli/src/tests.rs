@@ -5,6 +5,7 @@ mod errors;
 mod help;
 mod history;
 mod packaging;
+mod reference;
 mod snapshots;
 
 use std::io::{Read, Write};
