@@ -108,7 +108,7 @@ fn is_confirmed(identity: &NodeIdentity, stopped: &StoppedNode) -> Result<bool> 
         "Node {me} ({}) has the configuration up to revision {}.\n\
          Later changes are lost, even if they were acknowledged.\n\
          These members can never come back: {}.\n",
-        identity.name(),
+        troop_stdx::escaped(identity.name()),
         stopped.revision,
         if others.is_empty() {
             "none".to_owned()
@@ -127,6 +127,6 @@ fn is_confirmed(identity: &NodeIdentity, stopped: &StoppedNode) -> Result<bool> 
 
 pub fn print(text: &str) -> Result<()> {
     let mut output = std::io::stdout().lock();
-    output.write_all(text.as_bytes())?;
+    output.write_all(troop_stdx::escaped_lines(text).as_bytes())?;
     Ok(output.flush()?)
 }

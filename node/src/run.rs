@@ -119,7 +119,7 @@ pub fn report_error(code: u8, error: &(dyn std::error::Error + 'static)) -> Exit
         }
         cause = error.source();
     }
-    eprintln!("troop: {text}");
+    eprintln!("troop: {}", troop_stdx::escaped_lines(&text));
     ExitCode::from(code)
 }
 

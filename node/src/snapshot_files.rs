@@ -129,6 +129,7 @@ fn flavor_advice(saved: &str, set: &str) -> String {
     if saved == set {
         return String::new();
     }
+    let saved = troop_stdx::escaped(saved);
     format!(
         "The old nodes had router_flavor = {saved}, and the settings here have {set}: routes may be missing unless you set the old one.\n"
     )

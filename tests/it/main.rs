@@ -53,6 +53,7 @@ mod openid_connect;
 mod plugin_chain;
 mod plugin_records;
 mod plugins;
+mod printed_text;
 mod proxying;
 mod recovery;
 mod recovery_guide;

@@ -53,6 +53,8 @@ fn serve(connection: TcpStream, requests: &Mutex<Vec<Received>>, respond: &Respo
     let mut reader = BufReader::new(connection);
     while let Some(request) = Received::read(&mut reader)? {
         let (status, headers, body) = respond(&request);
+        // The commands of troop read a response until the connection ends.
+        let is_last = request.header("connection") == Some("close");
         requests
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -64,6 +66,9 @@ fn serve(connection: TcpStream, requests: &Mutex<Vec<Received>>, respond: &Respo
             body.len(),
             headers.collect::<String>(),
         )?;
+        if is_last {
+            break;
+        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 use troop_declarative::to_yaml;
+use troop_stdx::escaped;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::args::Output;
@@ -36,7 +37,7 @@ pub(crate) fn terminal_width() -> usize {
     if width == 0 { USUAL_WIDTH } else { width }
 }
 
-/// Prints the result of a command.
+/// Prints the result of a command. `text` gets the document with its strings escaped, so none can begin a line.
 pub(crate) fn print(
     format: Output,
     document: &Value,
@@ -46,9 +47,21 @@ pub(crate) fn print(
     match format {
         Output::Json => writeln!(output, "{document}")?,
         Output::Yaml => output.write_all(to_yaml(document).as_bytes())?,
-        Output::Text => output.write_all(text(document).as_bytes())?,
+        Output::Text => output.write_all(text(&with_escaped_strings(document)).as_bytes())?,
     }
     Ok(output.flush()?)
+}
+
+fn with_escaped_strings(value: &Value) -> Value {
+    match value {
+        Value::String(text) => escaped(text).into(),
+        Value::Array(list) => list.iter().map(with_escaped_strings).collect(),
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, value)| (escaped(name), with_escaped_strings(value)))
+            .collect(),
+        other => other.clone(),
+    }
 }
 
 /// Heading, and the field of each row that fills the column.
@@ -62,12 +75,7 @@ pub(crate) fn render(columns: &[Column], rows: &[Value]) -> String {
 pub(crate) fn render_within(limit: Option<usize>, columns: &[Column], rows: &[Value]) -> String {
     let cells: Vec<Vec<String>> = rows
         .iter()
-        .map(|row| {
-            columns
-                .iter()
-                .map(|(_, member)| one_line(cell(row.get(*member))))
-                .collect()
-        })
+        .map(|row| columns.iter().map(|(_, member)| cell(row.get(*member))).collect())
         .collect();
     let is_number = |member: &str| {
         let mut values = rows.iter().filter_map(|row| row.get(member)).peekable();
@@ -151,22 +159,14 @@ pub(crate) fn shortened(text: &str, width: usize) -> String {
     text.chars().take_while(fits).chain(['…']).collect()
 }
 
-/// A cell must not move the cursor of a terminal.
-fn one_line(text: String) -> String {
-    if text.chars().any(char::is_control) {
-        text.replace(char::is_control, " ")
-    } else {
-        text
-    }
-}
-
+/// A value as people read it, on one line.
 pub(crate) fn cell(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "-".to_owned(),
-        Some(Value::String(text)) => text.clone(),
+        Some(Value::String(text)) => escaped(text).into_owned(),
         Some(Value::Bool(true)) => "yes".to_owned(),
         Some(Value::Bool(false)) => "no".to_owned(),
-        Some(other) => other.to_string(),
+        Some(other) => escaped(&other.to_string()).into_owned(),
     }
 }
 
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn control_characters_do_not_reach_the_terminal() {
         let table = render(&[("ERROR", "error")], &[json!({"error": "a\n\u{1b}[2Jb"})]);
-        assert_eq!(table, "ERROR\na  [2Jb\n");
+        assert_eq!(table, "ERROR\na\\n\\u001b[2Jb\n");
     }
 
     #[test]

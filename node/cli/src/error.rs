@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use thiserror::Error;
+use troop_declarative::FilesError;
+use troop_stdx::escaped;
 
 use crate::connect::AdminAddress;
 use crate::exit;
@@ -84,7 +86,9 @@ pub enum CommandError {
     Settings(#[from] SettingsFailure),
     #[error("{path}: {reason}")]
     File { path: String, reason: String },
-    /// Errors of declarative files, each with its file.
+    /// Errors of declarative files: one line each, with its file.
+    #[error(transparent)]
+    Invalid(FilesError),
     #[error("{0}")]
     Document(String),
     #[error("{0}; nothing was changed")]
@@ -103,6 +107,16 @@ pub enum CommandError {
 }
 
 impl CommandError {
+    /// One line, except for lists whose lines are escaped where they are made.
+    pub(crate) fn printable(&self) -> String {
+        match self {
+            CommandError::Invalid(FilesError::Invalid(_) | FilesError::Unknown(_))
+            | CommandError::Settings(SettingsFailure::InvalidSettings(_))
+            | CommandError::NotStarted { .. } => self.to_string(),
+            _ => escaped(&self.to_string()).into_owned(),
+        }
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self {
             CommandError::Unreachable { .. }
@@ -123,6 +137,7 @@ impl CommandError {
             | CommandError::Database { .. }
             | CommandError::NoTables { .. }
             | CommandError::File { .. }
+            | CommandError::Invalid(_)
             | CommandError::Document(_)
             | CommandError::Inapplicable(_)
             | CommandError::Backups(_)

@@ -12,7 +12,7 @@ mod stop;
 mod vault;
 
 use std::ffi::{OsStr, OsString};
-use std::io::Write;
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 pub(crate) use running::announce;
@@ -21,6 +21,7 @@ use self::arguments::Arguments;
 use self::error::KongError;
 use self::start::Instance;
 use crate::args::Tables;
+use crate::escaping::Escaping;
 use crate::exit;
 use crate::start::{StartArgs, environment};
 
@@ -63,7 +64,7 @@ fn name_of(program: &OsStr) -> Option<&str> {
 pub(crate) fn run(
     args: Vec<OsString>,
     tables: Tables<'_>,
-    output: &mut dyn Write,
+    output: &mut Escaping<'_>,
     errors: &mut dyn Write,
 ) -> Result<StartArgs, u8> {
     match run_command(args, tables, output, errors) {
@@ -71,7 +72,7 @@ pub(crate) fn run(
         Ok(None) => Err(exit::OK),
         Err(error) => {
             // If standard error is closed, there is no place left to report to.
-            let _ = writeln!(errors, "Error: {error}");
+            let _ = errors.write_all(format!("Error: {}\n", error.printable()).as_bytes());
             Err(exit::FAILED)
         }
     }
@@ -80,7 +81,7 @@ pub(crate) fn run(
 fn run_command(
     args: Vec<OsString>,
     tables: Tables<'_>,
-    output: &mut dyn Write,
+    output: &mut Escaping<'_>,
     errors: &mut dyn Write,
 ) -> Result<Option<StartArgs>, KongError> {
     let is_health = args
@@ -131,7 +132,10 @@ fn run_command(
         ["prepare", ..] => start::prepare(&instance, &environment)?,
         ["migrations", command, ..] => migrations(command, output)?,
         ["drain", ..] => drain::run(&instance.prefix, output, errors)?,
-        ["vault", "get", reference, ..] => vault::get(reference, &instance, &environment, output)?,
+        ["vault", "get", reference, ..] => {
+            let output = output.exact_unless(io::stdout().is_terminal());
+            vault::get(reference, &instance, &environment, output)?;
+        }
         ["vault", "get"] => return Err(KongError::Usage("expected a vault reference".to_owned())),
         ["hybrid", ..] => return Err(KongError::NoHybridMode),
         ["config", rest @ ..] => config::run(rest, &instance, &environment, tables, output, errors)?,
@@ -143,11 +147,8 @@ fn run_command(
 
 fn version(all: bool, output: &mut dyn Write) -> Result<(), KongError> {
     if all {
-        writeln!(
-            output,
-            "Kong: {KONG_VERSION}\ntroop: {}",
-            env!("CARGO_PKG_VERSION")
-        )?;
+        writeln!(output, "Kong: {KONG_VERSION}")?;
+        writeln!(output, "troop: {}", env!("CARGO_PKG_VERSION"))?;
     } else {
         writeln!(output, "{KONG_VERSION}")?;
     }

@@ -13,6 +13,7 @@ mod connect;
 mod daemon;
 mod download;
 mod error;
+mod escaping;
 pub mod exit;
 mod history_args;
 mod http;
@@ -29,7 +30,7 @@ mod starter;
 mod target_args;
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 pub use args::{KnownPlugins, Tables};
@@ -41,8 +42,11 @@ pub use import::{OwnAdminApi, Report, import_database, import_from_api};
 pub use start::{SettingsFailure, StartArgs, environment};
 pub use start_document::StartDocument;
 pub use starter::Starter;
+use troop_stdx::escaped;
 
+use access_args::AuditCommand;
 use args::{Cli, Command};
+use escaping::Escaping;
 use snapshot_args::SnapshotCommand;
 
 /// What is left to do after the command line was handled.
@@ -82,11 +86,12 @@ fn begin_with(
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Begin {
+    let (output, errors) = (&mut Escaping::new(output), &mut Escaping::new(errors));
     let args: Vec<OsString> = args.into_iter().collect();
     if args.first().is_some_and(|program| kong::is_called(program)) {
         return kong::run(args, tables, output, errors).map_or_else(Begin::Done, Begin::Start);
     }
-    let command = match Cli::try_parse_from(args) {
+    let command = match Cli::try_parse_from(&args) {
         Ok(Cli {
             command:
                 Command::Start {
@@ -110,28 +115,51 @@ fn begin_with(
             command: Command::Snapshot(SnapshotCommand::Salvage { file, start }),
         }) => return Begin::Salvage { file, start },
         Ok(Cli { command }) => command,
-        Err(usage) => return Begin::Done(print_usage(&usage, output, errors)),
+        Err(usage) => return Begin::Done(print_usage(&with_escaped_arguments(usage, &args), output, errors)),
     };
     let printed = match &command {
         Command::Settings(args) if !args.reference => Some(args.start.clone()),
         _ => None,
     };
+    let output: &mut dyn Write = match &command {
+        // Its lines are hashed, and those of older versions are not escaped.
+        Command::Audit(AuditCommand::Export { .. }) => output.exact_unless(std::io::stdout().is_terminal()),
+        _ => output,
+    };
     match command::run(command, tables, output, errors) {
         Ok(code) => printed.map_or(Begin::Done(code), Begin::Check),
         Err(error) => {
             // If standard error is closed, there is no place left to report to.
-            let _ = writeln!(errors, "troop: {error}");
+            let _ = errors.write_all(format!("troop: {}\n", error.printable()).as_bytes());
             Begin::Done(error.exit_code())
         }
     }
 }
 
+/// clap quotes arguments in a text of several lines, where their line ends cannot be told from its own.
+fn with_escaped_arguments(usage: clap::Error, args: &[OsString]) -> clap::Error {
+    if !args.iter().any(|arg| arg.as_encoded_bytes().contains(&b'\n')) {
+        return usage;
+    }
+    let escaped_args = args
+        .iter()
+        .map(|arg| escaped(&arg.to_string_lossy()).into_owned());
+    Cli::try_parse_from(escaped_args).err().unwrap_or_else(|| {
+        let line = format!(
+            "{}\n",
+            escaped(usage.to_string().trim_start_matches("error: ").trim_end())
+        );
+        clap::Error::raw(usage.kind(), line)
+    })
+}
+
 /// Help and version go to standard output, errors to standard error.
 fn print_usage(usage: &clap::Error, output: &mut dyn Write, errors: &mut dyn Write) -> u8 {
+    let text = usage.render().to_string();
     let (result, code) = if usage.use_stderr() {
-        (write!(errors, "{}", usage.render()), exit::USAGE)
+        (errors.write_all(text.as_bytes()), exit::USAGE)
     } else {
-        (write!(output, "{}", usage.render()), exit::OK)
+        (output.write_all(text.as_bytes()), exit::OK)
     };
     // If the stream is closed, there is no place left to report to.
     drop(result);

@@ -1,7 +1,7 @@
 //! One line on a terminal that says how far long work is. It appears after half a second, changes at most five
 //! times per second, and is erased at the end. Nothing is written where standard error is no terminal.
 
-use std::io::{IsTerminal, Write};
+use std::io::{self, IsTerminal, Stderr, Write};
 use std::time::{Duration, Instant};
 
 use crate::columns::{shortened, terminal_width};
@@ -14,23 +14,26 @@ const ESTIMATED_FROM: f64 = 0.02;
 /// Carriage return, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
 
-pub(crate) struct Progress<'a> {
-    errors: &'a mut dyn Write,
+pub(crate) struct Progress<W: Write> {
+    errors: W,
     is_terminal: bool,
     started: Instant,
     drawn: Option<Instant>,
 }
 
-impl<'a> Progress<'a> {
-    pub(crate) fn on(errors: &'a mut dyn Write) -> Self {
+impl Progress<Stderr> {
+    /// It writes to standard error itself: the writer of the command would escape [`ERASE`].
+    pub(crate) fn start() -> Self {
         Progress {
-            errors,
-            is_terminal: std::io::stderr().is_terminal(),
+            errors: io::stderr(),
+            is_terminal: io::stderr().is_terminal(),
             started: Instant::now(),
             drawn: None,
         }
     }
+}
 
+impl<W: Write> Progress<W> {
     pub(crate) fn show(&mut self, text: &str) {
         let is_due = match self.drawn {
             None => self.started.elapsed() >= APPEARS_AFTER,
@@ -40,7 +43,10 @@ impl<'a> Progress<'a> {
             self.drawn = Some(Instant::now());
             // One column less, because some terminals begin a new line behind the last one.
             let width = terminal_width().saturating_sub(1);
-            self.write(&format!("{ERASE}{}", shortened(text, width)));
+            self.write(&format!(
+                "{ERASE}{}",
+                shortened(&troop_stdx::escaped(text), width)
+            ));
         }
     }
 
@@ -58,7 +64,7 @@ impl<'a> Progress<'a> {
     }
 }
 
-impl Drop for Progress<'_> {
+impl<W: Write> Drop for Progress<W> {
     fn drop(&mut self) {
         if self.drawn.is_some() {
             self.write(ERASE);
@@ -88,7 +94,7 @@ mod tests {
         assert_eq!(text(1_000), "sending: 1000 of 1000 (100 %)");
     }
 
-    fn progress(errors: &mut Vec<u8>, is_terminal: bool, running: Duration) -> Progress<'_> {
+    fn progress(errors: &mut Vec<u8>, is_terminal: bool, running: Duration) -> Progress<&mut Vec<u8>> {
         Progress {
             errors,
             is_terminal,

@@ -3,6 +3,7 @@
 
 use crate::path::{Path, Position};
 use std::fmt;
+use troop_stdx::escaped;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
@@ -14,10 +15,10 @@ pub struct Diagnostic {
 
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.position {
-            Some(position) => write!(f, "{}: {} ({position})", self.path, self.text),
-            None => write!(f, "{}: {}", self.path, self.text),
-        }
+        // Both quote the document.
+        f.write_str(&escaped(&format!("{}: {}", self.path, self.text)))?;
+        self.position
+            .map_or(Ok(()), |position| write!(f, " ({position})"))
     }
 }
 

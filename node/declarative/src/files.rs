@@ -110,7 +110,7 @@ impl Loader<'_> {
 }
 
 fn in_file(file: &DocumentFile, diagnostic: &Diagnostic) -> String {
-    format!("{}: {diagnostic}", file.name)
+    format!("{}: {diagnostic}", troop_stdx::escaped(&file.name))
 }
 
 #[derive(Default)]

@@ -52,7 +52,7 @@ impl LoadError {
     /// All errors as text for people: one line, or a line for each.
     pub fn report(&self) -> String {
         match self {
-            LoadError::Unreadable(error) => error.to_string(),
+            LoadError::Unreadable(error) => troop_stdx::escaped(&error.to_string()).into_owned(),
             LoadError::Invalid(_) => {
                 let lines = self.lines();
                 format!("{} error(s)\n  {}", lines.len(), lines.join("\n  "))

@@ -15,6 +15,7 @@ use crate::change::{Change, ChangeSet, ChangeStep};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use troop_schema::{Auto, Entity, Record, Registry};
+use troop_stdx::escaped;
 
 /// Longer values are cut off.
 const SHOWN_MAX_CHARS: usize = 120;
@@ -57,15 +58,16 @@ fn render(out: &mut String, registry: &Registry, entity: &Entity, change: &Chang
         ChangeStep::Update { after, .. } => ('~', after),
         ChangeStep::Delete { before } => ('-', before),
     };
-    let name = record_name(registry, entity, record).map(|name| format!(" {name}"));
+    let name = record_name(registry, entity, record).map(|name| format!(" {}", escaped(&name)));
     let name = name.unwrap_or_default();
     let _infallible = writeln!(out, "{sign} {}{name} ({})", change.entity, change.id);
     if let ChangeStep::Update { before, after } = &change.step {
         for field in field_changes(registry, entity, before, after, false) {
+            let path = escaped(&field.path);
             let _infallible = match &field.shown {
-                None => writeln!(out, "    {}: {SECRET_CHANGED}", field.path),
+                None => writeln!(out, "    {path}: {SECRET_CHANGED}"),
                 Some((before, after)) => {
-                    writeln!(out, "    {}: {} -> {}", field.path, shown(before), shown(after))
+                    writeln!(out, "    {path}: {} -> {}", shown(before), shown(after))
                 }
             };
         }
@@ -192,7 +194,7 @@ fn difference(out: &mut Vec<FieldChange>, path: &str, sides: &Sides<'_>) {
 }
 
 fn shown(value: &Value) -> String {
-    let text = value.to_string();
+    let text = escaped(&value.to_string()).into_owned();
     match text.char_indices().nth(SHOWN_MAX_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,

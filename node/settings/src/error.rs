@@ -134,7 +134,9 @@ pub struct InvalidSettings {
 impl fmt::Display for InvalidSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "invalid settings:")?;
-        self.errors.iter().try_for_each(|error| write!(f, "\n  {error}"))
+        self.errors
+            .iter()
+            .try_for_each(|error| write!(f, "\n  {}", troop_stdx::escaped(&error.to_string())))
     }
 }
 

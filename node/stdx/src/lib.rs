@@ -5,18 +5,21 @@
 //! |---|---|
 //! | `backoff.rs` | [`Backoff`]: exponential backoff with jitter |
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
+//! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
 //! | `units.rs` | parsing of `10s`, `500ms`, `64k` |
 
 mod addr;
 mod backoff;
+mod escape;
 mod pem;
 mod spelling;
 mod units;
 
 pub use crate::addr::{ClientAddr, ListenAddr};
 pub use crate::backoff::Backoff;
+pub use crate::escape::{escaped, escaped_lines};
 pub use crate::pem::PemSource;
 pub use crate::spelling::{distance, nearest};
 pub use crate::units::{UnitError, parse_duration, parse_size};

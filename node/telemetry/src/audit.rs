@@ -118,8 +118,9 @@ impl AuditChain {
             entry,
             previous: &self.previous,
         };
-        let mut text =
-            serde_json::to_string(&line).expect("invariant: texts and numbers can be written as JSON");
+        let json = serde_json::to_string(&line).expect("invariant: texts and numbers can be written as JSON");
+        // Before it is hashed: afterwards no byte may change.
+        let mut text = troop_stdx::escaped(&json).into_owned();
         text.pop();
         let hash = hash_of(&text);
         text.push_str(HASH_MEMBER);

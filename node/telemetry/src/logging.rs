@@ -1,11 +1,11 @@
 //! Log events on standard error, as text or as JSON. The level can be changed at run time
-//! ([`LogLevelHandle`]).
+//! ([`LogLevelHandle`]). An event is one line without control characters, whatever it quotes.
 //!
 //! The HTTP, TLS and RPC libraries log every step at `info`, which would hide the events that an operator
 //! needs. At `info` they log from `warn` on.
 
 use crate::line_limit::LineLimit;
-use std::fmt;
+use std::{fmt, io};
 use thiserror::Error;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -69,7 +69,7 @@ pub fn init_logging(level: &str, format: LogFormat) -> Result<LogLevelHandle, Lo
     let registry = tracing_subscriber::registry().with(filter);
     let limit = LineLimit::new();
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(|| OneLine(io::stderr()))
         .with_ansi(false);
     match format {
         LogFormat::Text => registry.with(lines).with(limit).try_init(),
@@ -80,6 +80,22 @@ pub fn init_logging(level: &str, format: LogFormat) -> Result<LogLevelHandle, Lo
     }
     .map_err(LoggingError::Twice)?;
     Ok(LogLevelHandle(level_handle))
+}
+
+/// Escapes an event, which the subscriber writes in one piece. A line of JSON keeps its value.
+struct OneLine<W>(W);
+
+impl<W: io::Write> io::Write for OneLine<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
+        let line = format!("{}\n", troop_stdx::escaped(&text));
+        self.0.write_all(line.as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 fn filter(level: &str) -> Result<EnvFilter, LoggingError> {

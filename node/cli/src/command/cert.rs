@@ -20,11 +20,7 @@ const NODES: [Column; 4] = [
 
 const PATH: &str = "/troop/certificates";
 
-pub(super) fn run(
-    command: CertCommand,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+pub(super) fn run(command: CertCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     let (target, certificates) = match command {
         CertCommand::List(target) => {
             let listed = target.get(PATH)?;
@@ -37,7 +33,7 @@ pub(super) fn run(
         }
         CertCommand::RotateAuthority(target) => {
             target.post("/troop/certificates/authority", &json!({}))?;
-            let replaced = wait_until_done(&target, (PATH, "troop cert list"), unfinished, errors)?;
+            let replaced = wait_until_done(&target, (PATH, "troop cert list"), unfinished)?;
             (target, replaced)
         }
     };

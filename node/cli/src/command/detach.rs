@@ -60,7 +60,7 @@ pub(super) fn run(
     })?;
 
     let mut report = Vec::new();
-    let mut progress = Progress::on(errors);
+    let mut progress = Progress::start();
     let started = daemon.wait_until(|| {
         progress.show(&format!("starting; the log is {}", path.display()));
         // It fails while there is nothing more to read, and keeps what it has read.

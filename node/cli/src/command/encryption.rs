@@ -13,11 +13,7 @@ use crate::member_args::EncryptionCommand;
 
 const PATH: &str = "/troop/encryption";
 
-pub(super) fn run(
-    command: EncryptionCommand,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+pub(super) fn run(command: EncryptionCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     let (target, status) = match command {
         EncryptionCommand::Status(target) => {
             let status = target.get(PATH)?;
@@ -25,29 +21,29 @@ pub(super) fn run(
         }
         EncryptionCommand::On(target) => {
             target.put(PATH, &json!({"state": "on"}))?;
-            let done = wait(&target, errors)?;
+            let done = wait(&target)?;
             (target, done)
         }
         EncryptionCommand::Off(target) => {
             target.put(PATH, &json!({"state": "off"}))?;
-            let done = wait(&target, errors)?;
+            let done = wait(&target)?;
             (target, done)
         }
         EncryptionCommand::NewDataKey(target) => {
             target.post("/troop/encryption/data-key", &json!({}))?;
-            let done = wait(&target, errors)?;
+            let done = wait(&target)?;
             (target, done)
         }
     };
     print(target.output, &status, text, output)
 }
 
-fn wait(target: &Target, errors: &mut dyn Write) -> Result<Value, CommandError> {
+fn wait(target: &Target) -> Result<Value, CommandError> {
     let unfinished = |status: &Value| {
         let state = cell(status.get("state"));
         (state != "on" && state != "off").then_some(state)
     };
-    wait_until_done(target, (PATH, "troop encryption status"), unfinished, errors)
+    wait_until_done(target, (PATH, "troop encryption status"), unfinished)
 }
 
 fn text(status: &Value) -> String {

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use troop_stdx::escaped;
 
 use crate::args::Target;
 use crate::columns::{Column, cell, print, render, shortened};
@@ -42,7 +43,8 @@ pub(super) fn run(
             target,
         } => {
             let path = format!("/troop/history/{revision}?secrets={}", u8::from(secrets));
-            print(target.output, &complete(&target, &path)?, shown, output)
+            let revision = complete(&target, &path)?;
+            print(target.output, &revision, |_| shown(&revision), output)
         }
         HistoryCommand::Diff {
             from,
@@ -52,12 +54,13 @@ pub(super) fn run(
             target,
         } => {
             let secrets = if secrets { "1" } else { "0" };
-            let path = format!("/troop/history/{}/diff?secrets={secrets}", escaped(&from));
+            let path = format!("/troop/history/{}/diff?secrets={secrets}", percent_encoded(&from));
             let path = with_options(path, &[("to", to.as_deref()), ("entity", entity.as_deref())]);
-            print(target.output, &complete(&target, &path)?, changes, output)
+            let difference = complete(&target, &path)?;
+            print(target.output, &difference, |_| changes(&difference), output)
         }
         HistoryCommand::Purge { before, yes, target } => {
-            let path = format!("/troop/history?before={}", escaped(&before));
+            let path = format!("/troop/history?before={}", percent_encoded(&before));
             let planned = target.delete(&format!("{path}&dry_run=1"))?;
             let question = format!(
                 "Remove all revisions before {}? A rollback to them is then impossible. [y/N] ",
@@ -131,14 +134,14 @@ pub(super) fn checked(document: Value) -> Result<Value, CommandError> {
     }
 }
 
-fn escaped(text: &str) -> String {
+fn percent_encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 fn with_options(path: String, options: &[(&str, Option<&str>)]) -> String {
     let given = options.iter().filter_map(|(name, value)| Some((name, (*value)?)));
     given.fold(path, |path, (name, value)| {
-        format!("{path}&{name}={}", escaped(value))
+        format!("{path}&{name}={}", percent_encoded(value))
     })
 }
 
@@ -181,15 +184,18 @@ fn heading(record: &Value) -> String {
         Some("delete") => '-',
         _ => '~',
     };
-    let name = record["name"]
-        .as_str()
-        .or(record["id"].as_str())
-        .unwrap_or_default();
-    format!("{sign} {} {name}", record["entity"].as_str().unwrap_or_default())
+    let name = record.get("name").filter(|name| name.is_string());
+    format!(
+        "{sign} {} {}",
+        cell(record.get("entity")),
+        cell(name.or(record.get("id")))
+    )
 }
 
 fn shown(document: &Value) -> String {
-    let comment = document["comment"].as_str().map(|comment| format!(": {comment}"));
+    let comment = document["comment"]
+        .as_str()
+        .map(|comment| format!(": {}", escaped(comment)));
     format!(
         "revision {}, {} UTC, by {}{}\n{}",
         document["revision"],
@@ -200,23 +206,24 @@ fn shown(document: &Value) -> String {
     )
 }
 
-/// One line per record, one line per field that changes, and the counts.
+/// One line per record, one line per field that changes, and the counts. Values are shown as JSON, so the document
+/// must be the original one, and not the escaped one of `print`.
 pub(super) fn changes(document: &Value) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
     for record in document["changes"].as_array().into_iter().flatten() {
-        let id = record["id"].as_str().unwrap_or_default();
+        let id = cell(record.get("id"));
         let _infallible = if record["name"].is_null() {
             writeln!(text, "{}", heading(record))
         } else {
             writeln!(text, "{} ({id})", heading(record))
         };
         for field in record["fields"].as_array().into_iter().flatten() {
-            let name = field["field"].as_str().unwrap_or_default();
+            let name = cell(field.get("field"));
             let _infallible = if field["secret"] == true {
                 writeln!(text, "    {name}: changed, not shown")
             } else {
-                let value = |side: &str| shortened(&field[side].to_string(), SHOWN_MAX_CHARS);
+                let value = |side: &str| shortened(&escaped(&field[side].to_string()), SHOWN_MAX_CHARS);
                 writeln!(text, "    {name}: {} -> {}", value("before"), value("after"))
             };
         }

@@ -8,12 +8,8 @@ use crate::error::CommandError;
 use crate::import;
 use crate::progress::Progress;
 
-pub(super) fn run(
-    args: &ImportArgs,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
-    let mut progress = Progress::on(errors);
+pub(super) fn run(args: &ImportArgs, output: &mut dyn Write) -> Result<(), CommandError> {
+    let mut progress = Progress::start();
     let report = import::copy(args, &mut |entity, count| {
         progress.show(&format!("copying {entity}: {count} so far"));
     })?;

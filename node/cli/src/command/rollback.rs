@@ -24,7 +24,7 @@ pub(super) fn run(
     });
     let preview = checked(target.post(&format!("{PATH}?dry_run=1"), &body)?)?;
     if args.dry_run {
-        return print(target.output, &preview, planned, output);
+        return print(target.output, &preview, |_| planned(&preview), output);
     }
     if ["create", "update", "delete"]
         .iter()
@@ -62,7 +62,10 @@ fn planned(preview: &Value) -> String {
     let left_alone = preview["left_alone"].as_object().into_iter().flatten();
     let names: Vec<&str> = left_alone.map(|(entity, _)| entity.as_str()).collect();
     if !names.is_empty() {
-        text.push_str(&format!("not rolled back: {}\n", names.join(", ")));
+        text.push_str(&format!(
+            "not rolled back: {}\n",
+            troop_stdx::escaped(&names.join(", "))
+        ));
     }
     text
 }

@@ -33,11 +33,14 @@ fn document(loaded: &Loaded) -> Value {
 fn text(loaded: &Loaded) -> String {
     let setting = |effective: &troop_settings::Effective| {
         let value = effective.value.replace('#', "\\#");
-        format!("{:<31} = {value}  # {}\n", effective.name, effective.origin)
+        format!("{:<31} = {value}  # {}", effective.name, effective.origin)
     };
     let warnings = loaded
         .warnings
         .iter()
-        .map(|warning| format!("# warning: {warning}\n"));
-    loaded.effective.iter().map(setting).chain(warnings).collect()
+        .map(|warning| format!("# warning: {warning}"));
+    let lines = loaded.effective.iter().map(setting).chain(warnings);
+    lines
+        .map(|line| format!("{}\n", troop_stdx::escaped(&line)))
+        .collect()
 }

@@ -79,7 +79,7 @@ pub(super) fn run(
             output: format,
             start,
         } => stored::list(&start, format, output),
-        SnapshotCommand::Fetch { name, file, start } => stored::fetch(&name, file, &start, output, errors),
+        SnapshotCommand::Fetch { name, file, start } => stored::fetch(&name, file, &start, output),
         SnapshotCommand::Backup(target) => {
             let made = target.post("/troop/backups", &json!({}))?;
             let text = |made: &Value| format!("{} in {}\n", cell(made.get("name")), cell(made.get("target")));
@@ -104,7 +104,7 @@ fn save(
         }
         body => body?,
     };
-    let contents = write_verified(file, &mut body, |error| target.cut_off(error), errors)?;
+    let contents = write_verified(file, &mut body, |error| target.cut_off(error))?;
     let report = report(file, &contents);
     print(target.output, &report, saved, output)?;
     Ok(exit::OK)

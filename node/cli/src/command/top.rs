@@ -33,7 +33,7 @@ pub(super) fn run(
     let is_live = !once && target.output == Output::Text && std::io::stdout().is_terminal();
     let first = sample(target)?;
     if is_live {
-        return live(first, interval, target, output);
+        return live(first, interval, target);
     }
     thread::sleep(interval);
     let summary = Summary::between(&first, &sample(target)?);
@@ -60,14 +60,11 @@ fn sample(target: &Target) -> Result<Sample, CommandError> {
     })
 }
 
-fn live(
-    first: Sample,
-    interval: Duration,
-    target: &Target,
-    output: &mut dyn Write,
-) -> Result<(), CommandError> {
+fn live(first: Sample, interval: Duration, target: &Target) -> Result<(), CommandError> {
     let samples = follow(interval, target);
-    let mut screen = Screen::open(output)?;
+    // Not the output of the command, which would escape the movements of the cursor.
+    let mut terminal = std::io::stdout();
+    let mut screen = Screen::open(&mut terminal)?;
     let mut previous = first;
     let mut summary = Summary::between(&previous, &previous);
     let mut problem = None;
@@ -86,7 +83,7 @@ fn live(
                 previous = sample;
                 problem = None;
             }
-            Next::Sample(Err(error)) => problem = Some(error.to_string()),
+            Next::Sample(Err(error)) => problem = Some(error.printable()),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Waits for work that the cluster does by itself. It goes on if the command ends before, also under another leader.
 
-use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,10 +18,9 @@ pub(super) fn wait_until_done(
     target: &Target,
     (path, command): (&str, &str),
     unfinished: impl Fn(&Value) -> Option<String>,
-    errors: &mut dyn Write,
 ) -> Result<Value, CommandError> {
     let until = Instant::now() + target.timeout;
-    let mut progress = Progress::on(errors);
+    let mut progress = Progress::start();
     loop {
         let state = match target.get(path) {
             Ok(document) => match unfinished(&document) {

@@ -4,6 +4,7 @@ use crate::columns;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use troop_schema::Record;
+use troop_stdx::escaped;
 
 /// Refused records listed as text. `--output json` lists all of them.
 const SHOWN_MAX: usize = 50;
@@ -49,7 +50,8 @@ impl EntityReport {
                     let parent = |field| Some(record.get(field)?.get("id")?.as_str()?.to_owned());
                     self.refused_active_plugins.push(RefusedPlugin {
                         parents: PLUGIN_PARENTS.into_iter().filter_map(parent).collect(),
-                        text: format!("{}: {reason}", name(record).unwrap_or_default()),
+                        text: escaped(&format!("{}: {reason}", name(record).unwrap_or_default()))
+                            .into_owned(),
                     });
                 }
                 self.refused.push(json!({
@@ -120,7 +122,7 @@ impl Report {
 
     /// Where the records came from: `Kong 3.9 at postgres://HOST:PORT/DATABASE`.
     pub fn origin(&self) -> String {
-        format!("Kong {} at {}", self.version, self.from)
+        format!("Kong {} at {}", escaped(&self.version), escaped(&self.from))
     }
 
     /// What the cluster has now: `services 12, routes 31`.
@@ -238,7 +240,8 @@ impl Report {
         }
         for (path, count) in &self.skipped {
             text.push_str(&format!(
-                "\nnot taken: {count} of {path}, which troop does not support\n"
+                "\nnot taken: {count} of {}, which troop does not support\n",
+                escaped(path)
             ));
         }
         text

@@ -61,3 +61,16 @@ pub(crate) enum KongError {
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
+
+impl KongError {
+    /// One line, except for lists whose lines are escaped where they are made.
+    pub(crate) fn printable(&self) -> String {
+        match self {
+            KongError::Command(error) => error.printable(),
+            KongError::Settings(SettingsFailure::InvalidSettings(_))
+            | KongError::Unparsable(_)
+            | KongError::NotStarted { .. } => self.to_string(),
+            _ => troop_stdx::escaped(&self.to_string()).into_owned(),
+        }
+    }
+}

@@ -117,10 +117,7 @@ pub(super) fn health(prefix: &Path, output: &mut dyn Write) -> Result<(), KongEr
         )?;
     }
     // Kong: scripts look for these lines.
-    writeln!(
-        output,
-        "nginx.......running\n\nKong is healthy at {}",
-        prefix.display()
-    )?;
+    output.write_all(b"nginx.......running\n\n")?;
+    writeln!(output, "Kong is healthy at {}", prefix.display())?;
     Ok(())
 }

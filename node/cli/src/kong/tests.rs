@@ -21,8 +21,8 @@ fn kong(args: &[&str]) -> (u8, String, String) {
     let code = run(
         args.iter().map(OsString::from).collect(),
         &tables,
-        &mut output,
-        &mut errors,
+        &mut Escaping::new(&mut output),
+        &mut Escaping::new(&mut errors),
     )
     .expect_err("no node is started");
     let text = |bytes| String::from_utf8(bytes).unwrap().replace(prefix, "PREFIX");

@@ -58,7 +58,7 @@ pub(super) fn get(
     };
     let value = parsed.in_environment(variables.as_deref(), &variable);
     let value = value.ok_or_else(|| KongError::NoSecret(full.clone()))?;
-    Ok(writeln!(output, "{value}")?)
+    Ok(output.write_all(format!("{value}\n").as_bytes())?)
 }
 
 /// The prefix of variables of a vault entity, which the running node knows.

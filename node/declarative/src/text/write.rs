@@ -5,7 +5,6 @@
 
 use super::scalar;
 use serde_json::Value;
-use std::fmt::Write;
 
 /// A member of the top-level mapping.
 pub(crate) fn member(out: &mut String, key: &str, value: &Value) {
@@ -111,16 +110,7 @@ fn is_safe(word: &str) -> bool {
 }
 
 fn quoted(word: &str) -> String {
-    let json = Value::from(word).to_string();
-    let mut out = String::with_capacity(json.len());
-    for letter in json.chars() {
-        if letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}' | '\u{feff}') {
-            let _infallible = write!(out, "\\u{:04x}", u32::from(letter));
-        } else {
-            out.push(letter);
-        }
-    }
-    out
+    troop_stdx::escaped(&Value::from(word).to_string()).into_owned()
 }
 
 #[cfg(test)]

@@ -52,5 +52,11 @@ pub(super) fn write(line: &AccessLine<'_>, out: &mut Vec<u8>) {
 /// Appends a member with a leading comma.
 pub(super) fn put(name: &str, value: &(impl serde::Serialize + ?Sized), out: &mut Vec<u8>) {
     write!(out, ",\"{name}\":").expect("invariant: writing to a Vec cannot fail");
-    serde_json::to_writer(out, value).expect("invariant: texts and numbers are JSON");
+    let start = out.len();
+    serde_json::to_writer(&mut *out, value).expect("invariant: texts and numbers are JSON");
+    // JSON allows DEL, C1 controls and overrides of the writing direction; people read logs on terminals.
+    if out[start..].iter().any(|byte| *byte >= 0x7f) {
+        let json = out.split_off(start);
+        out.extend_from_slice(troop_stdx::escaped(&String::from_utf8_lossy(&json)).as_bytes());
+    }
 }

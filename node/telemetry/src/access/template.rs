@@ -148,7 +148,7 @@ fn escape_as_json(out: &mut Vec<u8>, start: usize) {
     }
     let json = serde_json::to_string(&String::from_utf8_lossy(&bytes)).expect("invariant: a text is JSON");
     // Without the quotes, which the pattern has.
-    out.extend_from_slice(&json.as_bytes()[1..json.len() - 1]);
+    out.extend_from_slice(troop_stdx::escaped(&json[1..json.len() - 1]).as_bytes());
 }
 
 /// Splits the text after a dollar into the variable's name and the rest. The name may be in braces.

@@ -53,7 +53,7 @@ pub(crate) fn apply(
         if changes.is_empty() {
             return report(&changes, revision, target.output, output);
         }
-        match send(target, revision, &changes, mode.comment, errors) {
+        match send(target, revision, &changes, mode.comment) {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}
             sent => return report(&changes, sent?, target.output, output),
         }

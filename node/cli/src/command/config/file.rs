@@ -123,7 +123,7 @@ fn variable(name: &str) -> Option<String> {
 fn command_error(error: FilesError) -> CommandError {
     match error {
         FilesError::Unreadable { file, error } => unusable(Path::new(&file), &error.to_string()),
-        error => CommandError::Document(error.to_string()),
+        error => CommandError::Invalid(error),
     }
 }
 

@@ -2,7 +2,6 @@
 //! change set is deleted. A large commit takes time. The node is polled meanwhile; if its response is lost,
 //! any node can report the outcome.
 
-use std::io::Write;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -30,7 +29,6 @@ pub(super) fn send(
     since: u64,
     changes: &ChangeSet,
     comment: Option<&str>,
-    errors: &mut dyn Write,
 ) -> Result<u64, CommandError> {
     let mut body = json!({"revision": since});
     if let Some(comment) = comment {
@@ -41,16 +39,16 @@ pub(super) fn send(
         .as_str()
         .ok_or_else(|| target.unexpected("the new change set has no id"))?;
     let path = format!("/troop/changes/{id}");
-    let sent = copy(target, &path, changes.changes(), errors);
+    let sent = copy(target, &path, changes.changes());
     if let Err(error) = sent {
         // Best effort: the node drops abandoned change sets by itself.
         let _ = target.delete(&path);
         return Err(error);
     }
-    commit(target, id, &path, errors)
+    commit(target, id, &path)
 }
 
-fn commit(target: &Target, id: &str, path: &str, errors: &mut dyn Write) -> Result<u64, CommandError> {
+fn commit(target: &Target, id: &str, path: &str) -> Result<u64, CommandError> {
     let (sender, response) = mpsc::channel();
     let patient_target = Target {
         timeout: COMMIT_MAX,
@@ -59,7 +57,7 @@ fn commit(target: &Target, id: &str, path: &str, errors: &mut dyn Write) -> Resu
     let commit = format!("{path}/commit");
     thread::spawn(move || sender.send(patient_target.post(&commit, &json!({}))));
     let started = Instant::now();
-    let mut progress = Progress::on(errors);
+    let mut progress = Progress::start();
     let (mut last_contact, mut lost) = (started, None);
     loop {
         match response.recv_timeout(POLL_INTERVAL) {
@@ -108,8 +106,8 @@ fn is_unknown(error: &CommandError) -> bool {
     )
 }
 
-fn copy(target: &Target, path: &str, changes: &[Change], errors: &mut dyn Write) -> Result<(), CommandError> {
-    let mut progress = Progress::on(errors);
+fn copy(target: &Target, path: &str, changes: &[Change]) -> Result<(), CommandError> {
+    let mut progress = Progress::start();
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (at, change) in changes.iter().enumerate() {
         let line = line(change);

@@ -29,9 +29,8 @@ pub(super) fn write_verified(
     file: &Path,
     input: &mut dyn Read,
     lost: impl Fn(std::io::Error) -> CommandError,
-    errors: &mut dyn Write,
 ) -> Result<Contents, CommandError> {
-    let mut progress = Progress::on(errors);
+    let mut progress = Progress::start();
     let mut verified = None;
     write_private(file, |out| {
         let (mut buffer, mut copied) = (vec![0; COPY_BYTES], 0);

@@ -46,14 +46,13 @@ pub(super) fn fetch(
     file: Option<PathBuf>,
     start: &StartArgs,
     output: &mut dyn Write,
-    errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
     // It receives the file while this thread writes it.
     let runtime = runtime()?;
     let mut input = runtime.block_on(async { target(start)?.open(name).await.map_err(failed) })?;
     let file = file.unwrap_or_else(|| PathBuf::from(Path::new(name).file_name().unwrap_or_default()));
     let lost = |error: std::io::Error| CommandError::Backups(format!("cannot read {name}: {error}"));
-    let contents = write_verified(&file, &mut input, lost, errors)?;
+    let contents = write_verified(&file, &mut input, lost)?;
     output.write_all(saved(&report(&file, &contents)).as_bytes())?;
     Ok(exit::OK)
 }

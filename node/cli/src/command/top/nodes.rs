@@ -104,7 +104,7 @@ impl Summary {
         let left = room.saturating_sub(shown + usize::from(shown < self.nodes.len())) + 1;
         let shown = fitting(self.attention.len(), left);
         for line in &self.attention[..shown] {
-            text += &format!("! {line}\n");
+            text += &format!("! {}\n", troop_stdx::escaped(line));
         }
         if shown < self.attention.len() {
             text += &format!("… and {} more\n", self.attention.len() - shown);

@@ -87,7 +87,7 @@ fn frame(text: &str, (width, height): (usize, usize)) -> io::Result<Vec<u8>> {
     for (row, line) in text.lines().take(height).enumerate() {
         let row = u16::try_from(row).unwrap_or(u16::MAX);
         queue!(frame, cursor::MoveTo(0, row))?;
-        frame.extend(shortened(line, width).bytes());
+        frame.extend(shortened(&troop_stdx::escaped(line), width).bytes());
         queue!(frame, terminal::Clear(terminal::ClearType::UntilNewLine))?;
     }
     // On the last line there is nothing below.
