@@ -61,6 +61,7 @@ mod rolling_restart;
 mod router_flavors;
 mod routing;
 mod shutdown;
+mod skipped_input;
 mod startup_errors;
 mod state_digests;
 mod status_api;

@@ -353,7 +353,7 @@ pub(crate) enum ConfigCommand {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DocumentArgs {
     /// Files in Kong's or decK's format, YAML or JSON, or folders with such files; together they are one
-    /// configuration. `-` is standard input.
+    /// configuration. Links are followed, and what is skipped is named. `-` is standard input.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) paths: Vec<PathBuf>,
     /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.

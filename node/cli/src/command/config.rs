@@ -4,6 +4,7 @@
 
 pub(super) mod apply;
 mod file;
+mod folder;
 pub(super) mod inventory;
 mod send;
 
@@ -47,7 +48,7 @@ pub(super) fn run(
 ) -> Result<u8, CommandError> {
     match command {
         ConfigCommand::Validate { file, output: format } => {
-            let (texts, missing) = Texts::read_to_validate(&file)?;
+            let (texts, missing) = Texts::read_to_validate(&file, errors)?;
             warn(&missing, errors)?;
             // Without a node, everything that any flavor accepts is valid.
             let registry =
@@ -78,7 +79,7 @@ pub(super) fn run(
             skip_consumers,
             target,
         } => {
-            let texts = Texts::read(&file)?;
+            let texts = Texts::read(&file, errors)?;
             let (difference, warnings) = compare(&texts, tables, &target, false, skip_consumers)?;
             warn(&warnings, errors)?;
             let Difference {
@@ -99,7 +100,7 @@ pub(super) fn run(
             comment,
             target,
         } => {
-            let texts = Texts::read(&file)?;
+            let texts = Texts::read(&file, errors)?;
             let mode = ApplyMode {
                 dry_run,
                 comment: comment.as_deref(),

@@ -91,12 +91,8 @@ fn several_files_and_folders_are_one_configuration() {
     let routes = TempFile::new("routes.yaml", routes);
     let folder_path = folder.to_str().unwrap();
     let valid = run_command(&["config", "validate", routes.path(), folder_path]);
-    let twice = run_command(&[
-        "config",
-        "validate",
-        folder_path,
-        &format!("{folder_path}/a.yaml"),
-    ]);
+    let copy = TempFile::new("copy.yaml", ONE_SERVICE);
+    let twice = run_command(&["config", "validate", copy.path(), folder_path]);
     std::fs::remove_dir_all(&folder).unwrap();
     assert_eq!(valid.output, "valid: 2 entities\n", "{}", valid.errors);
     assert_eq!(twice.code, 1);

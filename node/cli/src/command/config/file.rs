@@ -1,8 +1,8 @@
 //! Reads declarative files and folders of them, fills in environment variables, and validates them together.
 
 use std::fs;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read, Write};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use troop_declarative::{
@@ -12,15 +12,10 @@ use troop_declarative::{
 };
 use troop_schema::{Registry, WriteContext};
 
+use super::folder::Found;
+use super::warn;
 use crate::args::DocumentArgs;
 use crate::error::CommandError;
-
-/// Files in one folder. A folder with more is probably the wrong one.
-const FILES_MAX: usize = 10_000;
-/// Nesting of folders.
-const DEPTH_MAX: usize = 32;
-
-const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// The texts of all files. They are read once, because standard input cannot be read again.
 pub(super) struct Texts<'a> {
@@ -31,8 +26,8 @@ pub(super) struct Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
-    pub(super) fn read(args: &'a DocumentArgs) -> Result<Self, CommandError> {
-        let mut texts = Texts::read_raw(args)?;
+    pub(super) fn read(args: &'a DocumentArgs, errors: &mut dyn Write) -> Result<Self, CommandError> {
+        let mut texts = Texts::read_raw(args, errors)?;
         for file in &mut texts.files {
             let filled = environment::fill(&file.text, &variable);
             file.text = filled.map_err(|error| unusable(Path::new(&file.name), &error.to_string()))?;
@@ -41,8 +36,11 @@ impl<'a> Texts<'a> {
     }
 
     /// Without all variables. The second result has a warning for each that is not set.
-    pub(super) fn read_to_validate(args: &'a DocumentArgs) -> Result<(Self, Vec<String>), CommandError> {
-        let mut texts = Texts::read_raw(args)?;
+    pub(super) fn read_to_validate(
+        args: &'a DocumentArgs,
+        errors: &mut dyn Write,
+    ) -> Result<(Self, Vec<String>), CommandError> {
+        let mut texts = Texts::read_raw(args, errors)?;
         let mut warnings = Vec::new();
         for file in &mut texts.files {
             let filled = environment::fill_known(&file.text, &variable);
@@ -61,15 +59,19 @@ impl<'a> Texts<'a> {
         Ok((texts, warnings))
     }
 
-    fn read_raw(args: &'a DocumentArgs) -> Result<Self, CommandError> {
-        let mut paths = Vec::new();
-        for path in &args.paths {
-            if !is_stdin(path) && path.is_dir() {
-                paths.append(&mut files_in(path)?);
-            } else {
-                paths.push(path.clone());
+    fn read_raw(args: &'a DocumentArgs, errors: &mut dyn Write) -> Result<Self, CommandError> {
+        let mut found = Found::default();
+        let added = args.paths.iter().try_for_each(|path| {
+            if is_stdin(path) {
+                found.files.push(path.clone());
+                return Ok(());
             }
-        }
+            found.add(path)
+        });
+        // Also before an error: they may explain it.
+        warn(&found.skipped, errors)?;
+        added?;
+        let paths = found.files;
         // All files together may be as large as one.
         let mut left = limits::DOCUMENT_MAX_BYTES;
         let mut files = Vec::with_capacity(paths.len());
@@ -131,51 +133,8 @@ fn is_stdin(path: &Path) -> bool {
     path == Path::new("-")
 }
 
-/// All files with a known extension, also in folders below, by name. Hidden ones are left out: Kubernetes
-/// mounts the files of a ConfigMap a second time in a hidden folder.
-fn files_in(folder: &Path) -> Result<Vec<PathBuf>, CommandError> {
-    let mut found = Vec::new();
-    add_files(folder, DEPTH_MAX, &mut found).map_err(|error| unusable(folder, &error.to_string()))?;
-    if found.is_empty() {
-        return Err(unusable(folder, "the folder has no .yaml, .yml or .json file"));
-    }
-    found.sort();
-    Ok(found)
-}
-
-fn add_files(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let path = entry.path();
-        if entry.file_name().as_encoded_bytes().starts_with(b".") {
-            continue;
-        }
-        // A link to a folder is not followed: it may lead back to this one.
-        if entry.file_type()?.is_dir() {
-            if depth == 0 {
-                return Err(io::Error::other(format!(
-                    "folders are nested more than {DEPTH_MAX} levels deep"
-                )));
-            }
-            add_files(&path, depth - 1, found)?;
-        } else if has_extension(&path) && path.is_file() {
-            if found.len() == FILES_MAX {
-                return Err(io::Error::other(format!(
-                    "the folder has more than {FILES_MAX} files"
-                )));
-            }
-            found.push(path);
-        }
-    }
-    Ok(())
-}
-
-fn has_extension(path: &Path) -> bool {
-    let extension = path.extension().and_then(|extension| extension.to_str());
-    extension.is_some_and(|extension| EXTENSIONS.contains(&extension))
-}
-
-/// Reads one byte more than what is left of the limit, so that the loader can report the excess.
+/// `left` is what is left of the limit. The excess is refused here: a text that was cut off could pass the loader once
+/// its variables are filled in.
 fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
     let mut text = String::new();
     let limit = left as u64 + 1;
@@ -183,6 +142,17 @@ fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
         io::stdin().lock().take(limit).read_to_string(&mut text)?;
     } else {
         fs::File::open(path)?.take(limit).read_to_string(&mut text)?;
+    }
+    if text.len() > left {
+        let limit = limits::DOCUMENT_MAX_BYTES;
+        return Err(io::Error::other(format!(
+            "the files have more than {limit} bytes, which is the limit"
+        )));
+    }
+    if text.trim().is_empty() {
+        return Err(io::Error::other(
+            "the file is empty; one without entities has the line `_format_version: \"3.0\"`",
+        ));
     }
     Ok(DocumentFile {
         name: path.display().to_string(),
@@ -205,24 +175,4 @@ pub(super) fn with_context<R>(work: impl FnOnce(&mut WriteContext<'_>) -> R) -> 
 fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_folder_is_read_by_name_without_hidden_and_other_files() {
-        let folder = std::env::temp_dir().join(format!("troop-cli-{}-folder", std::process::id()));
-        for path in ["b.yml", "a/c.json", "..data/b.yml", ".hidden.yaml", "README.md"] {
-            let path = folder.join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, "").unwrap();
-        }
-        let found = files_in(&folder);
-        let empty = files_in(&folder.join("..data/none"));
-        fs::remove_dir_all(&folder).unwrap();
-        assert_eq!(found.unwrap(), [folder.join("a/c.json"), folder.join("b.yml")]);
-        assert!(empty.is_err());
-    }
 }

@@ -1,0 +1,155 @@
+//! Entities are not deleted because a file, or a part of one, was left out without a word.
+
+use std::{fs, os::unix::fs::symlink, path::PathBuf};
+use tempfile::TempDir;
+use troop_tests::{
+    node::Node,
+    program::{self, Finished},
+};
+
+struct Files(TempDir);
+
+impl Files {
+    /// Each file has one service with a name of its own.
+    fn with(paths: &[&str]) -> Self {
+        let files = Files(tempfile::tempdir().unwrap());
+        for (at, path) in paths.iter().enumerate() {
+            files.write(path, &service(&format!("s{at}")));
+        }
+        files
+    }
+
+    fn path(&self, path: &str) -> String {
+        self.0.path().join(path).display().to_string()
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        let path = PathBuf::from(self.path(path));
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn link(&self, path: &str, target: &str) {
+        symlink(target, self.path(path)).unwrap();
+    }
+
+    fn validate(&self, path: &str) -> Finished {
+        program::run(&["config", "validate", &self.path(path), "--output", "json"])
+    }
+
+    /// Checks how many services are read, and what is named as skipped.
+    #[track_caller]
+    fn check(&self, folder: &str, services: usize, skipped: &[&str]) {
+        let validated = self.validate(folder).expecting(0);
+        assert_eq!(validated.json()["records"], services, "{validated:?}");
+        let start = format!("troop: warning: skipped {}/", self.path(folder));
+        let lines = validated.stderr.lines();
+        let named = lines.map(|line| Some(line.strip_prefix(&start)?.split_once(": ")?.0));
+        assert_eq!(
+            named.collect::<Option<Vec<_>>>().as_deref(),
+            Some(skipped),
+            "{validated:?}"
+        );
+    }
+
+    #[track_caller]
+    fn check_refused(&self, path: &str, reason: &str) {
+        let refused = self.validate(path).expecting(1);
+        assert!(refused.stderr.contains(reason), "{refused:?}");
+    }
+}
+
+fn service(name: &str) -> String {
+    format!("_format_version: '3.0'\nservices:\n- name: {name}\n  host: a.test\n")
+}
+
+fn services(node: &Node) -> usize {
+    node.admin().get("/services").json()["data"]
+        .as_array()
+        .map_or(0, Vec::len)
+}
+
+#[test]
+fn apply_keeps_the_services_of_a_file_that_is_renamed_or_moved_behind_a_link() {
+    let node = Node::single(&[]);
+    let files = Files::with(&["d/a.yml", "d/b.yml", "d/team/c.yml"]);
+    let apply = || node.run_command(&["config", "apply", &files.path("d")]);
+    apply().expecting(0);
+    fs::rename(files.path("d/b.yml"), files.path("d/B.YML")).unwrap();
+    fs::rename(files.path("d/team"), files.path("elsewhere")).unwrap();
+    files.link("d/team", "../elsewhere");
+    assert_eq!(apply().expecting(0).stdout, "nothing to change\n");
+    fs::remove_dir_all(files.path("elsewhere")).unwrap();
+    assert!(
+        apply()
+            .expecting(1)
+            .stderr
+            .contains("d/team: the link to ../elsewhere is broken")
+    );
+    assert_eq!(services(&node), 3);
+}
+
+#[test]
+fn extensions_count_in_any_letter_case_and_other_entries_are_named() {
+    let read = ["d/a.YAML", "d/b.Yml", "d/c.JSON", "d/folder.yml/e.yaml"];
+    let others = ["d/.hidden.yml", "d/.old/f.yml", "d/g.yml.txt", "d/h"];
+    let files = Files::with(&[read, others].concat());
+    fs::create_dir(files.path("d/empty")).unwrap();
+    files.check("d", 4, &[".hidden.yml", ".old", "empty", "g.yml.txt", "h"]);
+}
+
+#[test]
+fn links_in_a_circle_or_to_the_same_place_add_nothing() {
+    let files = Files::with(&["d/a.yml", "d/sub/b.yml", "outside.yml"]);
+    files.link("d/same.yml", "a.yml");
+    files.link("d/sub/back", "..");
+    files.link("d/twice", "sub");
+    files.link("d/up", "..");
+    files.check("d", 2, &["same.yml", "sub/back", "twice", "up"]);
+}
+
+#[test]
+fn a_mount_of_kubernetes_is_read_once_without_warnings() {
+    let files = Files::with(&["d/..2026_01_01/a.yml", "d/..2026_01_01/sub/b.yml"]);
+    files.link("d/..data", "..2026_01_01");
+    files.link("d/a.yml", "..data/a.yml");
+    files.link("d/sub", "..data/sub");
+    files.check("d", 2, &[]);
+}
+
+#[test]
+fn an_entry_that_cannot_be_read_is_an_error() {
+    let files = Files::with(&[
+        "broken/a.yml",
+        "circle/a.yml",
+        "pipe/a.yml",
+        "empty/a.yml",
+        "none/a.txt",
+    ]);
+    files.link("broken/b.yml", "gone.yml");
+    files.check_refused("broken", "b.yml: the link to gone.yml is broken");
+    files.link("circle/b", "b");
+    files.check_refused("circle", "b: the link to b is broken");
+    rustix::fs::mkfifoat(rustix::fs::CWD, files.path("pipe/b.yml"), rustix::fs::Mode::RUSR).unwrap();
+    files.check_refused("pipe", "b.yml: it is no regular file");
+    files.write("empty/b.yml", "");
+    files.check_refused("empty", "b.yml: the file is empty");
+    files.check_refused("none", "a.txt: its name does not end with");
+}
+
+#[test]
+fn a_file_over_the_limit_is_refused_also_if_its_variables_make_it_shorter() {
+    let files = Files::with(&[]);
+    let start = "_format_version: '3.0'\n_comment: a${{ env \"DECK_EMPTY\" }}\n";
+    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(65);
+    files.write(
+        "a.yml",
+        &format!("{start}{padding}services: [{{host: a.test}}]\n"),
+    );
+    let mut validate = program::command();
+    validate
+        .args(["config", "validate", &files.path("a.yml")])
+        .env("DECK_EMPTY", "");
+    let refused = program::finish(validate).expecting(1);
+    assert!(refused.stderr.contains("limit"), "{refused:?}");
+}
