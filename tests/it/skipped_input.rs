@@ -153,3 +153,37 @@ fn a_file_over_the_limit_is_refused_also_if_its_variables_make_it_shorter() {
     let refused = program::finish(validate).expecting(1);
     assert!(refused.stderr.contains("limit"), "{refused:?}");
 }
+
+#[test]
+fn a_duplicate_key_that_drops_entities_deletes_none() {
+    let node = Node::single(&[]);
+    let files = Files::with(&["d/a.yml", "d/b.yml"]);
+    node.run_command(&["config", "apply", &files.path("d")])
+        .expecting(0);
+    let apply = |text: &str| {
+        files.write("joined", text);
+        node.run_command(&["config", "apply", &files.path("joined")])
+    };
+    for (text, key) in [
+        (service("s0") + &service("s1"), "services"),
+        (
+            r#"{"_format_version": "3.0", "services": [{"name": "s0", "host": "a.test"}], "services": []}"#
+                .to_owned(),
+            "services",
+        ),
+        (
+            service("s0") + "_info: {select_tags: [team]}\n_info: {}\n",
+            "_info",
+        ),
+    ] {
+        let refused = apply(&text).expecting(1);
+        assert!(
+            refused.stderr.contains(&format!("{key}: given twice")),
+            "{refused:?}"
+        );
+    }
+    assert_eq!(services(&node), 2);
+    // A single value that is given twice hides no entity.
+    apply(&(service("s0") + "  host: b.test\n")).expecting(0);
+    assert_eq!(services(&node), 1);
+}

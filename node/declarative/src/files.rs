@@ -46,6 +46,8 @@ pub enum FilesError {
 pub struct LoadedFiles {
     pub document: Document,
     pub warnings: Vec<String>,
+    /// The first warning about a duplicate key by which entities may be missing from the document.
+    pub dropped: Option<String>,
 }
 
 impl Loader<'_> {
@@ -63,7 +65,7 @@ impl Loader<'_> {
             return Err(FilesError::TooLong { bytes });
         }
         let mut joined = Joined::default();
-        let mut warnings = Vec::new();
+        let (mut warnings, mut dropped) = (Vec::new(), None);
         for file in files {
             let unreadable = |error| FilesError::Unreadable {
                 file: file.name.clone(),
@@ -80,13 +82,20 @@ impl Loader<'_> {
             }
             positions::add_positions(&mut reading.warnings, &file.text);
             warnings.extend(reading.warnings.iter().map(|warning| in_file(file, warning)));
+            let mut own = reading.warnings.iter();
+            let first = own.find(|warning| text::is_about_dropped_content(warning));
+            dropped = dropped.or_else(|| first.map(|warning| in_file(file, warning)));
             joined.add(file, as_record(reading.value).map_err(unreadable)?)?;
         }
         let written = (!self.unknown.is_empty()).then(|| Value::Object(joined.document.clone()));
         let error = match self.load_value(Value::Object(joined.document), context) {
             Ok(document) => {
                 warnings.extend(joined.starts.locate(document.warnings(), files));
-                return Ok(LoadedFiles { document, warnings });
+                return Ok(LoadedFiles {
+                    document,
+                    warnings,
+                    dropped,
+                });
             }
             Err(error) => error,
         };

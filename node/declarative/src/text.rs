@@ -13,7 +13,7 @@ mod yaml;
 use crate::limits::DOCUMENT_MAX_BYTES;
 
 pub use reading::ReadError;
-pub(crate) use reading::Reading;
+pub(crate) use reading::{Reading, is_about_dropped_content};
 pub use write::to_yaml;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -201,8 +201,15 @@ fn write_private(path: &Path, text: &str) -> io::Result<()> {
 
 fn write_text(text: &str, file: Option<&Path>, output: &mut dyn Write) -> Result<(), CommandError> {
     match file {
-        Some(path) => write_private(path, text).map_err(|error| file::unusable(path, &error.to_string())),
+        Some(path) => write_private(path, text).map_err(|error| unusable(path, &error.to_string())),
         None => Ok(output.write_all(text.as_bytes())?),
+    }
+}
+
+fn unusable(path: &Path, reason: &str) -> CommandError {
+    CommandError::File {
+        path: path.display().to_string(),
+        reason: reason.to_owned(),
     }
 }
 
@@ -231,12 +238,22 @@ fn compare(
         records: &records,
         keeps_others,
     };
-    let LoadedFiles { document, warnings } = texts.load(&registry, outside)?;
+    let LoadedFiles {
+        document,
+        warnings,
+        dropped,
+    } = texts.load(&registry, outside)?;
     let changes = file::with_context(|context| match skips_consumers {
         true => document.changes_without_consumers(&registry, &records, context),
         false => document.changes(&registry, &records, context),
     });
     let changes = changes.map_err(|error| CommandError::Inapplicable(error.to_string()))?;
+    let (_, _, deletions) = changes.counts();
+    if let Some(dropped) = dropped.filter(|_| deletions > 0 && !keeps_others) {
+        return Err(CommandError::Inapplicable(format!(
+            "{dropped}. Entities would be deleted: join the two values, or remove the first"
+        )));
+    }
     let difference = Difference {
         revision,
         registry: Arc::new(registry),

@@ -119,9 +119,10 @@ impl<'de> Visitor<'de> for &mut Reader {
         while let Some(key) = members.next_key::<String>()? {
             self.enter(PathSegment::Key(key.clone()))?;
             let value = members.next_value_seed(&mut *self).map_err(A::Error::custom)?;
-            if map.insert(key, value).is_some() {
-                warn_twice(&mut self.warnings, &self.path, None);
+            if let Some(first) = map.get(&key) {
+                warn_twice(&mut self.warnings, &self.path, None, (first, &value));
             }
+            map.insert(key, value);
             self.path.leave();
         }
         Ok(Value::Object(map))

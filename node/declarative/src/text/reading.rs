@@ -37,13 +37,31 @@ pub(crate) struct Reading {
     pub(crate) second_document: Option<Position>,
 }
 
-/// Warns that a key occurs twice; the later one counts.
-pub(super) fn warn_twice(warnings: &mut Vec<Diagnostic>, path: &Path, position: Option<Position>) {
-    diagnostic::add(
-        warnings,
-        WARNINGS_MAX,
-        path,
-        position,
-        "given twice; the last value is used",
-    );
+const TWICE: &str = "given twice; the last value is used";
+const TWICE_WITH_CONTENT: &str =
+    "given twice; the last value is used, and what the first contains is left out";
+
+/// Warns that a key occurs twice; the later value counts.
+pub(super) fn warn_twice(
+    warnings: &mut Vec<Diagnostic>,
+    path: &Path,
+    position: Option<Position>,
+    (first, last): (&Value, &Value),
+) {
+    let has_content = match first {
+        Value::Array(list) => list.iter().any(Value::is_object),
+        Value::Object(members) => !members.is_empty(),
+        _ => false,
+    };
+    if has_content && first != last {
+        // One more than others may have, so that these cannot hide it.
+        diagnostic::add(warnings, WARNINGS_MAX + 1, path, position, TWICE_WITH_CONTENT);
+    } else {
+        diagnostic::add(warnings, WARNINGS_MAX, path, position, TWICE);
+    }
+}
+
+/// Whether the warning is about a mapping or a list of them that was dropped: entities, or the tags that select them.
+pub(crate) fn is_about_dropped_content(warning: &Diagnostic) -> bool {
+    warning.text == TWICE_WITH_CONTENT
 }

@@ -172,8 +172,15 @@ impl<'t> Reader<'t, '_> {
                 merge_members(&mut map, &mut merged, value, position)?;
                 continue;
             }
-            if map.contains_key(&key) && !merged.remove(&key) {
-                warn_twice(&mut self.warnings, &self.path.key(&key), Some(position));
+            if let Some(first) = map.get(&key)
+                && !merged.remove(&key)
+            {
+                warn_twice(
+                    &mut self.warnings,
+                    &self.path.key(&key),
+                    Some(position),
+                    (first, &value),
+                );
             }
             map.insert(key, value);
         }

@@ -13,7 +13,7 @@ use troop_declarative::{
 use troop_schema::{Registry, WriteContext};
 
 use super::folder::Found;
-use super::warn;
+use super::{unusable, warn};
 use crate::args::DocumentArgs;
 use crate::error::CommandError;
 
@@ -102,7 +102,9 @@ impl<'a> Texts<'a> {
         registry: &Registry,
     ) -> Result<(Option<Document>, Vec<String>), CommandError> {
         match self.load_files(registry, Outside::Unknown) {
-            Ok(LoadedFiles { document, warnings }) => Ok((Some(document), warnings)),
+            Ok(LoadedFiles {
+                document, warnings, ..
+            }) => Ok((Some(document), warnings)),
             Err(FilesError::Unknown(warnings)) => Ok((None, warnings)),
             Err(error) => Err(command_error(error)),
         }
@@ -158,13 +160,6 @@ fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
         name: path.display().to_string(),
         text,
     })
-}
-
-pub(super) fn unusable(path: &Path, reason: &str) -> CommandError {
-    CommandError::File {
-        path: path.display().to_string(),
-        reason: reason.to_owned(),
-    }
 }
 
 pub(super) fn with_context<R>(work: impl FnOnce(&mut WriteContext<'_>) -> R) -> R {
