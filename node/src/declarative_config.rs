@@ -62,6 +62,9 @@ impl DeclarativeConfig {
         if settings.declarative_config_watch && settings.database != Some(Database::Off) {
             tracing::warn!("declarative_config_watch has no effect without database = off");
         }
+        if settings.declarative_config.is_some() && settings.declarative_config_string.is_some() {
+            tracing::warn!("declarative_config_string is ignored, because declarative_config is set");
+        }
         let watched = version(&source).filter(|_| settings.declarative_config_watch);
         let text = read_source(&source)?;
         let registry = plugins::registry(settings.router_flavor, Some(settings))?;
@@ -278,8 +281,15 @@ impl Reloader {
         let text = match self.pending.take() {
             Some(text) => text,
             None => {
-                let source = self.source.clone();
-                let reading = spawn_blocking(move || (version(&source), read_source(&source)));
+                let (source, catalog) = (self.source.clone(), self.writer.catalog.load());
+                let reading = spawn_blocking(move || {
+                    let (version, text) = (version(&source), read_source(&source));
+                    // For its warnings, which name what is left out. Errors are reported when it is applied.
+                    if let Ok(text) = &text {
+                        let _ = validate(&source.name(), text, catalog.registry());
+                    }
+                    (version, text)
+                });
                 let (version, text) = reading.await?;
                 self.watched = self.watched.map(|old| version.unwrap_or(old));
                 text?

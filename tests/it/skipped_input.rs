@@ -1,8 +1,10 @@
 //! Entities are not deleted because a file, or a part of one, was left out without a word.
 
+use rustix::process::Signal;
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
 use tempfile::TempDir;
 use troop_tests::{
+    deadline::{DEADLINE, eventually},
     node::Node,
     program::{self, Finished},
 };
@@ -186,4 +188,28 @@ fn a_duplicate_key_that_drops_entities_deletes_none() {
     // A single value that is given twice hides no entity.
     apply(&(service("s0") + "  host: b.test\n")).expecting(0);
     assert_eq!(services(&node), 1);
+}
+
+#[test]
+fn a_node_names_what_it_leaves_out_of_its_declarative_config_also_at_a_reload() {
+    let files = Files::with(&["kong.yml"]);
+    let node = Node::single(&[
+        ("database", "off"),
+        ("declarative_config", &files.path("kong.yml")),
+        ("declarative_config_string", r#"{"_format_version": "3.0"}"#),
+    ]);
+    assert!(node.log().contains("declarative_config_string is ignored"));
+    for (text, warning) in [
+        (
+            service("a") + "---\n" + &service("b"),
+            "only the first YAML document",
+        ),
+        (service("a") + &service("b"), "services: given twice"),
+    ] {
+        files.write("kong.yml", &text);
+        node.signal(Signal::HUP);
+        eventually(DEADLINE, warning, || {
+            node.log().contains(warning).then_some(()).ok_or("not logged")
+        });
+    }
 }
