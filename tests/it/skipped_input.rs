@@ -1,10 +1,12 @@
 //! Entities are not deleted because a file, or a part of one, was left out without a word.
 
 use rustix::process::Signal;
+use serde_json::json;
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
 use tempfile::TempDir;
 use troop_tests::{
     deadline::{DEADLINE, eventually},
+    http_server::HttpServer,
     node::Node,
     program::{self, Finished},
 };
@@ -211,5 +213,34 @@ fn a_node_names_what_it_leaves_out_of_its_declarative_config_also_at_a_reload() 
         eventually(DEADLINE, warning, || {
             node.log().contains(warning).then_some(()).ok_or("not logged")
         });
+    }
+}
+
+#[test]
+fn an_import_fails_if_a_list_breaks_off() {
+    let node = Node::single(&[]);
+    let first = json!({"data": [], "offset": "b", "next": "/services?offset=b"});
+    for (status, second, reason) in [
+        (404, json!({"message": "Not found"}), "404"),
+        (200, json!({"message": "log in first"}), "has no list"),
+        (200, first.clone(), "names itself"),
+        (
+            200,
+            json!({"data": [], "next": "/services?page=3"}),
+            "without an offset",
+        ),
+    ] {
+        let first = first.clone();
+        let kong = HttpServer::start(move |request| {
+            let (status, body) = match request.target.as_str() {
+                "/" => (200, json!({"version": "3.9.1"})),
+                target if target.contains("offset=b") => (status, second.clone()),
+                target if target.starts_with("/services?") => (200, first.clone()),
+                _ => (200, json!({"data": []})),
+            };
+            (status, Vec::new(), body.to_string())
+        });
+        let import = node.run_command(&["import", "--from", &format!("http://{}", kong.address())]);
+        assert!(import.expecting(1).stderr.contains(reason), "{reason}");
     }
 }

@@ -6,6 +6,7 @@
 mod copier;
 mod kong_2;
 mod kong_api;
+mod paging;
 mod plugin_config;
 mod postgres;
 mod report;

@@ -2,7 +2,7 @@
 //! are listed parent by parent.
 
 use super::{
-    kong_2,
+    kong_2, paging,
     retries::with_retries,
     source::{self, ImportSource, Page},
 };
@@ -183,7 +183,7 @@ impl KongApi {
         Ok(())
     }
 
-    /// A Kong without this collection has none of its records.
+    /// A Kong without this collection has none of its records. A list that breaks off is an error.
     fn each_page_of(&self, path: &str, visit: &mut Visit<'_>) -> Result<(), CommandError> {
         let mut offset = None::<String>;
         loop {
@@ -192,14 +192,15 @@ impl KongApi {
                 .map(|offset| format!("&offset={}", escape(offset)));
             let path = format!("{path}?size={PAGE_SIZE}{}", start.unwrap_or_default());
             let response = self.get_with_retries(&path)?;
-            if response.status == 404 {
+            if response.status == 404 && offset.is_none() {
                 return Ok(());
             }
             let page = self.read(response)?;
-            visit(rows(&page))?;
-            match page.get("offset").and_then(Value::as_str) {
-                Some(next) if offset.as_deref() != Some(next) => offset = Some(next.to_owned()),
-                _ => return Ok(()),
+            let unexpected = |reason| self.unexpected(&format!("GET {path} {reason}"));
+            visit(paging::rows(&page).map_err(unexpected)?)?;
+            offset = paging::next_offset(&page, offset.as_deref()).map_err(unexpected)?;
+            if offset.is_none() {
+                return Ok(());
             }
         }
     }
@@ -227,7 +228,8 @@ impl KongApi {
     /// Whether a collection can be read: those of other editions may ask for a licence first.
     fn is_readable(&self, path: &str) -> Result<bool, CommandError> {
         let response = self.get(&format!("{path}?size=1"))?;
-        Ok(response.status == 200)
+        let page = serde_json::from_slice(&response.body).unwrap_or_default();
+        Ok(response.status == 200 && paging::rows(&page).is_ok())
     }
 
     /// Collections that the Kong lists, and those it may have without listing them.
@@ -356,14 +358,6 @@ impl ImportSource for KongApi {
     fn unsupported(&self, registry: &Registry) -> Result<Vec<(String, usize)>, CommandError> {
         self.unknown_collections(registry)
     }
-}
-
-fn rows(page: &Value) -> Vec<Record> {
-    let rows = page.get("data").and_then(Value::as_array);
-    rows.into_iter()
-        .flatten()
-        .filter_map(|row| row.as_object().cloned())
-        .collect()
 }
 
 /// The one workspace that every Kong has.
