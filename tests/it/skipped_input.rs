@@ -16,7 +16,7 @@ struct Files(TempDir);
 impl Files {
     /// Each file has one service with a name of its own.
     fn with(paths: &[&str]) -> Self {
-        let files = Files(tempfile::tempdir().unwrap());
+        let files = Files(tempfile::tempdir().expect("a directory"));
         for (at, path) in paths.iter().enumerate() {
             files.write(path, &service(&format!("s{at}")));
         }
@@ -29,12 +29,12 @@ impl Files {
 
     fn write(&self, path: &str, text: &str) {
         let path = PathBuf::from(self.path(path));
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text).unwrap();
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        fs::write(path, text).expect("a file");
     }
 
     fn link(&self, path: &str, target: &str) {
-        symlink(target, self.path(path)).unwrap();
+        symlink(target, self.path(path)).expect("a link");
     }
 
     fn validate(&self, path: &str) -> Finished {
@@ -145,7 +145,7 @@ fn an_entry_that_cannot_be_read_is_an_error() {
 fn a_file_over_the_limit_is_refused_also_if_its_variables_make_it_shorter() {
     let files = Files::with(&[]);
     let start = "_format_version: '3.0'\n_comment: a${{ env \"DECK_EMPTY\" }}\n";
-    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(65);
+    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(33);
     files.write(
         "a.yml",
         &format!("{start}{padding}services: [{{host: a.test}}]\n"),
@@ -232,7 +232,7 @@ fn an_import_fails_if_a_list_breaks_off() {
     ] {
         let first = first.clone();
         let kong = HttpServer::start(move |request| {
-            let (status, body) = match request.target.as_str() {
+            let (status, body) = match request.target() {
                 "/" => (200, json!({"version": "3.9.1"})),
                 target if target.contains("offset=b") => (status, second.clone()),
                 target if target.starts_with("/services?") => (200, first.clone()),
@@ -243,4 +243,33 @@ fn an_import_fails_if_a_list_breaks_off() {
         let import = node.run_command(&["import", "--from", &format!("http://{}", kong.address())]);
         assert!(import.expecting(1).stderr.contains(reason), "{reason}");
     }
+}
+
+#[test]
+fn plugin_add_names_the_files_of_the_plugin_that_it_does_not_upload() {
+    let files = Files::with(&[
+        "p/handler.lua",
+        "p/schema.lua",
+        "p/DAOS.LUA",
+        "p/rules/deny.json",
+        "README.md",
+    ]);
+    files.link("p/lib", "gone");
+    let node = HttpServer::start(|_| (200, Vec::new(), "{}".to_owned()));
+    let added = program::run(&[
+        "plugin",
+        "add",
+        &files.path(""),
+        "--admin",
+        &node.address().to_string(),
+    ]);
+    let stderr = added.expecting(0).stderr;
+    let named: Vec<_> = stderr
+        .lines()
+        .filter_map(|line| line.split(": ").nth(2))
+        .collect();
+    assert_eq!(
+        named,
+        ["skipped DAOS.LUA", "skipped lib", "skipped rules/deny.json"]
+    );
 }

@@ -66,7 +66,7 @@ pub(crate) fn run(
         Command::Cert(command) => cert::run(command, output),
         Command::Encryption(command) => encryption::run(command, output),
         Command::Downgrade { cancel, target } => cert::downgrade(cancel, &target, output),
-        Command::Plugin(command) => plugin::run(command, output),
+        Command::Plugin(command) => plugin::run(command, output, errors),
         Command::Route(command) => route::run(command, output),
         Command::Import(args) => import::run(&args, output),
         Command::Settings(args) => settings::run(&args, output),

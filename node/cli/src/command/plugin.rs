@@ -11,6 +11,8 @@ use crate::args::PluginCommand;
 use crate::columns::{Column, cell, print, render};
 use crate::error::CommandError;
 
+const SENT: &str = "only .lua files are uploaded, without hidden ones and links in archives";
+
 const PLUGINS: [Column; 5] = [
     ("NAME", "name"),
     ("VERSION", "version"),
@@ -19,10 +21,17 @@ const PLUGINS: [Column; 5] = [
     ("ERROR", "error"),
 ];
 
-pub(super) fn run(command: PluginCommand, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    command: PluginCommand,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
     match command {
         PluginCommand::Add { path, name, target } => {
             let found = files::find(&path, name.as_deref()).map_err(CommandError::Document)?;
+            for path in &found.skipped {
+                writeln!(errors, "troop: warning: skipped {path}: {SENT}")?;
+            }
             let body = json!({"files": found.files});
             let stored = target.put(&format!("/troop/plugins/{}?wait=all", found.name), &body)?;
             print(target.output, &stored, added, output)

@@ -1,5 +1,6 @@
 //! Finds the files of a plugin: in its directory, in that of its source repository, or in a `.tar.gz` of
 //! either. The plugin is where `handler.lua` and `schema.lua` are; files outside of it are left out.
+//! An upload replaces all files of the plugin, so those inside it that are not sent are named.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -7,7 +8,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Component, Path};
 
-use flate2::read::GzDecoder;
+use flate2::read::MultiGzDecoder;
 
 use crate::args::is_id;
 
@@ -21,30 +22,43 @@ const FILE_MAX_BYTES: u64 = 1 << 20;
 /// Paths with the text of the files.
 type Files = BTreeMap<String, String>;
 
+/// All that a directory or an archive has.
+#[derive(Default)]
+struct Contents {
+    modules: Files,
+    /// Paths of everything else.
+    others: Vec<String>,
+    entries: usize,
+}
+
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) name: String,
     pub(super) files: Files,
+    /// Paths in the plugin's directory that are no modules.
+    pub(super) skipped: Vec<String>,
 }
 
 /// `name` is that of the plugin if its directory has another one, or has several plugins.
 pub(super) fn find(path: &Path, name: Option<&str>) -> Result<Found, String> {
     let shown = path.display();
     let about = fs::metadata(path).map_err(|error| format!("{shown}: {error}"))?;
-    let mut files = Files::new();
+    let mut contents = Contents::default();
     let outer = if about.is_dir() {
-        read_directory(path, "", 0, &mut (0, &mut files))?;
+        read_directory(path, "", 0, &mut contents)?;
         path.canonicalize().ok()
     } else {
-        read_archive(path, &mut files)?;
+        read_archive(path, &mut contents)?;
         None
     };
     let outer = outer.as_deref().and_then(Path::file_name).and_then(OsStr::to_str);
-    choose(&files, outer, name).map_err(|reason| format!("{shown}: {reason}"))
+    contents.others.sort();
+    choose(&contents, outer, name).map_err(|reason| format!("{shown}: {reason}"))
 }
 
 /// `outer` is the name of the directory around all files.
-fn choose(files: &Files, outer: Option<&str>, name: Option<&str>) -> Result<Found, String> {
+fn choose(contents: &Contents, outer: Option<&str>, name: Option<&str>) -> Result<Found, String> {
+    let files = &contents.modules;
     let directories = files.keys().filter_map(|path| path.strip_suffix("handler.lua"));
     let directories: Vec<_> = directories
         .filter(|directory| directory.is_empty() || directory.ends_with('/'))
@@ -71,7 +85,12 @@ fn choose(files: &Files, outer: Option<&str>, name: Option<&str>) -> Result<Foun
     }
     let below =
         |(path, text): (&String, &String)| Some((path.strip_prefix(directory)?.to_owned(), text.clone()));
+    let skipped = contents
+        .others
+        .iter()
+        .filter_map(|path| path.strip_prefix(directory));
     Ok(Found {
+        skipped: skipped.map(str::to_owned).collect(),
         name: name.to_owned(),
         files: files.iter().filter_map(below).collect(),
     })
@@ -82,40 +101,39 @@ fn name_of(directory: &str) -> Option<&str> {
     name.filter(|name| !name.is_empty())
 }
 
-/// `seen` counts all files, and has the text of modules.
 fn read_directory(
     directory: &Path,
     prefix: &str,
     depth: usize,
-    seen: &mut (usize, &mut Files),
+    contents: &mut Contents,
 ) -> Result<(), String> {
     let failed = |error| format!("{}: {error}", directory.display());
     for entry in fs::read_dir(directory).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
-        seen.0 += 1;
-        if seen.0 > FILES_MAX || depth > DEPTH_MAX {
+        contents.entries += 1;
+        if contents.entries > FILES_MAX || depth > DEPTH_MAX {
             return Err(format!("{} has too many files for a plugin", directory.display()));
         }
-        let Some(name) = path.file_name().and_then(OsStr::to_str) else {
-            continue;
-        };
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         // `.git` and the like.
-        if name.starts_with('.') {
-            continue;
-        }
-        if path.is_dir() {
-            read_directory(&path, &format!("{prefix}{name}/"), depth + 1, seen)?;
-        } else if is_module(name) {
+        let is_hidden = name.starts_with('.');
+        if !is_hidden && path.is_dir() {
+            read_directory(&path, &format!("{prefix}{name}/"), depth + 1, contents)?;
+        } else if !is_hidden && is_module(&name) {
             let file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-            seen.1.insert(format!("{prefix}{name}"), text(&path, file)?);
+            contents
+                .modules
+                .insert(format!("{prefix}{name}"), text(&path, file)?);
+        } else {
+            contents.others.push(format!("{prefix}{name}"));
         }
     }
     Ok(())
 }
 
-fn read_archive(archive: &Path, files: &mut Files) -> Result<(), String> {
+fn read_archive(archive: &Path, contents: &mut Contents) -> Result<(), String> {
     let failed = |error| format!("{} is no .tar.gz of a plugin: {error}", archive.display());
-    let mut unpacked = tar::Archive::new(GzDecoder::new(File::open(archive).map_err(failed)?));
+    let mut unpacked = tar::Archive::new(MultiGzDecoder::new(File::open(archive).map_err(failed)?));
     for (at, entry) in unpacked.entries().map_err(failed)?.enumerate() {
         if at == FILES_MAX {
             return Err(format!("{} has too many files for a plugin", archive.display()));
@@ -127,8 +145,11 @@ fn read_archive(archive: &Path, files: &mut Files) -> Result<(), String> {
             _ => None,
         });
         let name = parts.collect::<Vec<_>>().join("/");
-        if entry.header().entry_type().is_file() && is_module(&name) {
-            files.insert(name, text(&path, entry)?);
+        let kind = entry.header().entry_type();
+        if kind.is_file() && is_module(&name) {
+            contents.modules.insert(name, text(&path, entry)?);
+        } else if !kind.is_dir() && !kind.is_pax_global_extensions() {
+            contents.others.push(name);
         }
     }
     Ok(())
@@ -155,7 +176,11 @@ mod tests {
 
     fn check(paths: &[&str], name: Option<&str>, expected: Result<(&str, &[&str]), &str>) {
         let files = paths.iter().map(|path| ((*path).to_owned(), String::new()));
-        let found = choose(&files.collect(), Some("outer"), name);
+        let contents = Contents {
+            modules: files.collect(),
+            ..Contents::default()
+        };
+        let found = choose(&contents, Some("outer"), name);
         match (found, expected) {
             (Ok(found), Ok((name, paths))) => {
                 let files: Vec<_> = found.files.keys().map(String::as_str).collect();
@@ -208,6 +233,7 @@ mod tests {
             assert_eq!(found.name, "greeting");
             let files = ["handler.lua", "schema.lua"].map(|name| (name.to_owned(), name.to_owned()));
             assert_eq!(found.files, Files::from(files));
+            assert_eq!(found.skipped, ["README.md"]);
         }
         let error = find(&plugin.join("README.md"), None).unwrap_err();
         assert!(error.contains("no .tar.gz"), "{error}");
