@@ -49,7 +49,7 @@ pub enum Subject {
     Etcd(EtcdArgs),
     /// Three nodes: a fourth one that receives a large snapshot, and the writes meanwhile
     Snapshot(SnapshotArgs),
-    /// All figures of docs/src/performance.md about whole processes, except for the large document, the snapshot
+    /// All figures of docs/src/reference/performance.md about whole processes, except for the large document, the snapshot
     /// and the comparison with etcd
     Compare(CompareArgs),
 }

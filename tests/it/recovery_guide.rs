@@ -8,7 +8,7 @@ use troop_tests::{
     program::{self, Finished},
 };
 
-const PAGE: &str = include_str!("../../docs/src/when-something-goes-wrong.md");
+const PAGE: &str = include_str!("../../docs/src/operate/troubleshooting.md");
 
 /// The commands of a section, in order, without the leading `troop`.
 fn commands(heading: &str) -> Vec<Vec<String>> {

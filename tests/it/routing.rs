@@ -12,7 +12,7 @@ use troop_tests::{
 };
 
 fn guide() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/routing.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/guides/routing.md");
     fs::read_to_string(page).expect("the guide is there")
 }
 
