@@ -1,4 +1,4 @@
-//! Checks the routing guide of the manual: the commands create the routes, and each example request matches
+//! Checks the routing pages of the manual: the commands create the routes, and each example request matches
 //! the route shown.
 
 use serde_json::{Map, Value, json};
@@ -11,9 +11,9 @@ use troop_tests::{
     wire::Request,
 };
 
-fn guide() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/guides/routing.md");
-    fs::read_to_string(page).expect("the guide is there")
+fn page(name: &str) -> String {
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src");
+    fs::read_to_string(manual.join(name)).expect("the page is there")
 }
 
 /// The section with this heading.
@@ -123,13 +123,16 @@ fn check_examples(section: &str, node: &Node) {
 
 #[test]
 fn the_route_examples_of_the_guide_work() {
-    check_examples(section(&guide(), "Matching"), &Node::single(&[]));
+    check_examples(
+        section(&page("guides/routing.md"), "Matching"),
+        &Node::single(&[]),
+    );
 }
 
 #[test]
 fn the_expression_examples_of_the_guide_work() {
     let node = Node::single(&[("router_flavor", "expressions")]);
-    check_examples(section(&guide(), "Expressions"), &node);
+    check_examples(section(&page("guides/expressions.md"), "Examples"), &node);
     let root = node.admin().get("/").expecting(200).json();
     assert_eq!(root["configuration"]["router_flavor"], "expressions");
 }
@@ -140,12 +143,13 @@ fn cells(row: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_path_table_of_the_guide_is_correct() {
+fn the_path_tables_of_the_manual_are_correct() {
     let origin = Origin::start("o");
     let node = Node::single(&[]);
-    let guide = guide();
-    let rows = section(&guide, "Paths")
+    let (guide, reference) = (page("guides/routing.md"), page("reference/router.md"));
+    let rows = section(&guide, "The path that the service gets")
         .lines()
+        .chain(section(&reference, "Paths").lines())
         .filter(|line| line.starts_with("| `"));
     let mut count = 0;
     for (number, row) in rows.enumerate() {
@@ -210,8 +214,8 @@ fn the_path_handling_table_of_the_guide_is_correct() {
     let admin = node.admin();
     let root = admin.get("/").expecting(200).json();
     assert_eq!(root["configuration"]["router_flavor"], "traditional");
-    let guide = guide();
-    let rows = section(&guide, "Router flavor `traditional`")
+    let reference = page("reference/router.md");
+    let rows = section(&reference, "Router flavor `traditional`")
         .lines()
         .filter(|line| line.starts_with("| `/"));
     let mut count = 0;
