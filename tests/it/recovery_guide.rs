@@ -1,4 +1,5 @@
-//! Runs the commands of the manual's page "When something goes wrong" in the situations that it describes.
+//! Runs the commands of the manual's pages "Troubleshooting" and "Disaster recovery" in the situations that they
+//! describe.
 
 use serde_json::json;
 use std::fs;
@@ -8,11 +9,14 @@ use troop_tests::{
     program::{self, Finished},
 };
 
-const PAGE: &str = include_str!("../../docs/src/operate/troubleshooting.md");
+const PAGES: &str = concat!(
+    include_str!("../../docs/src/operate/troubleshooting.md"),
+    include_str!("../../docs/src/operate/recovery.md"),
+);
 
 /// The commands of a section, in order, without the leading `troop`.
 fn commands(heading: &str) -> Vec<Vec<String>> {
-    let (_, section) = PAGE
+    let (_, section) = PAGES
         .split_once(&format!("\n## {heading}\n"))
         .unwrap_or_else(|| panic!("no section {heading:?}"));
     let section = section.split("\n## ").next().unwrap_or_default();
@@ -103,7 +107,7 @@ fn the_steps_for_a_lost_majority_work() {
             cluster.node_mut(n).kill();
             cluster.exclude(n);
         }
-        let commands = commands("More than half of the voters are gone for good");
+        let commands = commands("The quorum is lost");
         let [export, stop, recover, again, create] = &commands[..] else {
             panic!("five commands")
         };
@@ -127,14 +131,14 @@ fn the_steps_for_a_lost_majority_work() {
 #[test]
 fn the_diagnostic_commands_work() {
     with_cluster(1, |cluster| {
-        let (head, _) = PAGE.split_once("\n## ").expect("sections");
+        let (head, _) = PAGES.split_once("\n## ").expect("sections");
         for line in head.lines().filter_map(|line| line.strip_prefix("troop ")) {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             at_node(cluster, 1, &words).expecting(0);
         }
         let look = &commands("A disk is nearly full")[0];
         at_node(cluster, 1, look).expecting(0);
-        let mut result = commands("A command does not say what became of a change")[0].clone();
+        let mut result = commands("The outcome of a change is unknown")[0].clone();
         *result.last_mut().expect("an id") = "0000".into();
         at_node(cluster, 1, &result).expecting(1);
     });
