@@ -25,7 +25,7 @@ stops the start, and so does an empty `encryption_key`, `cluster_secret`, `admin
 `{vault://env/NAME}` as a value stands for the environment variable `NAME`.
 
 A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment, unless they
-[may protect something](../moving-from-kong.md). Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
+[may protect something](../kong/settings.md#directives-of-nginx). Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
 unknown variables are ignored with a warning. `troop settings` prints the value of every setting and where it was written.
 ";
 

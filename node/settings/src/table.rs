@@ -137,11 +137,11 @@ settings! {
         /// Address for connections from other nodes. Always TLS, with a certificate of the cluster on both
         /// sides.
         peer_listen: SocketAddr = "0.0.0.0:7443";
-        /// Whether clients of the Admin API need an [Admin token](../access.md). `auto`: only at addresses other
-        /// than loopback, and not if `admin_ssl_client_ca` or `insecure_admin` is set.
+        /// Whether clients of the Admin API need an [Admin token](../operate/admin-security.md). `auto`: only at
+        /// addresses other than loopback, and not if `admin_ssl_client_ca` or `insecure_admin` is set.
         admin_auth: AdminAuth = "auto";
         /// URL of an OpenID Connect provider whose tokens clients of the Admin API may use instead of Admin tokens;
-        /// see [Logins of people](../access.md#logins-of-people). Requires `admin_openid_audience`.
+        /// see [Single sign-on](../operate/admin-security.md#single-sign-on). Requires `admin_openid_audience`.
         admin_openid_issuer: Option<String> = "";
         /// The audience (`aud`) that these tokens must have, usually the client id at the provider.
         admin_openid_audience: Option<String> = "";
@@ -153,7 +153,7 @@ settings! {
         /// Like `insecure_admin`, but only if the addresses are in the environment variable `KONG_ADMIN_LISTEN`.
         /// For container images, so that containers made for Kong start unchanged. The log has a warning.
         insecure_kong_admin: bool = "off";
-        /// Addresses of the [console](../console.md), web pages that show and change the cluster. Flags: `ssl`,
+        /// Addresses of the [console](../guides/console.md), web pages that show and change the cluster. Flags: `ssl`,
         /// with the certificate of `admin_listen`, and `http2`. `off` opens none. Whether people must log in is decided
         /// as for `admin_listen` (`admin_auth`). An address other than loopback is opened only with `ssl` or
         /// `insecure_admin`. If an address is in use, the node starts without it.
@@ -182,11 +182,11 @@ settings! {
         join: Vec<HostPort> = "";
         /// Secret of at least 32 characters that all nodes of a cluster share, written down before the first
         /// one starts; `openssl rand -hex 32` makes one. Nodes with it join without a token. If no node in
-        /// `join` belongs to a cluster, the one listed first creates it; see [Start three nodes at
-        /// once](../cluster.md#start-three-nodes-at-once).
+        /// `join` belongs to a cluster, the one listed first creates it; see [Shared
+        /// secrets](../operate/compose.md).
         cluster_secret: Option<Secret> = "", secret true;
-        /// Key that [encrypts the stored configuration](../encryption.md): at least 43 random characters, as `openssl
-        /// rand -base64 32` prints. Must be the same on every node.
+        /// Key that [encrypts the stored configuration](../operate/encryption.md): at least 43 random characters, as
+        /// `openssl rand -base64 32` prints. Must be the same on every node.
         encryption_key: Option<Secret> = "", secret true;
         /// The key before `encryption_key`, while the nodes are restarted with a new one.
         encryption_key_previous: Option<Secret> = "", secret true;
@@ -194,14 +194,14 @@ settings! {
         /// `join`.
         token: Option<Secret> = "", secret true;
         /// Role in which the node joins. `edge`: it follows the cluster without being a member, see
-        /// [Edges](../edges.md). Unset: the role of its token, or `voter` with `cluster_secret`. It cannot be changed
-        /// after the node has joined. Kong's `data_plane` means `edge` if `join` is set; `control_plane` and
+        /// [Edges](../operate/edges.md). Unset: the role of its token, or `voter` with `cluster_secret`. It cannot be
+        /// changed after the node has joined. Kong's `data_plane` means `edge` if `join` is set; `control_plane` and
         /// `traditional` have no effect.
         role: Option<StartRole> = "", kong "role";
         /// File with the configuration of the cluster (services, routes, plugins …) in Kong's format. It is
         /// validated before anything starts and applied before the proxy listens. Without `database = off` it
         /// is applied only while the cluster has no configuration. A relative path starts in the working
-        /// directory. See [A node that starts from a file](../declarative.md#a-node-that-starts-from-a-file).
+        /// directory. See [Starting from a file](../guides/db-less.md).
         declarative_config: Option<PathBuf> = "", kong "declarative_config";
         /// The text of such a file, if `declarative_config` is not set.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;
@@ -215,8 +215,8 @@ settings! {
         /// the last `POST /config`. Must be the same on every node.
         database: Option<Database> = "", kong "database";
         /// Address of Kong's Postgres database. Without `database = off`, the first start of a new cluster imports
-        /// the configuration from it, see [Moving from
-        /// Kong](../moving-from-kong.md#copy-kongs-database). `troop import --from postgres` reads it too.
+        /// the configuration from it, see [Importing Kong's
+        /// configuration](../kong/import.md#from-kongs-database). `troop import --from postgres` reads it too.
         pg_host: Option<String> = "", kong "pg_host";
         /// Port of `pg_host`.
         pg_port: u16 = "5432", kong "pg_port";
@@ -234,7 +234,7 @@ settings! {
         pg_ssl_verify: bool = "off", kong "pg_ssl_verify";
         /// A node that has not responded for this long is removed from the cluster for good, unless the cluster
         /// would tolerate fewer failures without it. 0 removes none. Must be the same on every node; see [Dead
-        /// nodes](../members.md#dead-nodes).
+        /// nodes](../operate/members.md#remove-dead-nodes-automatically).
         dead_node_timeout: DeadNodeTimeout = "0";
         /// How long a stopping node waits for open requests. Requests still open after that are cut off.
         drain_timeout: Duration = "30s";
@@ -252,7 +252,7 @@ settings! {
         /// `data_dir`.
         proxy_access_log: AccessLog = "/dev/stdout", kong "proxy_access_log";
         /// Format of the access log: `standard`, `combined` (as in nginx and Apache), `json`, or a pattern
-        /// with nginx's `$variables`; see [Observing troop](../observing.md#the-access-log).
+        /// with nginx's `$variables`; see [Access log formats](log-formats.md#http-requests).
         proxy_access_log_format: String = "standard";
         /// Share of requests that are written to the access log, from 0 to 1: `0.1` writes every tenth
         /// request.
@@ -261,10 +261,10 @@ settings! {
         /// disables it. It may be the same file as `proxy_access_log`. A relative path starts in `data_dir`.
         proxy_stream_access_log: StreamAccessLog = "/dev/stdout", kong "proxy_stream_access_log";
         /// Format of the access log of `stream_listen`: `basic` (nginx's format for streams), `json`, or a
-        /// pattern with nginx's `$variables`; see [Observing
-        /// troop](../observing.md#tcp-and-udp-sessions).
+        /// pattern with nginx's `$variables`; see [Access log
+        /// formats](log-formats.md#tcp-and-udp-sessions).
         proxy_stream_access_log_format: String = "basic";
-        /// Writes changes through the Admin API, and refused requests, to the [audit log](../access.md#audit-log)
+        /// Writes changes through the Admin API, and refused requests, to the [audit log](../operate/audit-log.md)
         /// in `data_dir`.
         audit_log: bool = "on", kong "audit_log";
         /// Size of the audit log; the oldest tenth is removed when it is reached.
@@ -471,7 +471,7 @@ settings! {
         /// How long changes stay in the history. 0 is no limit.
         history_max_age: Duration = "0";
         /// Where the leader stores backups: a directory outside of `data_dir`, or `s3://BUCKET/PREFIX`. Unset: no
-        /// backups. See [Backups](../backups.md).
+        /// backups. See [Backups](../operate/backups.md).
         backup_target: Option<BackupTarget> = "";
         /// Time between two backups. 0: only `troop snapshot backup` makes one.
         backup_schedule: Duration = "1d";

@@ -175,7 +175,7 @@ pub const DEPRECATED: &[(&str, Metric)] = &[
 const HEAD: &str = "# Metrics
 
 `GET /metrics` on the status listener returns all metrics in Prometheus's text format. So does the Admin API, as in Kong. For scraping and alerts see
-[Observing troop](../observing.md).
+[Metrics and alerts](../operate/metrics.md).
 
 Label values are fixed words or names of entities, never something that a client sends, so the number of time series is bounded. The plugin
 `prometheus` keeps at most 50,000 time series per metric; those left out are counted in `kong_nginx_metric_errors_total`.
@@ -211,7 +211,7 @@ The label `consumer` is empty unless the plugin has `per_consumer` on. `kong_ups
 address of a target and each `state`: `healthchecks_off`, `healthy`, `unhealthy` and `dns_error`. Its value is 1 for the
 current state, else 0.
 
-There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge](../edges.md) has its own
+There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge](../operate/edges.md) has its own
 `troop_raft_quorum`, `troop_served_revision` and `troop_certificate_expiry_timestamp_seconds`.
 ";
 

@@ -2,7 +2,7 @@
 //!
 //! RFC 9110 §6.5.1: some servers merge trailers into the head, so headers that decide about the message
 //! itself (length, host, credentials, what the gateway vouches for) are removed. Malformed or oversized
-//! trailers end the exchange. The codecs decide who gets trailers; the table is in `docs/src/tls.md`.
+//! trailers end the exchange. The codecs decide who gets trailers; the table is in `docs/src/reference/http.md`.
 
 use crate::http::{
     header_overlay::HeaderOverlay,

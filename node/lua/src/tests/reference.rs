@@ -47,7 +47,8 @@ const HEAD: &str = "\
 # Lua functions
 
 The functions of Kong 3.9's plugin development kit and of OpenResty's `ngx`, and which of them
-[Lua plugins](../lua-plugins.md) find in troop. Arguments, results and errors are the same. A test writes this page.
+[Lua plugins](../guides/lua-plugins.md) find in troop. Arguments, results and errors are the same.
+A test writes this page.
 
 ";
 

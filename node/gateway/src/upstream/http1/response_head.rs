@@ -3,7 +3,7 @@
 //! The length of the body follows from the head. If client and gateway disagree about it, responses can be
 //! smuggled. So the rules of RFC 9112 §6.3 are applied strictly: two different lengths, a length beside
 //! chunks, a coding other than chunks, a negative length are refused. Other mistakes are tolerated
-//! (`lenient.rs`). The list for users is in `docs/src/limits.md`.
+//! (`lenient.rs`). The list for users is in `docs/src/reference/http.md`.
 
 mod lenient;
 
