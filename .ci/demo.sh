@@ -92,10 +92,6 @@ demo() {
     trap 'exit 130' INT TERM
     find_ports
 
-    "$target/debug/examples/echo" >"$demo_dir/echo.port" 2>"$demo_dir/echo.log" &
-    pids+=($!)
-    wait_until "the example service" "$demo_dir/echo.log" test -s "$demo_dir/echo.port"
-
     local join=()
     say "starting three nodes in $demo_dir"
     start_node 1
@@ -107,7 +103,7 @@ demo() {
     start_node 3 "${join[@]}"
 
     say "configuring at node 2, asking at node 3"
-    configure '/services?wait=all' "{\"name\":\"echo\",\"url\":\"http://127.0.0.1:$(cat "$demo_dir/echo.port")\"}"
+    configure '/services?wait=all' '{"name":"echo","url":"http://echo.troop.internal"}'
     configure '/services/echo/routes?wait=all' '{"name":"echo","paths":["/echo"]}'
     local response
     response=$(request "$(port_of proxy 3)" GET /echo/hello)
@@ -127,7 +123,7 @@ Open http://localhost:$(port_of console 1) in a browser to see and change the cl
            proxy                    Admin API                console                  process
 $(for n in 1 2 3; do
         printf '  node %d   http://localhost:%d    http://localhost:%d    http://localhost:%d    %d\n' \
-            "$n" "$(port_of proxy "$n")" "$(port_of admin "$n")" "$(port_of console "$n")" "${pids[n]}"
+            "$n" "$(port_of proxy "$n")" "$(port_of admin "$n")" "$(port_of console "$n")" "${pids[n - 1]}"
     done)
 
 Try next, in another terminal:
@@ -135,7 +131,7 @@ Try next, in another terminal:
   curl -i localhost:$(port_of proxy 3)/echo/hello                       the route, at node 3
   $troop status --admin $admin_1   who leads, who serves which revision
   curl -i $admin_2/services -d name=a -d url=http://$proxy_2/echo
-  kill -9 ${pids[1]}; curl -i $proxy_2/echo/hello   lose a node: the others go on
+  kill -9 ${pids[0]}; curl -i $proxy_2/echo/hello   lose a node: the others go on
   $troop status --admin $admin_2
 
 Logs and data are in $demo_dir until Ctrl-C ends the demonstration.

@@ -126,10 +126,13 @@ setup() {
     configure_cargo
 }
 
-# One command for the demonstration and the tests: cargo compiles a crate anew for each set of features it is asked for.
+# Cargo compiles a crate anew for each set of features that it is asked for. With an example among the targets it takes
+# the set of `cargo test --workspace`, so the demonstration and the tests share every crate.
+with_features_of_tests=(--workspace --example admin_memory)
+
 build_programs() {
-    [ -x "$target/debug/troop" ] || say "building troop: about 7 minutes on two cores"
-    cargo build --locked -p troop -p troop-jepsen -p troop-cli --bins --example echo
+    [ -x "$target/debug/troop" ] || say "building troop"
+    cargo build --locked --bin troop --bin troop-jepsen "${with_features_of_tests[@]}"
 }
 
 install_venv() { # DIRECTORY ARGUMENTS OF PIP INSTALL...

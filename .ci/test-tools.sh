@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The servers, clients and container tools that tests need.
 # Sourced by ./ci.
-: "${cache:?}" "${target:?}"
+: "${cache:?}" "${target:?}" "${with_features_of_tests:?}"
 
 cargo_deb_version=3.8.0
 minio_version=2025.01.20.14.49.07
@@ -152,7 +152,7 @@ build_release() { # COMMIT
     cp .cargo/config.toml "$source/.cargo/"
     git archive "$1" | tar --extract --touch --directory "$source" &&
         (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
-            cargo build --quiet --locked --workspace --bin troop --example echo) &&
+            cargo build --quiet --locked --bin troop "${with_features_of_tests[@]}") &&
         cp "$target/debug/troop" "$TROOP_RELEASES/new" &&
         mv "$TROOP_RELEASES/new" "$TROOP_RELEASES/troop-$1" || status=1
     rm -rf "$source"

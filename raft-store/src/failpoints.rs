@@ -1,7 +1,7 @@
 //! Failpoints: storage steps at which a test can inject an error, a panic or a delay into one node. A
 //! failpoint's name contains the data directory, because several nodes run in one test process.
 //!
-//! They are active only with the feature `failpoints` of the crate `fail`, which only the tests of this crate
+//! They are active only with the feature `failpoints` of the crate `fail`, which only builds for tests
 //! enable. Otherwise [`hit`] does nothing.
 
 use std::{io, path::Path};
