@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Packages a built program: build.sh PROGRAM DIRECTORY [deb|image]
+# Packages a built program: build.sh PROGRAM DIRECTORY [archive|deb|image]
 #
-# Writes into DIRECTORY: troop (without symbols), troop.debug (the symbols, for gdb), a Debian package, and image.tar
-# for `podman load` or `docker load`. The image is made from Debian's packages, so no registry is needed; BASE names
-# an image to use instead. cargo-deb, which CARGO_DEB may name, makes the Debian package as node/Cargo.toml says.
+# Writes into DIRECTORY: troop (without symbols), troop.debug (the symbols, for gdb), an archive, a Debian package,
+# image.tar for `podman load` or `docker load`, and SHA256SUMS. The image is made from Debian's packages, so no registry
+# is needed; BASE names an image to use instead. cargo-deb, which CARGO_DEB may name, makes the Debian package as
+# node/Cargo.toml says.
 set -euo pipefail
 program=$(realpath "$1")
 mkdir -p "$2"
@@ -19,6 +20,21 @@ version=$("$program" version | awk '{ print $2 }')
 # gdb finds the symbols next to the program.
 objcopy --only-keep-debug "$program" "$output/troop.debug"
 (cd "$output" && objcopy --strip-all --add-gnu-debuglink=troop.debug "$program" troop)
+
+make_archive() {
+    local name
+    name=troop-$version-linux-$(uname -m)
+    mkdir "$work/$name"
+    cp "$output/troop" ../../LICENSE ../../README.md ../../CHANGELOG.md "$work/$name"
+    rm -f "$output"/troop-*.tar.gz
+    tar --create --gzip --owner=0 --group=0 --numeric-owner --file "$output/$name.tar.gz" --directory "$work" "$name"
+}
+
+write_checksums() (
+    cd "$output"
+    shopt -s nullglob
+    sha256sum troop-*.tar.gz troop_*.deb image*.tar >SHA256SUMS
+)
 
 # cargo-deb takes files from the target directory of a release build. It gets a directory with only these, so that any
 # program can be packaged.
@@ -53,11 +69,14 @@ make_image() {
 
 case $part in
     all)
+        make_archive
         make_deb
         make_image
         ;;
+    archive) make_archive ;;
     deb) make_deb ;;
     image) make_image ;;
-    *) say "$part is neither deb nor image" && exit 2 ;;
+    *) say "$part is not archive, deb or image" && exit 2 ;;
 esac
+write_checksums
 ls -sh "$output" >&2
