@@ -26,6 +26,7 @@ pub mod lookup;
 pub mod phase;
 pub mod plugin;
 pub mod records;
+mod renamed;
 pub mod request;
 pub mod response;
 pub mod scripts;
@@ -49,6 +50,8 @@ pub use lookup::{Lookup, LookupError, LookupFuture};
 pub use phase::Phases;
 pub use plugin::{BackgroundTasks, Misconfigured, Plugin, Setup};
 pub use records::{NoRecords, RecordError, RecordFuture, Records};
+#[doc(hidden)]
+pub use renamed::*;
 pub use request::{
     BodyError, BodySource, Destination, Request, RequestEdits, UpstreamEdits, UpstreamTimeouts,
 };
