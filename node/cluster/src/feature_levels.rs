@@ -12,8 +12,8 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::Instant;
 use troop_store::{
-    Guard, Outcome, ProposeError, ReadView, Store, ViewError,
-    feature_level::{self, FIRST_LEVEL, FeatureLevel, KNOWN_LEVEL},
+    Guard, Outcome, ProposeError, Store, ViewError,
+    feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FIRST_LEVEL, FeatureLevel, level_guard},
     read,
 };
 
@@ -44,13 +44,17 @@ impl Cluster {
         read(&*self.store, feature_level::read_level)
     }
 
+    fn guarded_level(&self) -> Result<(FeatureLevel, Guard), ViewError> {
+        read(&*self.store, |view| {
+            Ok((feature_level::read_level(view)?, level_guard(view)?))
+        })
+    }
+
     /// Refuses what the older nodes of the cluster do not know. The guard refuses the write if the level has changed
     /// when it is applied.
     pub(crate) fn require_level(&self, level: u32, what: &str) -> Result<Guard, String> {
-        let found = read(&*self.store, |view| {
-            Ok::<_, ViewError>((feature_level::read_level(view)?.level, level_guard(view)?))
-        });
-        let (now, guard) = found.map_err(|error| error.to_string())?;
+        let (FeatureLevel { level: now, .. }, guard) =
+            self.guarded_level().map_err(|error| error.to_string())?;
         if now < level {
             return Err(format!(
                 "{what} needs feature level {level}, and the cluster has {now}: upgrade all nodes first; `troop status` names the old ones"
@@ -79,7 +83,7 @@ impl Cluster {
     /// Raises the level, if all members know a higher one. Called by the leader.
     pub(crate) async fn raise_feature_level(&self) -> Result<(), FeatureLevelError> {
         let now = self.feature_level().map_err(MemberRecordsError::from)?;
-        let most = now.at_most.unwrap_or(KNOWN_LEVEL).min(KNOWN_LEVEL);
+        let most = now.at_most.unwrap_or(AUTOMATIC_LEVEL).min(AUTOMATIC_LEVEL);
         if now.level >= most {
             return Ok(());
         }
@@ -90,7 +94,7 @@ impl Cluster {
         let level = known_by_all(&status.members)
             .min(edges.min().unwrap_or(most))
             .min(most);
-        if level > now.level && self.write_level(FeatureLevel { level, ..now }).await? {
+        if level > now.level && self.write_level(now, FeatureLevel { level, ..now }).await? {
             tracing::info!(
                 level,
                 "all nodes know this feature level; the cluster uses it now"
@@ -117,12 +121,12 @@ impl Cluster {
         if let Some(reason) = self.newer_than_before()?.filter(|_| is_allowed) {
             return Err(FeatureLevelError::Refused(reason));
         }
-        if next != now && !self.write_level(next).await? {
+        if next != now && !self.write_level(now, next).await? {
             return Err(FeatureLevelError::Unavailable(LEVEL_CHANGED.into()));
         }
         // Something may have come between the check and the write. From now on the level refuses it.
         if let Some(reason) = self.newer_than_before()?.filter(|_| is_allowed) {
-            self.write_level(now).await?;
+            self.write_level(next, now).await?;
             return Err(FeatureLevelError::Refused(reason));
         }
         if is_allowed {
@@ -133,6 +137,9 @@ impl Cluster {
 
     /// What is in use and not known to the version before this one.
     fn newer_than_before(&self) -> Result<Option<String>, MemberRecordsError> {
+        if self.feature_level()?.level >= CLAIMS_LEVEL {
+            return Ok(Some("roles own hosts, paths or upstreams, which older versions would not protect: set these roles again without them first; `troop admin-role list` shows them".into()));
+        }
         if self.is_replacing_authority()? {
             return Ok(Some("the certificate authority is being replaced, which older versions do not know: wait until `troop cert list` shows that it is done".into()));
         }
@@ -216,9 +223,16 @@ impl Cluster {
         }
     }
 
-    /// Returns false if somebody else changed it at the same time.
-    async fn write_level(&self, level: FeatureLevel) -> Result<bool, FeatureLevelError> {
-        let guard = read(&*self.store, level_guard).map_err(MemberRecordsError::from)?;
+    /// Returns false if it is not `expected` any more.
+    async fn write_level(
+        &self,
+        expected: FeatureLevel,
+        level: FeatureLevel,
+    ) -> Result<bool, FeatureLevelError> {
+        let (now, guard) = self.guarded_level().map_err(MemberRecordsError::from)?;
+        if now != expected {
+            return Ok(false);
+        }
         match self.writer.write(vec![guard], vec![level.put()]).await? {
             Outcome::Applied(revision) => {
                 let applied = self.wait_until_applied(revision).await;
@@ -228,18 +242,6 @@ impl Cluster {
             Outcome::Refused { .. } => Ok(false),
         }
     }
-}
-
-/// Holds until the level is written again.
-fn level_guard(view: &dyn ReadView) -> Result<Guard, ViewError> {
-    let key = feature_level::key();
-    Ok(match view.get(&key)? {
-        Some(row) => Guard::RevisionIs {
-            key,
-            revision: row.modified,
-        },
-        None => Guard::Absent(key),
-    })
 }
 
 /// The highest level that all members know. One that does not respond may be of any version.

@@ -16,7 +16,7 @@ use std::{
 use troop_proto::peer as wire;
 use troop_store::{
     Guard, Op, Outcome, ReadView, Revision,
-    feature_level::{FeatureLevel, KNOWN_LEVEL},
+    feature_level::{AUTOMATIC_LEVEL, FeatureLevel},
     read,
 };
 
@@ -111,6 +111,8 @@ impl Cluster {
         let row = NodeRow::first_node(self.identity.name().to_owned(), now_ms());
         let row = row.to_bytes().map_err(|e| e.to_string())?;
         let authority = Bytes::copy_from_slice(authority.to_bytes().expose());
+        // The roles of a restored snapshot may need a higher level.
+        let restored = self.feature_level().map_err(|e| e.to_string())?;
         // If the guard fails, an earlier attempt succeeded.
         let guards = vec![Guard::Absent(member_records::authority_key())];
         let ops = vec![
@@ -123,7 +125,7 @@ impl Cluster {
                 value: row,
             },
             FeatureLevel {
-                level: KNOWN_LEVEL,
+                level: restored.level.max(AUTOMATIC_LEVEL),
                 at_most: None,
             }
             .put(),

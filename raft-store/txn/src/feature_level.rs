@@ -3,7 +3,7 @@
 //! refuses the state, and stops before the entry that raises it.
 
 use crate::{
-    entry::{Op, Txn},
+    entry::{Guard, Op, Txn},
     frame::FrameError,
     key::Key,
     state::{StateError, StateView, Table},
@@ -20,7 +20,13 @@ use thiserror::Error;
 /// | 1 | everything in the versions that store no level |
 /// | 2 | edges, a new certificate authority for the nodes |
 /// | 3 | [`Op::Rewrite`], encrypted values |
-pub const KNOWN_LEVEL: u32 = 3;
+/// | 4 | roles that own hosts, paths or upstreams |
+pub const KNOWN_LEVEL: u32 = 4;
+/// A cluster rises to this level by itself.
+pub const AUTOMATIC_LEVEL: u32 = 3;
+/// A cluster has this level while a role owns something, because older nodes would let other roles write there. Until
+/// then it can go back to them without any preparation.
+pub const CLAIMS_LEVEL: u32 = 4;
 /// The newest level of the version before this one.
 pub const LEVEL_BEFORE: u32 = 1;
 /// The level of a cluster that has none stored.
@@ -97,6 +103,18 @@ pub fn key() -> Key {
 
 pub fn read_level(view: &dyn ReadView) -> Result<FeatureLevel, ViewError> {
     decoded(view.get(&key())?.map(|row| row.value))
+}
+
+/// Holds until the level is written again.
+pub fn level_guard(view: &dyn ReadView) -> Result<Guard, ViewError> {
+    let key = key();
+    Ok(match view.get(&key)? {
+        Some(row) => Guard::RevisionIs {
+            key,
+            revision: row.modified,
+        },
+        None => Guard::Absent(key),
+    })
 }
 
 /// Whether this version knows the level of a state.
