@@ -21,6 +21,7 @@
 //! | `host.rs`, `literal.rs`, `prefix_tree.rs`, `label.rs`, `bucket.rs` | the index |
 //! | `router.rs`, `search.rs`, `explain.rs` | all routes, one lookup, and why it found its route |
 //! | `stream.rs`, `stream/` | routes for TCP, TLS and UDP |
+//! | `reach.rs`, `reach/` | the hosts and paths that a route can match, without a request |
 //! | `normalize.rs`, `upstream_path.rs` | the path before matching, and after it |
 
 mod bucket;
@@ -38,6 +39,7 @@ mod matched;
 mod normalize;
 mod prefix_tree;
 mod rank;
+mod reach;
 mod request;
 mod router;
 mod search;
@@ -52,6 +54,7 @@ pub use crate::fields::{RouteError, RouteFields};
 pub use crate::host::{port_number, split_host};
 pub use crate::matched::{Capture, Group, Match, PathMatch};
 pub use crate::normalize::{PathError, normalize_path};
+pub use crate::reach::{Area, NamePattern, PathPattern, Reach};
 pub use crate::request::{Headers, NoHeaders, RequestHead, Tls, UNSPECIFIED_ADDRESS};
 pub use crate::router::Router;
 pub use crate::spec::RouteSpec;

@@ -28,7 +28,7 @@ impl Protocols {
     }
 
     /// Terminated or passed through.
-    pub(super) fn is_tls(self) -> bool {
+    pub(crate) fn is_tls(self) -> bool {
         self.tls || self.tls_passthrough
     }
 }

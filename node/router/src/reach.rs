@@ -1,0 +1,126 @@
+//! The traffic that a route can match, to compare it with hosts and paths without any request.
+//!
+//! A reach may be too wide but never too narrow: a condition that cannot be analyzed counts as true. So "they have
+//! nothing in common" is a proof, and its opposite is none. It holds in every router flavor.
+
+mod expression;
+mod name_pattern;
+mod path_pattern;
+
+pub use self::{name_pattern::NamePattern, path_pattern::PathPattern};
+
+use crate::{host::split_host, stream::Protocols};
+use troop_expression::{Expression, Subsystem};
+
+/// Combinations of a host and a path in one route. Each is compared by itself; a route with more counts as one for
+/// any traffic.
+const AREAS_MAX: usize = 4_096;
+
+/// Requests for some hosts and paths. The default is all requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Area {
+    pub host: NamePattern,
+    pub path: PathPattern,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Reach {
+    /// The HTTP requests that it can get.
+    pub requests: Vec<Area>,
+    /// The server names whose TLS connections it can get as a whole.
+    pub connections: Vec<NamePattern>,
+}
+
+impl Area {
+    /// False only if no request is in both.
+    pub fn overlaps(&self, other: &Area) -> bool {
+        self.host.overlaps(&other.host) && self.path.overlaps(&other.path)
+    }
+}
+
+impl Reach {
+    /// Of a route for HTTP. Its other fields narrow nothing: a client chooses its method and headers, plain requests
+    /// match whatever the `snis` are, and the Host header need not be the SNI.
+    pub fn of_http(hosts: &[&str], paths: &[&str]) -> Reach {
+        let hosts = or_any(hosts.iter().map(|host| NamePattern::parse(split_host(host).0)));
+        let paths = or_any(paths.iter().flat_map(|text| {
+            let path = PathPattern::of_route(text);
+            path.decoded().into_iter().chain([path])
+        }));
+        let areas = hosts.iter().flat_map(|host| {
+            paths.iter().map(move |path| Area {
+                host: host.clone(),
+                path: path.clone(),
+            })
+        });
+        Reach {
+            requests: limited(areas),
+            connections: Vec::new(),
+        }
+    }
+
+    /// One listener can serve plain TCP and TLS. A route for plain TCP is tried after those with an SNI, unless it has
+    /// both sources and destinations.
+    pub fn of_stream(protocols: Protocols, snis: &[&str], has_both_ends: bool) -> Reach {
+        if !(protocols.is_tls() || protocols.tcp && has_both_ends) {
+            return Reach::default();
+        }
+        Reach {
+            requests: Vec::new(),
+            connections: or_any(snis.iter().map(|sni| NamePattern::parse(sni))),
+        }
+    }
+
+    /// `stream` is `None` for HTTP. An expression is tried before all other routes.
+    pub fn of_expression(text: &str, stream: Option<Protocols>) -> Reach {
+        let subsystem = stream.map_or(Subsystem::Http, |_| Subsystem::Stream);
+        let areas = match Expression::parse(text, subsystem) {
+            Ok(parsed) => expression::areas(parsed.tree(), subsystem),
+            Err(_) => vec![Area::default()],
+        };
+        let mut reach = Reach::default();
+        match stream {
+            None => reach.requests = areas,
+            Some(protocols) if protocols.tcp || protocols.is_tls() => {
+                reach.connections = areas.into_iter().map(|area| area.host).collect();
+            }
+            Some(_) => {}
+        }
+        reach
+    }
+}
+
+/// The default stands for anything.
+fn or_any<T: Default>(values: impl Iterator<Item = T>) -> Vec<T> {
+    let mut values: Vec<T> = values.collect();
+    if values.is_empty() {
+        values.push(T::default());
+    }
+    values
+}
+
+fn limited(areas: impl Iterator<Item = Area>) -> Vec<Area> {
+    let areas: Vec<Area> = areas.take(AREAS_MAX + 1).collect();
+    if areas.len() <= AREAS_MAX {
+        areas
+    } else {
+        vec![Area::default()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_with_too_many_combinations_counts_as_one_for_any_traffic() {
+        assert_eq!(
+            Reach::of_http(&["a.test"; 64], &["/a"; 64]).requests.len(),
+            AREAS_MAX
+        );
+        assert_eq!(
+            Reach::of_http(&["a.test"; 65], &["/a"; 64]).requests,
+            [Area::default()]
+        );
+    }
+}

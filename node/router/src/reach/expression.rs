@@ -1,0 +1,70 @@
+//! The alternatives of an expression: `a || b` has those of both, `a && b` each pair that does not contradict itself.
+//! A negation, and a comparison that names no host or path, is true for any traffic.
+
+use super::{AREAS_MAX, Area, NamePattern, PathPattern, limited};
+use crate::host::HostPattern;
+use troop_expression::{
+    Subsystem,
+    ast::{BinaryOperator, Expression, LogicalExpression, Predicate, Value},
+};
+
+/// For streams, the host is the SNI.
+pub(super) fn areas(expression: &Expression, subsystem: Subsystem) -> Vec<Area> {
+    let logical = match expression {
+        Expression::Predicate(predicate) => return vec![area(predicate, subsystem).unwrap_or_default()],
+        Expression::Logical(logical) => logical,
+    };
+    match &**logical {
+        LogicalExpression::Or(left, right) => {
+            limited(areas(left, subsystem).into_iter().chain(areas(right, subsystem)))
+        }
+        LogicalExpression::And(left, right) => {
+            let (left, right) = (areas(left, subsystem), areas(right, subsystem));
+            if left.len() * right.len() > AREAS_MAX {
+                return left;
+            }
+            let pairs = left
+                .iter()
+                .flat_map(|one| right.iter().map(move |other| (one, other)));
+            pairs.filter_map(|(one, other)| both(one, other)).collect()
+        }
+        LogicalExpression::Not(_) => vec![Area::default()],
+    }
+}
+
+/// Includes all that is in both.
+fn both(one: &Area, other: &Area) -> Option<Area> {
+    (one.host.overlaps(&other.host) && one.path.may_overlap(&other.path)).then(|| Area {
+        host: one.host.narrower(&other.host).clone(),
+        path: one.path.narrower(&other.path).clone(),
+    })
+}
+
+fn area(predicate: &Predicate, subsystem: Subsystem) -> Option<Area> {
+    use BinaryOperator::{Equals, Postfix, Prefix, Regex};
+    let host = match subsystem {
+        Subsystem::Http => "http.host",
+        Subsystem::Stream => "tls.sni",
+    };
+    let (in_lower_case, _) = predicate.lhs.get_transformations();
+    let mut area = Area::default();
+    match (predicate.lhs.var_name.as_str(), &predicate.op, &predicate.rhs) {
+        (field, operator, Value::String(text)) if field == host && !text.contains(':') => {
+            area.host = NamePattern::new(match operator {
+                Equals => HostPattern::Exact(text.as_str().into()),
+                Prefix => HostPattern::Prefix(text.as_str().into()),
+                Postfix => HostPattern::Suffix(text.as_str().into()),
+                _ => return None,
+            });
+        }
+        _ if in_lower_case => return None,
+        ("http.path", Equals, Value::String(text)) => area.path = PathPattern::exact(text),
+        ("http.path", Prefix, Value::String(text)) => area.path = PathPattern::prefix(text),
+        ("http.path", Regex, Value::Regex(regex)) => area.path = PathPattern::regex(regex.as_str()),
+        ("http.path.segments.0", Equals, Value::String(text)) => {
+            area.path = PathPattern::regex(&format!("^/{}(?:/|$)", regex_syntax::escape(text)));
+        }
+        _ => return None,
+    }
+    Some(area)
+}

@@ -1,0 +1,109 @@
+//! Sets of host names: `a.test`, `*.a.test`, `a.*` and `*`.
+//!
+//! Letter case and a dot at the end make no difference: to DNS and to clients, `A.test.` is `a.test`.
+
+use crate::host::HostPattern;
+use std::fmt;
+
+/// The default is any name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamePattern(HostPattern);
+
+impl Default for NamePattern {
+    fn default() -> Self {
+        NamePattern(HostPattern::Suffix("".into()))
+    }
+}
+
+impl NamePattern {
+    /// Of a name without a port. A `*` at one end stands for any text, including dots and none at all.
+    pub fn parse(text: &str) -> Self {
+        NamePattern::new(match (text.strip_prefix('*'), text.strip_suffix('*')) {
+            (Some(suffix), _) => HostPattern::Suffix(suffix.into()),
+            (None, Some(prefix)) => HostPattern::Prefix(prefix.into()),
+            (None, None) => HostPattern::Exact(text.into()),
+        })
+    }
+
+    pub(super) fn new(pattern: HostPattern) -> Self {
+        let end = |text: &str| text.trim_end_matches('.').to_ascii_lowercase().into();
+        match pattern {
+            HostPattern::Exact(name) => NamePattern(HostPattern::Exact(end(&name))),
+            HostPattern::Suffix(suffix) => NamePattern(HostPattern::Suffix(end(&suffix))),
+            HostPattern::Prefix(prefix) if prefix.is_empty() => NamePattern::default(),
+            HostPattern::Prefix(prefix) => {
+                NamePattern(HostPattern::Prefix(prefix.to_ascii_lowercase().into()))
+            }
+        }
+    }
+
+    pub fn is_any(&self) -> bool {
+        matches!(&self.0, HostPattern::Suffix(suffix) if suffix.is_empty())
+    }
+
+    /// Whether some name is in both.
+    pub fn overlaps(&self, other: &NamePattern) -> bool {
+        use HostPattern::{Exact, Prefix, Suffix};
+        match (&self.0, &other.0) {
+            (Prefix(_), Suffix(_)) | (Suffix(_), Prefix(_)) => true,
+            // The name with a dot at its end.
+            (Prefix(prefix), Exact(name)) | (Exact(name), Prefix(prefix))
+                if prefix.strip_suffix('.') == Some(&**name) =>
+            {
+                true
+            }
+            _ => self.covers(other) || other.covers(self),
+        }
+    }
+
+    /// Whether it has all names of `other`.
+    pub fn covers(&self, other: &NamePattern) -> bool {
+        use HostPattern::{Exact, Prefix, Suffix};
+        match (&self.0, &other.0) {
+            (Exact(own), Exact(other)) => own == other,
+            (Suffix(own), Exact(other) | Suffix(other)) => other.ends_with(&**own),
+            (Prefix(own), Exact(other) | Prefix(other)) => other.starts_with(&**own),
+            _ => self.is_any(),
+        }
+    }
+
+    /// One of the two. It has all names that are in both.
+    pub(super) fn narrower<'a>(&'a self, other: &'a NamePattern) -> &'a NamePattern {
+        if self.covers(other) { other } else { self }
+    }
+}
+
+impl fmt::Display for NamePattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            HostPattern::Exact(name) => f.write_str(name),
+            HostPattern::Suffix(suffix) => write!(f, "*{suffix}"),
+            HostPattern::Prefix(prefix) => write!(f, "{prefix}*"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_overlap_if_a_name_is_in_both() {
+        for (one, other, overlap, covers) in [
+            ("a.test", "A.TEST.", true, true),
+            ("a.test", "b.test", false, false),
+            ("*.a.test", "x.y.a.test", true, true),
+            ("*.a.test", "a.test", false, false),
+            ("*.test.", "*.a.test", true, true),
+            ("*.a.test", "*.b.test", false, false),
+            ("a.*", "a.b.*", true, true),
+            ("a.*", "*.b.test", true, false),
+            ("a.test.*", "a.test", true, false),
+            ("*", "a.*", true, true),
+        ] {
+            let (one, other) = (NamePattern::parse(one), NamePattern::parse(other));
+            let found = (one.overlaps(&other), other.overlaps(&one), one.covers(&other));
+            assert_eq!(found, (overlap, overlap, covers), "{one} {other}");
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Sets of normalized paths: those with a prefix, a single one, or those that a regex matches.
+//!
+//! Whether two have a path in common is decided by running their automata side by side. If that takes too many steps,
+//! they count as overlapping.
+
+use crate::{literal::literal_prefix, normalize::normalize_path};
+use regex_automata::{Anchored, MatchKind, hybrid::dfa::DFA, util::start};
+use std::{collections::HashSet, sync::Arc};
+
+/// Pairs of states that one comparison visits. Paths of routes have some tens.
+const STATES_MAX: usize = 2_000;
+
+/// The default is any path.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PathPattern {
+    /// All its paths begin with this.
+    prefix: Arc<[u8]>,
+    rest: Rest,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Rest {
+    #[default]
+    Any,
+    Nothing,
+    /// It is searched in the whole path.
+    Regex(Arc<str>),
+}
+
+impl PathPattern {
+    /// As in a route, the prefix may end within a segment.
+    pub fn prefix(text: &str) -> Self {
+        PathPattern {
+            // All paths begin with a slash.
+            prefix: if text == "/" {
+                Arc::default()
+            } else {
+                text.as_bytes().into()
+            },
+            rest: Rest::Any,
+        }
+    }
+
+    pub(super) fn exact(text: &str) -> Self {
+        PathPattern {
+            prefix: text.as_bytes().into(),
+            rest: Rest::Nothing,
+        }
+    }
+
+    pub(super) fn regex(pattern: &str) -> Self {
+        PathPattern {
+            prefix: literal_prefix(pattern).into(),
+            rest: Rest::Regex(pattern.into()),
+        }
+    }
+
+    /// Of an entry of `paths`. The anchor binds to the first branch of a regex only, as in the flavors in which it
+    /// matches the most.
+    pub(super) fn of_route(text: &str) -> Self {
+        match text.strip_prefix('~') {
+            Some(regex) => PathPattern::regex(&format!("^{regex}")),
+            None => PathPattern::prefix(text),
+        }
+    }
+
+    /// The paths that its author may have meant, if it begins with escapes that no normalized path has.
+    pub(super) fn decoded(&self) -> Option<PathPattern> {
+        let text = std::str::from_utf8(&self.prefix)
+            .ok()
+            .filter(|text| text.contains('%'))?;
+        let normal = normalize_path(text).ok().filter(|normal| normal != text)?;
+        Some(PathPattern::prefix(&normal))
+    }
+
+    /// False only if no path is in both.
+    pub fn overlaps(&self, other: &PathPattern) -> bool {
+        if !self.may_overlap(other) {
+            return false;
+        }
+        let is_regex = |pattern: &PathPattern| matches!(pattern.rest, Rest::Regex(_));
+        let is_certain = self.covers(other) || other.covers(self);
+        is_certain || ((is_regex(self) || is_regex(other)) && have_common_path(self, other).unwrap_or(true))
+    }
+
+    /// By their prefixes alone.
+    pub(super) fn may_overlap(&self, other: &PathPattern) -> bool {
+        self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix)
+    }
+
+    /// True only if it has all paths of `other`.
+    fn covers(&self, other: &PathPattern) -> bool {
+        match self.rest {
+            Rest::Any => other.prefix.starts_with(&self.prefix),
+            Rest::Nothing | Rest::Regex(_) => self == other,
+        }
+    }
+
+    /// One of the two. It has all paths that are in both.
+    pub(super) fn narrower<'a>(&'a self, other: &'a PathPattern) -> &'a PathPattern {
+        if self.covers(other) || other.prefix.len() > self.prefix.len() {
+            other
+        } else {
+            self
+        }
+    }
+
+    /// Accepts its paths at their end.
+    fn automaton(&self) -> Option<DFA> {
+        const ANY: &str = "(?s:.*)";
+        let literal = || regex_syntax::escape(&String::from_utf8_lossy(&self.prefix));
+        let pattern = match &self.rest {
+            Rest::Any => format!("{}{ANY}$", literal()),
+            Rest::Nothing => format!("{}$", literal()),
+            Rest::Regex(pattern) => format!("{ANY}(?:{pattern}){ANY}$"),
+        };
+        // Clearing the cache would give the states other numbers.
+        let config = DFA::config()
+            .match_kind(MatchKind::All)
+            .minimum_cache_clear_count(Some(0));
+        DFA::builder().configure(config).build(&pattern).ok()
+    }
+}
+
+/// `None` if it cannot be decided.
+fn have_common_path(one: &PathPattern, other: &PathPattern) -> Option<bool> {
+    let (one, other) = (one.automaton()?, other.automaton()?);
+    let (mut one_cache, mut other_cache) = (one.create_cache(), other.create_cache());
+    let at_start = start::Config::new().anchored(Anchored::Yes);
+    let first = (
+        one.start_state(&mut one_cache, &at_start).ok()?,
+        other.start_state(&mut other_cache, &at_start).ok()?,
+    );
+    // One byte for all that both treat alike.
+    let mut classes = HashSet::new();
+    let class = |byte| (one.byte_classes().get(byte), other.byte_classes().get(byte));
+    let bytes: Vec<u8> = (0..=u8::MAX)
+        .filter(|byte| classes.insert(class(*byte)))
+        .collect();
+    let (mut seen, mut open) = (HashSet::from([first]), vec![first]);
+    while let Some((one_state, other_state)) = open.pop() {
+        if one.next_eoi_state(&mut one_cache, one_state).ok()?.is_match()
+            && other
+                .next_eoi_state(&mut other_cache, other_state)
+                .ok()?
+                .is_match()
+        {
+            return Some(true);
+        }
+        for byte in &bytes {
+            let next = (
+                one.next_state(&mut one_cache, one_state, *byte).ok()?,
+                other.next_state(&mut other_cache, other_state, *byte).ok()?,
+            );
+            if next.0.is_quit() || next.1.is_quit() || seen.len() > STATES_MAX {
+                return None;
+            }
+            if !next.0.is_dead() && !next.1.is_dead() && seen.insert(next) {
+                open.push(next);
+            }
+        }
+    }
+    Some(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// As in a route, or a single path after `=`.
+    fn pattern(text: &str) -> PathPattern {
+        text.strip_prefix('=')
+            .map_or_else(|| PathPattern::of_route(text), PathPattern::exact)
+    }
+
+    #[test]
+    fn patterns_overlap_if_a_path_is_in_both_or_that_cannot_be_decided() {
+        for (one, other, expected) in [
+            ("/shop", "/sh", true),
+            ("/shop", "/ship", false),
+            ("/shop", "=/", false),
+            ("/", "=/", true),
+            ("/users/me", r"~/users/\d+", false),
+            ("/users/1", r"~/users/\d+$", true),
+            ("/shop", "~/a|/b", true),
+            ("/shop", "~/(a|b)", false),
+            ("/shop", "~/(?i)SHOP", true),
+            ("/shop/", "~/shop$", false),
+            ("/ü", "~/[^a-z]", true),
+            (r"~/v\d+/a", r"~/v\d+/b", false),
+            (r"~/v\d+/a", r"~/[^/]+/\w", true),
+            ("/shop", r"~/\bx", true),
+            ("/shop", "~/(?x)[xy] # a comment", true),
+        ] {
+            assert_eq!(pattern(one).overlaps(&pattern(other)), expected, "{one} {other}");
+            assert_eq!(pattern(other).overlaps(&pattern(one)), expected, "{other} {one}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_regex_overlaps_each_prefix_of_a_path_that_it_matches(
+            regex in r"/(a|b|/|\.|a\*|\[ab\]\+|\(a\|b/\)|\|/|\$|b\?){0,5}",
+            path in "/[ab/]{0,5}",
+            cut in 1..6_usize,
+        ) {
+            let compiled = regex::Regex::new(&format!("^{regex}")).unwrap();
+            let prefix = PathPattern::prefix(&path[..cut.min(path.len())]);
+            let own = pattern(&format!("~{regex}"));
+            prop_assert!(!compiled.is_match(&path) || own.overlaps(&prefix));
+            prop_assert_eq!(own.overlaps(&PathPattern::exact(&path)), compiled.is_match(&path));
+        }
+    }
+}
