@@ -9,7 +9,7 @@ use handler::FIELDS;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Check, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Check, Field, FieldError, Masking, PluginSchema, typedef};
 
 /// `pre-function` or `post-function`.
 pub(crate) struct Functions {
@@ -59,7 +59,7 @@ impl Plugin for Functions {
 
     fn schema(&self) -> PluginSchema {
         let scripts = |about: &'static str| {
-            Field::array(Field::string().custom(self.check))
+            Field::array(Field::string().custom(self.check).masked(Masking::Whole))
                 .required()
                 .default(json!([]))
                 .describe(about)

@@ -9,7 +9,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Field, PluginSchema, Shape, typedef};
+use troop_schema::{Field, Masking, PluginSchema, Shape, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let sink = sink::Agent::configure;
@@ -101,7 +101,7 @@ fn schema() -> PluginSchema {
             "host",
             typedef::host()
                 .default("localhost")
-                .referenceable()
+                .referenceable().masked(Masking::Never)
                 .describe("Host name or IP address of the agent. The environment variable `KONG_DATADOG_AGENT_HOST` takes precedence."),
         ),
         (

@@ -9,7 +9,7 @@ use crate::{config::is_header_name, transform::split};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
-use troop_schema::{Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Field, FieldError, Masking, PluginSchema, typedef};
 
 pub struct RequestTransformer {
     /// Runs expressions in templates.
@@ -93,7 +93,9 @@ fn renamed(scripts: &Arc<dyn Scripts>) -> Field {
         ),
         (
             "headers",
-            list(renamed_header()).describe("Headers, as `old:new`."),
+            list(renamed_header())
+                .masked(Masking::Never)
+                .describe("Headers, as `old:new`."),
         ),
         (
             "querystring",
@@ -126,7 +128,9 @@ fn members(scripts: &Arc<dyn Scripts>) -> Vec<(&'static str, Field)> {
     vec![
         (
             "body",
-            list(value(scripts)).describe("Body fields, as `name:value`."),
+            list(value(scripts))
+                .masked(Masking::AfterNameInBody)
+                .describe("Body fields, as `name:value`."),
         ),
         (
             "headers",
@@ -134,7 +138,9 @@ fn members(scripts: &Arc<dyn Scripts>) -> Vec<(&'static str, Field)> {
         ),
         (
             "querystring",
-            list(value(scripts)).describe("Query arguments, as `name:value`."),
+            list(value(scripts))
+                .masked(Masking::AfterName)
+                .describe("Query arguments, as `name:value`."),
         ),
     ]
 }

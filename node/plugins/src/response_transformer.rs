@@ -7,7 +7,7 @@ use crate::{config::is_header_name, transform::split};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, FieldError, PluginSchema};
+use troop_schema::{Field, FieldError, Masking, PluginSchema};
 
 pub struct ResponseTransformer;
 
@@ -83,7 +83,9 @@ fn renamed() -> Field {
         ),
         (
             "headers",
-            list(named().custom(is_renamed_header)).describe("Headers, as `old:new`."),
+            list(named().custom(is_renamed_header))
+                .masked(Masking::Never)
+                .describe("Headers, as `old:new`."),
         ),
     ])
     .describe("What to rename.")
@@ -94,7 +96,9 @@ fn values() -> Field {
     Field::record(vec![
         (
             "json",
-            list(named()).describe("Members of a JSON object, as `name:value`."),
+            list(named())
+                .masked(Masking::AfterNameInBody)
+                .describe("Members of a JSON object, as `name:value`."),
         ),
         (
             "json_types",

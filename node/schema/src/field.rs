@@ -9,6 +9,7 @@ use crate::{
     deprecation::Deprecation,
     field_errors::FieldError,
     function::Function,
+    masking::Masking,
     record::Record,
     rule::{Custom, Pattern, Rule},
 };
@@ -70,6 +71,7 @@ pub struct Field {
     /// `/schemas` prints `"unique": false`.
     pub(crate) reported_not_unique: bool,
     pub(crate) secret: bool,
+    pub(crate) masking: Masking,
     pub(crate) referenceable: bool,
     pub(crate) is_abstract: bool,
     pub(crate) never_null: bool,
@@ -93,6 +95,7 @@ impl Field {
             unique: false,
             reported_not_unique: false,
             secret: false,
+            masking: Masking::Derived,
             referenceable: false,
             is_abstract: false,
             never_null: false,
@@ -193,12 +196,6 @@ impl Field {
     /// say.
     pub(crate) fn reported_not_unique(mut self) -> Self {
         self.reported_not_unique = true;
-        self
-    }
-
-    /// Redacted everywhere except in the Admin API, for example in logs and change histories.
-    pub fn secret(mut self) -> Self {
-        self.secret = true;
         self
     }
 
@@ -358,7 +355,7 @@ impl Field {
 
 /// Getters.
 impl Field {
-    /// Whether its values are hidden from most readers.
+    /// Whether it is [`Field::secret`].
     pub fn is_secret(&self) -> bool {
         self.secret
     }

@@ -21,9 +21,6 @@ use crate::{
 };
 use serde_json::Value;
 
-/// What is shown in place of a secret. Null stays null, so that "none" and "hidden" can be distinguished.
-pub const MASK: &str = "******";
-
 impl Registry {
     /// Converts the text values of a web form to the types of the entity's fields. The form of a plugin must
     /// contain its name.
@@ -212,12 +209,6 @@ impl Registry {
         record
     }
 
-    /// Replaces secrets by asterisks.
-    pub fn redacted(&self, entity: &Entity, mut record: Record) -> Record {
-        redact(entity.layers(&record), &mut record);
-        record
-    }
-
     /// `/schemas/<entity>`.
     pub fn document(&self, entity: &Entity) -> Value {
         document::of(Layers::plain(entity.shape()))
@@ -291,31 +282,5 @@ fn add_old_names(layers: Layers<'_>, record: &mut Record) {
             let value = value_at(record, path).clone();
             record.insert(shorthand.name.to_owned(), value);
         }
-    }
-}
-
-fn redact(layers: Layers<'_>, record: &mut Record) {
-    for (name, value) in record.iter_mut() {
-        let shorthand = || layers.shorthands().find(|s| s.name == name).map(|s| &s.field);
-        if let Some(field) = layers.field(name).or_else(shorthand) {
-            mask(field, value);
-        }
-    }
-}
-
-fn mask(field: &Field, value: &mut Value) {
-    if field.secret {
-        if !value.is_null() {
-            *value = Value::from(MASK);
-        }
-        return;
-    }
-    match (&field.kind, value) {
-        (Kind::Array(elements) | Kind::Set(elements), Value::Array(list)) => {
-            list.iter_mut().for_each(|v| mask(elements, v));
-        }
-        (Kind::Map(_, values), Value::Object(map)) => map.values_mut().for_each(|v| mask(values, v)),
-        (Kind::Record(shape), Value::Object(inner)) => redact(Layers::plain(shape), inner),
-        _ => {}
     }
 }

@@ -16,6 +16,7 @@ pub use words::check_tag;
 
 use crate::{
     field::{Auto, Field, OnDelete},
+    masking::Masking,
     rule::Rule,
 };
 use serde_json::Value;
@@ -214,7 +215,10 @@ pub fn url() -> Field {
 
 /// A PEM certificate, optionally followed by its chain, or a vault reference.
 pub fn certificate() -> Field {
-    Field::string().custom(words::certificate).referenceable()
+    Field::string()
+        .custom(words::certificate)
+        .referenceable()
+        .masked(Masking::Never)
 }
 
 /// A private key in PEM, or a vault reference.

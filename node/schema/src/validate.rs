@@ -70,6 +70,9 @@ impl<'r> Validator<'r> {
         if field.referenceable && is_vault_reference(value) {
             return Ok(()); // its value is not known yet
         }
+        if *value == crate::MASK && field.accepts_mask() {
+            return Ok(());
+        }
         if let Some(Rule::Eq(Value::Null)) = field.rules.first() {
             return Err(with_field_message(
                 field,

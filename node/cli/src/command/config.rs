@@ -176,7 +176,7 @@ fn has_expressions(document: &Document) -> bool {
 
 fn has_mask(value: &Value) -> bool {
     match value {
-        Value::String(text) => text == MASK,
+        Value::String(text) => text.contains(MASK),
         Value::Array(list) => list.iter().any(has_mask),
         Value::Object(members) => members.values().any(has_mask),
         _ => false,

@@ -1,7 +1,7 @@
 //! The fields that describe a model: the configuration of `ai-proxy`, and `llm` of the transformers.
 
 use serde_json::Value;
-use troop_schema::{Branch, Check, Field, Match, Shape, typedef};
+use troop_schema::{Branch, Check, Field, Masking, Match, Shape, typedef};
 
 /// In the order in which messages list them.
 const PROVIDERS: [&str; 9] = [
@@ -54,14 +54,14 @@ fn auth() -> Field {
     let text = |text| Field::string().referenceable().describe(text);
     let secret = |text| Field::string().referenceable().secret().describe(text);
     Field::record(vec![
-        ("header_name", text("Header with the provider's key.")),
+        ("header_name", text("Header with the provider's key.").masked(Masking::Never)),
         (
             "header_value",
             secret("Value of that header, such as `Bearer KEY`."),
         ),
         (
             "param_name",
-            text("Query argument or body field with the provider's key."),
+            text("Query argument or body field with the provider's key.").masked(Masking::Never),
         ),
         ("param_value", secret("Value of that argument or field.")),
         (

@@ -1,6 +1,6 @@
 //! Kong's fields for a Redis server, under their current and deprecated names.
 
-use troop_schema::{Check, Field, Match, PluginSchema, typedef};
+use troop_schema::{Check, Field, Masking, Match, PluginSchema, typedef};
 
 pub(crate) fn field() -> Field {
     Field::record(fields()).describe("Redis server for the policy `redis`.")
@@ -27,6 +27,7 @@ pub(crate) fn fields() -> Vec<(&'static str, Field)> {
             "username",
             Field::string()
                 .referenceable()
+                .masked(Masking::Never)
                 .describe("User name at the server; null for none."),
         ),
         (

@@ -6,7 +6,7 @@ use crate::log_fields;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use troop_plugin_api::{FieldCondition, FieldScript, LogField, LogRecord, Scripts, Setup};
-use troop_schema::{Field, FieldError};
+use troop_schema::{Field, FieldError, Masking};
 
 const FIELD: &str = "custom_fields_by_lua";
 
@@ -16,7 +16,7 @@ pub(crate) fn fields_field(scripts: &Arc<dyn Scripts>) -> Field {
         Some(error) => Err(FieldError::from(format!("Error parsing function: {error}"))),
         None => Ok(()),
     };
-    let script = Field::string().len_min(1).custom(compiles);
+    let script = Field::string().len_min(1).custom(compiles).masked(Masking::Whole);
     Field::map(Field::string().len_min(1), script).describe(
         "Fields of the entry to set, each with a Lua script that returns the value; `return nil` removes the field.",
     )

@@ -8,7 +8,7 @@ use crate::{
         signing_keys::SECRET_ALGORITHMS,
     },
 };
-use troop_schema::{Field, typedef};
+use troop_schema::{Field, Masking, typedef};
 
 pub(super) fn of_clients() -> Fields {
     [clients(), certificates(), possession()].concat()
@@ -19,7 +19,7 @@ fn clients() -> Fields {
     vec![
         (
             "client_id",
-            Field::array(Field::string().referenceable())
+            Field::array(Field::string().referenceable().masked(Masking::Never))
                 .or_single()
                 .describe("Ids of the clients that are registered at the provider."),
         ),

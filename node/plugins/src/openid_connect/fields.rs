@@ -7,7 +7,7 @@ use crate::{
     openid::config::{texts, trusted_certificate},
 };
 use serde_json::{Value, json};
-use troop_schema::{Field, typedef};
+use troop_schema::{Field, Masking, typedef};
 
 pub(super) type Fields = Vec<(&'static str, Field)>;
 
@@ -54,7 +54,7 @@ fn provider() -> Fields {
         ),
         (
             "scopes",
-            Field::array(Field::string().referenceable())
+            Field::array(Field::string().referenceable().masked(Masking::Never))
                 .or_single()
                 .default(json!(["openid"]))
                 .describe("Scopes that the provider is asked for."),

@@ -8,6 +8,7 @@ use crate::{
     entity::Entity,
     field::{Auto, Field},
     field_errors::FieldError,
+    masking::Masking,
     pki::PublicKey,
     rule::{Custom, Rule},
     typedef,
@@ -34,6 +35,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .unique()
                     .auto(Auto::Token)
+                    .masked(Masking::Never)
                     .describe("Id of the credential in tokens, by default in the claim `iss`."),
             ),
             (

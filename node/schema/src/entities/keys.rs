@@ -6,6 +6,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shape},
     field_errors::FieldError,
+    masking::Masking,
     pki::{PublicKey, jwk},
     record::Record,
     typedef,
@@ -67,7 +68,10 @@ fn pair() -> Shape {
         ),
         (
             "public_key",
-            Field::string().referenceable().describe("Public key in PEM."),
+            Field::string()
+                .referenceable()
+                .masked(Masking::Never)
+                .describe("Public key in PEM."),
         ),
     ])
     .check(Check::AtLeastOneOf(vec!["private_key", "public_key"]))

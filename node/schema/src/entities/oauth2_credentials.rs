@@ -7,6 +7,7 @@ use crate::{
     entity::Entity,
     field::{Auto, Field},
     field_errors::FieldError,
+    masking::Masking,
     password,
     record::Record,
     transform::{Hash, Transform},
@@ -53,6 +54,7 @@ pub(crate) fn table() -> Entity {
             (
                 "redirect_uris",
                 Field::array(Field::string().custom(redirect_uri))
+                    .masked(Masking::Never)
                     .describe("URLs to which users can be redirected with a code or a token."),
             ),
             ("tags", typedef::tags()),

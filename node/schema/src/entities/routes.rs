@@ -10,6 +10,7 @@ use crate::{
     check::{Branch, Check, Match},
     entity::Entity,
     field::{Field, Shape},
+    masking::Masking,
     record::Record,
     rule::Rule,
     typedef,
@@ -183,7 +184,7 @@ fn paths() -> Field {
 }
 
 fn headers() -> Field {
-    typedef::headers(typedef::header_name_except_host()).describe(
+    typedef::headers(typedef::header_name_except_host()).masked(Masking::Never).describe(
         "Headers that the request must have, each with one of the listed values. `~*` begins a regular expression. Null for any.",
     )
 }

@@ -1,0 +1,307 @@
+//! Which values are hidden from readers without the right to see secrets, and in diffs, histories and events.
+//!
+//! Kong's schemas call few fields `encrypted`, and those of other people's plugins hardly any. So more is derived:
+//! whatever may come from a vault, values of headers, fields that are named like a secret, and credentials in URLs.
+//! Names and references to vaults stay readable. `/schemas` reports none of this.
+
+mod texts;
+
+use crate::{
+    entity::Entity,
+    field::{Field, Kind},
+    layers::Layers,
+    record::Record,
+    registry::Registry,
+    rule::Rule,
+    vault_reference::is_vault_reference,
+};
+use serde_json::Value;
+
+/// What is shown in place of a secret. Null stays null, so that "none" and "hidden" can be distinguished.
+pub const MASK: &str = "******";
+
+/// What is hidden of the texts in a field. The elements of a list or map follow it, unless they have their own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Masking {
+    /// All if the field is referenceable or named like a secret; else the credentials in a URL.
+    #[default]
+    Derived,
+    /// The field is no secret, although it is referenceable or named like one.
+    Never,
+    Whole,
+    /// The value of `name:value`.
+    AfterName,
+    /// As [`Masking::AfterName`], for fields of a body: hiding one behind asterisks is a use of transformers, so
+    /// they are accepted as a value unless they would replace another one.
+    AfterNameInBody,
+}
+
+impl Field {
+    /// Kong's `encrypted`: the whole value is hidden, whatever its type.
+    pub fn secret(mut self) -> Self {
+        self.secret = true;
+        self
+    }
+
+    /// Says what is hidden, where that cannot be derived.
+    pub fn masked(mut self, masking: Masking) -> Self {
+        self.masking = masking;
+        self
+    }
+
+    /// Whether asterisks pass its rules, so that an export without secrets can be compared with the cluster. They are
+    /// refused before they are stored ([`Registry::mask_sent_back`]).
+    pub(crate) fn accepts_mask(&self) -> bool {
+        self.masking_below(Masking::Derived) == Masking::Whole
+    }
+
+    fn masking_by_name(&self, name: &str) -> Masking {
+        match &self.kind {
+            _ if texts::names_a_secret(name) => Masking::Whole,
+            Kind::Map(..) if texts::names_headers(name) => Masking::Whole,
+            Kind::Array(_) | Kind::Set(_) if texts::names_headers(name) => Masking::AfterName,
+            // Asterisks in the place of a name would make two records the same.
+            _ if self.unique => Masking::Never,
+            _ => Masking::Derived,
+        }
+    }
+
+    /// `outer` follows from its name, or from the list or map that it is in.
+    fn masking_below(&self, outer: Masking) -> Masking {
+        let is_choice = || self.rules.iter().any(|rule| matches!(rule, Rule::OneOf(_)));
+        match self.masking {
+            Masking::Derived if self.referenceable => Masking::Whole,
+            Masking::Derived if is_choice() => Masking::Never,
+            Masking::Derived => outer,
+            own => own,
+        }
+    }
+}
+
+impl Registry {
+    /// Replaces secrets by asterisks.
+    pub fn redacted(&self, entity: &Entity, mut record: Record) -> Record {
+        each_hidden(entity, &mut record, &mut |_, _, value, shown| {
+            *value = shown.into()
+        });
+        record
+    }
+
+    /// The path of a field that has asterisks in the place of a secret, unless the stored record has the same.
+    pub fn mask_sent_back(
+        &self,
+        entity: &Entity,
+        record: &Record,
+        stored: Option<&Record>,
+    ) -> Option<String> {
+        let stored = stored.map(|stored| hidden(entity, stored)).unwrap_or_default();
+        let mut masks = hidden(entity, record).into_iter().filter(Hidden::is_mask);
+        let refused = masks.find(|mask| {
+            let mut there = stored.iter().filter(|old| old.path == mask.path);
+            let is_old = there.clone().any(|old| old.value == mask.value);
+            !is_old && (mask.masking != Masking::AfterNameInBody || there.any(|old| old.shown == mask.shown))
+        });
+        refused.map(|mask| mask.path)
+    }
+}
+
+/// A value that is not shown as it is.
+struct Hidden {
+    /// Without positions in lists.
+    path: String,
+    masking: Masking,
+    value: Value,
+    shown: String,
+}
+
+impl Hidden {
+    fn is_mask(&self) -> bool {
+        match &self.value {
+            // One of several parts of a URL may be left.
+            Value::String(text) if self.masking == Masking::Derived => text.contains(MASK),
+            Value::String(text) => *text == self.shown,
+            other => other.to_string().contains(&format!("\"{MASK}\"")),
+        }
+    }
+}
+
+fn hidden(entity: &Entity, record: &Record) -> Vec<Hidden> {
+    let mut found = Vec::new();
+    each_hidden(entity, &mut record.clone(), &mut |path, masking, value, shown| {
+        found.push(Hidden {
+            path: path.to_owned(),
+            masking,
+            value: value.take(),
+            shown,
+        });
+    });
+    found
+}
+
+/// Gets the path of a hidden value, why it is hidden, the value, and what is shown instead.
+type Visit<'a> = &'a mut dyn FnMut(&str, Masking, &mut Value, String);
+
+fn each_hidden(entity: &Entity, record: &mut Record, visit: Visit<'_>) {
+    let mut walk = Walk {
+        path: String::new(),
+        visit,
+    };
+    walk.record(entity.layers(record), record);
+}
+
+struct Walk<'a> {
+    path: String,
+    visit: Visit<'a>,
+}
+
+impl Walk<'_> {
+    fn record(&mut self, layers: Layers<'_>, record: &mut Record) {
+        let is_nested = !self.path.is_empty();
+        for (name, value) in record.iter_mut().filter(|(_, value)| !value.is_null()) {
+            let outer = self.enter(name);
+            match field_of(layers, name) {
+                Some((name, field)) => self.value(field, field.masking_by_name(name), value),
+                // The schema of its plugin has changed, and nothing says any more what it is.
+                None if is_nested => (self.visit)(&self.path, Masking::Whole, value, MASK.to_owned()),
+                None => {}
+            }
+            self.path.truncate(outer);
+        }
+    }
+
+    fn value(&mut self, field: &Field, outer: Masking, value: &mut Value) {
+        if field.secret && !value.is_null() {
+            return (self.visit)(&self.path, Masking::Whole, value, MASK.to_owned());
+        }
+        if field.referenceable && is_vault_reference(value) {
+            return;
+        }
+        let masking = field.masking_below(outer);
+        if let Some(shown) = value.as_str().and_then(|text| texts::shown(text, masking)) {
+            return (self.visit)(&self.path, masking, value, shown);
+        }
+        match (&field.kind, value) {
+            (Kind::Array(elements) | Kind::Set(elements), Value::Array(list)) => {
+                list.iter_mut().for_each(|one| self.value(elements, masking, one));
+            }
+            (Kind::Map(_, values), Value::Object(map)) => {
+                for (key, one) in map {
+                    let outer = self.enter(key);
+                    let is_secret = texts::names_a_secret(key) || key.eq_ignore_ascii_case("cookie");
+                    self.value(values, if is_secret { Masking::Whole } else { masking }, one);
+                    self.path.truncate(outer);
+                }
+            }
+            (Kind::Record(shape), Value::Object(inner)) => self.record(Layers::plain(shape), inner),
+            _ => {}
+        }
+    }
+
+    /// Adds a name to the path. Returns its length before.
+    fn enter(&mut self, name: &str) -> usize {
+        let outer = self.path.len();
+        if outer > 0 {
+            self.path.push('.');
+        }
+        self.path.push_str(name);
+        outer
+    }
+}
+
+/// The field of a member, with its name. A deprecated name stands for the field that replaces it.
+fn field_of<'a>(layers: Layers<'a>, name: &'a str) -> Option<(&'a str, &'a Field)> {
+    if let Some(field) = layers.field(name) {
+        return Some((name, field));
+    }
+    let shorthand = layers.shorthands().find(|shorthand| shorthand.name == name)?;
+    let replacement = shorthand
+        .new_path()
+        .and_then(|path| Some((path.rsplit('.').next()?, layers.field_at(path)?)));
+    replacement.or(Some((name, &shorthand.field)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plugin::PluginSchema;
+    use serde_json::json;
+
+    /// A plugin whose author marked little.
+    fn registry() -> Registry {
+        let text = Field::string;
+        let fields = vec![
+            ("greeting", text()),
+            ("apiKey", text()),
+            ("license", text().referenceable()),
+            ("region", text().referenceable().masked(Masking::Never)),
+            ("script", text().starts_with("return").masked(Masking::Whole)),
+            ("client_auth", Field::array(text().one_of(["basic"]))),
+            ("headers", Field::array(text())),
+            ("options", Field::map(text(), text())),
+            ("store", Field::record(vec![("login", text().secret())])),
+        ];
+        let plugin = PluginSchema::new("p", fields).old_name("login", text(), "store.login");
+        Registry::new(vec![plugin]).unwrap()
+    }
+
+    fn plugin(config: &Value) -> Record {
+        Record::from_iter([
+            ("name".to_owned(), json!("p")),
+            ("config".to_owned(), config.clone()),
+        ])
+    }
+
+    #[test]
+    fn what_can_be_a_secret_is_hidden_and_cannot_be_sent_back() {
+        let registry = registry();
+        let entity = registry.entity("plugins").unwrap();
+        for (name, value, shown) in [
+            ("greeting", json!("hello"), None),
+            ("greeting", json!("redis://:p@h"), Some(json!("redis://******@h"))),
+            ("apiKey", json!("k"), Some(json!(MASK))),
+            ("license", json!("l"), Some(json!(MASK))),
+            ("license", json!("{vault://env/l}"), None),
+            ("region", json!("r"), None),
+            ("script", json!("return 1"), Some(json!(MASK))),
+            ("client_auth", json!(["basic"]), None),
+            ("headers", json!(["a:b", "c"]), Some(json!(["a:******", "c"]))),
+            (
+                "options",
+                json!({ "a": "b", "X-Token": "t" }),
+                Some(json!({ "a": "b", "X-Token": MASK })),
+            ),
+            ("login", json!("l"), Some(json!(MASK))),
+            ("removed", json!(["r"]), Some(json!(MASK))),
+        ] {
+            let stored = plugin(&json!({ name: value }));
+            let redacted = registry.redacted(entity, stored.clone());
+            assert_eq!(
+                &redacted["config"][name],
+                shown.as_ref().unwrap_or(&value),
+                "{name}"
+            );
+            assert_eq!(registry.redacted(entity, redacted.clone()), redacted, "{name}");
+            let refused = registry.mask_sent_back(entity, &redacted, Some(&stored));
+            assert_eq!(refused.is_some(), shown.is_some(), "{name}");
+            assert_eq!(registry.mask_sent_back(entity, &stored, None), None, "{name}");
+            assert_eq!(
+                registry.mask_sent_back(entity, &redacted, Some(&redacted)),
+                None,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn asterisks_pass_the_rules_of_hidden_fields_only() {
+        let ruled = || Field::string().starts_with("return");
+        for (field, is_valid) in [
+            (ruled().masked(Masking::Whole), true),
+            (ruled().referenceable(), true),
+            (ruled().referenceable().masked(Masking::Never), false),
+            (ruled(), false),
+        ] {
+            assert_eq!(registry().validate_value(&field, &json!(MASK)).is_ok(), is_valid);
+        }
+    }
+}
