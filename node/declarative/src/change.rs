@@ -68,7 +68,8 @@ impl ChangeSet {
     }
 
     /// Only the changes for which `keep` holds.
-    pub(crate) fn retain(mut self, keep: impl FnMut(&Change) -> bool) -> Self {
+    #[must_use]
+    pub fn retain(mut self, keep: impl FnMut(&Change) -> bool) -> Self {
         self.changes.retain(keep);
         self
     }
