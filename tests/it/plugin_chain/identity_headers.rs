@@ -159,6 +159,24 @@ fn a_script_that_authenticates_lets_no_consumer_headers_pass() {
 }
 
 #[test]
+fn a_function_that_a_plugin_calls_gets_none_of_them() {
+    let gateway = Gateway::start();
+    // The plugin joins these two with a dot.
+    let address = gateway.origin.address().to_string();
+    let (app, domain) = address.split_once('.').expect("an IPv4 address");
+    let function = json!({"appname": app, "hostdomain": domain, "functionname": "a", "https": false});
+    let script = in_access("kong.service.request.set_header('X-Tenant', 'a')");
+    gateway.route(
+        "a",
+        &json!({"pre-function": script, "key-auth": {}, "azure-functions": function}),
+    );
+    for names in [&CONSUMER[..], &["X-Tenant"]] {
+        let document = check(&gateway, ("GET", "/a"), &[KEY], names);
+        assert_eq!(echoed(&document, "X-Consumer-Username"), ["ann"]);
+    }
+}
+
+#[test]
 fn headers_that_no_plugin_of_the_chain_sets_pass() {
     let gateway = Gateway::start();
     gateway.route("a", &json!({"correlation-id": {}}));

@@ -128,6 +128,24 @@ fn expressions_match_the_changed_query_too() {
 }
 
 #[test]
+fn a_removed_identity_header_matches_in_no_spelling() {
+    let gold = json!({"name": "gold", "paths": ["/"], "headers": {"x-consumer-groups": ["gold"]}});
+    let gateway = gateway(
+        "traditional_compatible",
+        &[json!({"name": "other", "paths": ["/"]}), gold],
+    );
+    for name in ["X-Consumer-Groups", "X_Consumer_Groups"] {
+        check(
+            &gateway,
+            "/",
+            &[(name, "gold")],
+            "kong.service.request.clear_header('X-Consumer-Groups')",
+            "other",
+        );
+    }
+}
+
+#[test]
 fn a_changed_host_is_the_requested_one() {
     let gateway = gateway("traditional_compatible", &traditional());
     let set = |host: &str| {

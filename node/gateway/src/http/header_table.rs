@@ -349,8 +349,9 @@ impl HeaderTable {
     }
 
     /// Whether there is or was a header of one of these kinds. It takes no search.
-    pub fn has_seen(&self, one: KnownHeader, other: KnownHeader) -> bool {
-        self.seen & (bit(one) | bit(other)) != 0
+    #[inline]
+    pub fn has_seen(&self, kinds: &[KnownHeader]) -> bool {
+        self.seen & kinds.iter().fold(0, |bits, known| bits | bit(*known)) != 0
     }
 
     /// Whether there is exactly one header of this kind, and it has this value.

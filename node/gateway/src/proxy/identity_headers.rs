@@ -7,7 +7,7 @@ use crate::{
     config::plugins::PluginEntry,
     http::{
         header_table::HeaderTable,
-        known_header::{KnownHeader, folded},
+        known_header::KnownHeader::{self, Alias, Identity, OtherSpelling},
     },
 };
 use http::HeaderName;
@@ -30,7 +30,7 @@ impl IdentityHeaders {
         let mut headers = IdentityHeaders::default();
         for name in entries.iter().flat_map(|entry| entry.handler.identity_headers()) {
             let bytes = name.as_str().as_bytes();
-            headers.has_configured |= KnownHeader::of(bytes) != KnownHeader::Identity;
+            headers.has_configured |= KnownHeader::of(bytes) != Identity;
             let list = if secrets.iter().any(|own| is_same_field(own.as_bytes(), bytes)) {
                 &mut headers.credentials
             } else {
@@ -46,7 +46,7 @@ impl IdentityHeaders {
     /// Whether the client may have sent one of them, or any header in another spelling.
     #[inline]
     pub fn may_be_in(&self, received: &HeaderTable) -> bool {
-        self.has_configured || received.has_seen(KnownHeader::Identity, KnownHeader::OtherSpelling)
+        self.has_configured || received.has_seen(&[Identity, Alias, OtherSpelling])
     }
 
     pub fn remove_before(&self, request: &mut Request<'_>) {
@@ -73,13 +73,20 @@ impl IdentityHeaders {
 
 /// Removes the client's `X_User` if a plugin set or removed `X-User`. Scripts name no headers in advance, and a
 /// service that cannot tell the two apart might read the client's.
+///
+/// No service gets an alias, but the router and plugins that call a function would.
 pub(crate) fn remove_other_spellings(received: &HeaderTable, request: &mut Request<'_>) {
-    let edits = &request.edits().headers;
-    let others = received
+    let (edits, spellings) = (&request.edits().headers, [Alias, OtherSpelling]);
+    if !received.has_seen(&spellings) || edits.is_empty() {
+        return;
+    }
+    let is_replaced = |name: &[u8]| {
+        let mut edited = edits.iter().map(|edit| edit.name());
+        !edits.replaces(name) && edited.any(|own| is_same_field(own, name) && edits.replaces(own))
+    };
+    let others: Vec<_> = received
         .iter()
-        .filter(|header| header.known == KnownHeader::OtherSpelling);
-    let others = others.filter(|header| !edits.replaces(header.name) && edits.replaces(&folded(header.name)));
-    let others: Vec<_> = others
+        .filter(|header| spellings.contains(&header.known) && is_replaced(header.name))
         .filter_map(|header| HeaderName::from_bytes(header.name).ok())
         .collect();
     request.remove_received(&others);

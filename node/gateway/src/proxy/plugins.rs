@@ -167,6 +167,7 @@ impl PluginChains {
             };
             if may_be_forged {
                 chain.identity_headers.remove_after(entry, &mut exchange.request);
+                remove_other_spellings(received, &mut exchange.request);
             }
             let plugin = entry.position.plugin();
             let consumer = exchange.identity().map(|identity| identity.consumer.id);
@@ -186,9 +187,6 @@ impl PluginChains {
                 Err(failure) => Err((plugin, failure)),
             };
             return AccessOutcome { chain, result };
-        }
-        if may_be_forged {
-            remove_other_spellings(received, &mut exchange.request);
         }
         let result = if chain.has(Phases::AFTER_ACCESS) {
             chain.after_access(exchange)
