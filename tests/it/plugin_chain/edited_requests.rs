@@ -4,6 +4,7 @@ use super::{Gateway, in_access};
 use serde_json::{Value, json};
 use troop_tests::{
     deadline::{DEADLINE, eventually, lines},
+    http_server::HttpServer,
     wire::Request,
 };
 
@@ -94,6 +95,28 @@ fn a_script_reads_the_body_as_a_built_in_plugin_left_it() {
     let request = Request::new("POST", "/a").header("Content-Type", "application/x-www-form-urlencoded");
     let response = gateway.node.proxy(&request.body("a=1&apikey=key-of-ann"));
     assert_eq!(response.expecting(200).json()["body"], "a=1&b=2");
+}
+
+#[test]
+fn zipkin_has_the_tags_that_a_script_left() {
+    let (gateway, collector) = (
+        Gateway::start(),
+        HttpServer::start(|_| (202, Vec::new(), String::new())),
+    );
+    let script = in_access("kong.service.request.set_header('Zipkin-Tags', 'user=of-script')");
+    let zipkin = json!({"http_endpoint": format!("http://{}", collector.address()), "sample_ratio": 1});
+    gateway.route("a", &json!({"pre-function": script, "zipkin": zipkin}));
+    gateway
+        .get("/a", &[("Zipkin-Tags", "user=forged")])
+        .expecting(200);
+    let spans = eventually(DEADLINE, "the spans arrive", || {
+        let spans = collector.bodies().concat();
+        spans.contains(r#""user""#).then_some(spans).ok_or("no tags")
+    });
+    assert!(
+        spans.contains("of-script") && !spans.contains("forged"),
+        "{spans}"
+    );
 }
 
 #[test]

@@ -178,12 +178,14 @@ impl Tracer {
     /// Tags in a header of the request: `a=1; b=2`.
     fn tag_from_header(&self, span: &mut Span, record: &LogRecord<'_>) {
         let mut tags = Vec::new();
-        record.request.each_of(&self.tags_header, &mut |value| {
-            let value = String::from_utf8_lossy(value);
-            for pair in value.split(';').filter_map(|pair| pair.split_once('=')) {
-                tags.push((pair.0.trim().to_owned(), pair.1.trim().to_owned()));
-            }
-        });
+        record
+            .request_edits
+            .each_of(record.request, &self.tags_header, &mut |value| {
+                let value = String::from_utf8_lossy(value);
+                for pair in value.split(';').filter_map(|pair| pair.split_once('=')) {
+                    tags.push((pair.0.trim().to_owned(), pair.1.trim().to_owned()));
+                }
+            });
         for (name, value) in tags
             .iter()
             .filter(|(name, _)| !name.is_empty())
