@@ -47,6 +47,7 @@ mod lost_and_copied_directories;
 mod lua;
 mod membership;
 mod metrics;
+mod missing_secrets;
 mod new_addresses;
 mod node_certificates;
 mod openid_connect;

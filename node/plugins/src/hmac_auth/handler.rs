@@ -80,7 +80,11 @@ impl SignatureCheck {
         let credentials = credentials.ok_or_else(|| self.refused(NOT_VERIFIABLE))?;
         let credential = find_credential(exchange, CREDENTIALS, "username", &credentials.username).await?;
         let credential = credential.ok_or_else(|| self.refused(NOT_VERIFIABLE))?;
-        let secret = credential.text("secret").unwrap_or_default();
+        // An update can remove the secret. Everybody could sign with an empty one.
+        let secret = credential
+            .text("secret")
+            .filter(|secret| !secret.trim().is_empty());
+        let secret = secret.ok_or_else(|| self.refused(NOT_VERIFIABLE))?;
         if !credentials.matches(secret, &exchange.request.edited(), exchange.info.version) {
             return Err(self.refused(NO_MATCH));
         }

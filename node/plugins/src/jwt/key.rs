@@ -43,7 +43,8 @@ impl Key {
         } else {
             secret.to_vec()
         };
-        Some(Key::Shared(hmac::Key::new(algorithm, &secret)))
+        // Everybody could sign with a blank one.
+        (!secret.trim_ascii().is_empty()).then(|| Key::Shared(hmac::Key::new(algorithm, &secret)))
     }
 
     /// The public key, if there is one and it fits the algorithm.

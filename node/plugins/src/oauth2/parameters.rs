@@ -54,7 +54,7 @@ impl Parameters {
     /// Whether a parameter is this secret.
     pub fn is_secret(&self, name: &str, secret: &str) -> bool {
         let given = self.text(name).unwrap_or_default();
-        !secret.is_empty() && bool::from(given.as_bytes().ct_eq(secret.as_bytes()))
+        !secret.trim().is_empty() && bool::from(given.as_bytes().ct_eq(secret.as_bytes()))
     }
 
     /// A parameter that is more than spaces.
