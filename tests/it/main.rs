@@ -40,6 +40,7 @@ mod import_from_postgres;
 mod import_order;
 mod join_tokens;
 mod kong_command;
+mod kong_protections;
 mod kong_settings;
 mod load_balancing;
 mod log_level;
