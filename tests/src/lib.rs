@@ -2,7 +2,8 @@
 //!
 //! * [`node`], [`cluster`], [`program`]: processes under test
 //! * [`admin`], [`wire`], [`load`], [`browser`], [`curl`]: clients
-//! * [`origin`], [`http_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`]: servers that nodes talk to
+//! * [`origin`], [`http_server`], [`tls_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`]: servers that
+//!   nodes talk to
 //! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`tls_files`]: waiting, work in other threads,
 //!   limiting parallel processes, free ports, slow connections, certificates
 //!
@@ -32,4 +33,5 @@ pub mod relay;
 pub mod response;
 pub mod s3;
 pub mod tls_files;
+pub mod tls_server;
 pub mod wire;
