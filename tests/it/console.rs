@@ -84,7 +84,7 @@ fn a_service_made_in_the_console_is_served_and_can_be_undone() {
     let undo = format!("{}/undo", change.expect("the history has the change"));
     let preview = console.get(&undo).expecting(200).text();
     assert!(
-        preview.contains("This changes 2 records at once: 2 deleted."),
+        preview.contains("This changes 2 entities at once: 2 deleted."),
         "{preview}"
     );
     let seen = preview
@@ -172,7 +172,7 @@ fn a_file_is_applied_after_a_look_at_what_it_changes() {
         "config=_format_version%3A+%223.0%22%0Aservices%3A%0A-+name%3A+new%0A++url%3A+http%3A%2F%2Fa.test";
     let preview = console.post("/start/file", file).expecting(200).text();
     assert!(
-        preview.contains("This changes 2 records at once: 1 created, 1 deleted."),
+        preview.contains("This changes 2 entities at once: 1 created, 1 deleted."),
         "{preview}"
     );
     assert_eq!(admin.get("/services/old").status, 200);
@@ -300,7 +300,7 @@ fn a_form_that_is_refused_twice_overwrites_nothing_of_others() {
     for port in ["99999", "8080"] {
         let input = format!("revision={revision}&host=mine.test&port={port}");
         let page = console.post(form, &input).expecting(200).text();
-        let is_stale = page.contains("Somebody changed this record");
+        let is_stale = page.contains("Somebody changed this entity");
         assert!(
             is_stale || page.contains(&format!("name=\"revision\" value=\"{revision}\"")),
             "{page}"

@@ -209,7 +209,7 @@ fn changes_and_dead_nodes_appear_on_open_pages_and_a_new_node_takes_the_place() 
         }
 
         cluster.node_mut(3).kill();
-        browser.wait_text("#attention", "node-3 does not answer");
+        browser.wait_text("#attention", "node-3 does not respond");
         browser.wait_text("#nodes", "no answer");
         browser.click("#attention a[href='/cluster']");
 

@@ -85,7 +85,7 @@ fn explain_taken(error: &mut Value) {
     {
         fields
             .values_mut()
-            .for_each(|value| *value = json!("another record has the same"));
+            .for_each(|value| *value = json!("another entity has the same"));
     }
     // One operation of several.
     if let Some(inner) = error.get_mut("error") {
@@ -456,7 +456,7 @@ mod tests {
             json!({ "message": "operation 0: m", "error": taken }),
         );
         let fields = &refused.document["error"]["fields"];
-        assert_eq!(*fields, json!({ "username": "another record has the same" }));
+        assert_eq!(*fields, json!({ "username": "another entity has the same" }));
     }
 
     #[test]

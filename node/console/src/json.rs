@@ -14,9 +14,13 @@ pub(crate) fn text(value: &Value) -> String {
     }
 }
 
-/// `1 record`, `2 records`
+/// `1 route`, `2 routes`, `2 entities`
 pub(crate) fn counted(count: u64, one: &str) -> String {
-    format!("{count} {one}{}", if count == 1 { "" } else { "s" })
+    match (count, one) {
+        (1, _) => format!("1 {one}"),
+        (_, "entity") => format!("{count} entities"),
+        _ => format!("{count} {one}s"),
+    }
 }
 
 /// The rows of a list, or none.

@@ -42,7 +42,7 @@ const TITLES: [Title; 20] = [
         "upstreams",
         "upstream",
         "Upstreams",
-        "Names for several targets that share the requests.",
+        "Load balancers that distribute requests over targets.",
     ),
     title("targets", "target", "Targets", "Addresses behind an upstream."),
     title(
@@ -67,7 +67,7 @@ const TITLES: [Title; 20] = [
         "ca_certificates",
         "CA certificate",
         "CA certificates",
-        "Authorities that certificates of services and clients are verified with.",
+        "CAs with which the certificates of services and clients are verified.",
     ),
     title(
         "keyauth_credentials",

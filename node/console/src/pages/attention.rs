@@ -37,11 +37,11 @@ pub(super) async fn section(api: &AdminApi, status: &Value) -> Result<Markup, Re
 
 fn silent_node(status: &Value, member: &Value) -> Markup {
     html! {
-        strong { (text(&member["name"])) } " does not answer. Start it again"
+        strong { (text(&member["name"])) } " does not respond. Start it again"
         @if status["quorum"] == false {
-            ". If most nodes are lost for good, stop one that is left and run " code { "troop recover" } " there."
+            ". If most nodes are lost permanently, stop one that is left and run " code { "troop recover" } " there."
         } @else {
-            ", or " a href="/cluster" { "remove it" } " if it is lost for good."
+            ", or " a href="/cluster" { "remove it" } " if it is lost permanently."
         }
     }
 }

@@ -67,7 +67,7 @@ async fn list(request: &PageRequest) -> PageResult {
             button.quiet { "Show" }
             @if is_filtered { a href="/history" { "Show all" } }
         }
-        p.hint { "One record: " code { "routes/NAME" } "." }
+        p.hint { "One entity: " code { "routes/NAME" } "." }
         @if let Some(refused) = &refused { p.error role="alert" { (refused.message()) } }
         @else {
             section #revisions data-live[request.query.get("before").is_none()] { (entries(&request.api, &kinds, rows(&history, "data")).await) }
@@ -184,7 +184,7 @@ pub(crate) fn differences(document: &Value) -> Markup {
                     } } }
                 } }
             } @else {
-                details open[changes.len() <= OPEN_RECORDS] { summary { "The record" } pre { (troop_declarative::to_yaml(version(record))) } }
+                details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(version(record))) } }
             }
         }
     }
@@ -207,7 +207,7 @@ fn changed_name(record: &Value) -> String {
     }
 }
 
-/// `This changes 3 records at once: 1 created, 2 deleted.`
+/// `This changes 3 entities at once: 1 created, 2 deleted.`
 pub(crate) fn summary(planned: &Value) -> String {
     let counts = [
         ("create", "created"),
@@ -215,7 +215,7 @@ pub(crate) fn summary(planned: &Value) -> String {
         ("delete", "deleted"),
     ]
     .map(|(name, word)| (planned[name].as_u64().unwrap_or_default(), word));
-    let total = counted(counts.iter().map(|(count, _)| count).sum(), "record");
+    let total = counted(counts.iter().map(|(count, _)| count).sum(), "entity");
     let parts = counts.iter().filter(|(count, _)| *count > 0);
     let parts: Vec<String> = parts.map(|(count, word)| format!("{count} {word}")).collect();
     format!("This changes {total} at once: {}.", parts.join(", "))
@@ -323,7 +323,7 @@ mod tests {
     fn a_summary_counts_only_what_happens() {
         assert_eq!(
             summary(&json!({"create": 1, "update": 0, "delete": 2})),
-            "This changes 3 records at once: 1 created, 2 deleted."
+            "This changes 3 entities at once: 1 created, 2 deleted."
         );
     }
 

@@ -50,7 +50,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
             }
             (result)
         }
-        p.hint { "For a Kong whose Admin API cannot be reached, its database or very many records: " code { "troop import" } "." }
+        p.hint { "For a Kong whose Admin API cannot be reached, its database or very many entities: " code { "troop import" } "." }
     };
     Ok(Page::new(Section::None, "Copy from Kong", content).into())
 }
@@ -101,7 +101,7 @@ fn shown(report: &Value) -> Markup {
     html! {
         div #report .card {
             h2 { @if is_dry { "This would be copied" } @else { "Copied" } " from Kong " (text(&report["version"])) }
-            @if entities.is_empty() { p { "It has no records." } }
+            @if entities.is_empty() { p { "It has no entities." } }
             @else {
                 div.scroll { table {
                     thead { tr {

@@ -50,7 +50,7 @@ fn preview(planned: &Value, config: &str) -> Markup {
             div.card {
                 input type="hidden" name="seen" value=(fingerprint(config));
                 p { (summary(planned)) }
-                @if planned["delete"] != 0 { p.error { "The file replaces the whole configuration: records that it does not have are deleted." } }
+                @if planned["delete"] != 0 { p.error { "The file replaces the whole configuration: entities that it does not have are deleted." } }
                 button.danger[planned["delete"] != 0] name="apply" value="1" { "Apply" }
             }
             (differences(planned))

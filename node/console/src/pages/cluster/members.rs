@@ -52,7 +52,7 @@ fn row(status: &Value, member: &Value) -> Markup {
             td data-label="Actions" { div.row.tight {
                 @if role == "voter" && !is_leader && answers { (button("lead", "Make leader", None)) }
                 // A cluster of one node would be gone.
-                @if rows(status, "members").len() > 1 { (button("remove", "Remove", Some(format!("Remove {node} for good? It can only join again as a new node.")))) }
+                @if rows(status, "members").len() > 1 { (button("remove", "Remove", Some(format!("Remove {node} permanently? It can only join again as a new node.")))) }
             } }
         }
     }

@@ -12,7 +12,7 @@ type Group = (&'static str, &'static [(&'static str, &'static str)]);
 
 const GROUPS: [Group; 6] = [
     (
-        "Who may send requests",
+        "Authentication and security",
         &[
             ("key-auth", "Clients send an API key."),
             ("basic-auth", "Clients send a user name and a password."),
@@ -30,28 +30,22 @@ const GROUPS: [Group; 6] = [
                 "oidcify",
                 "OpenID Connect, with the settings that Kong's plugin of this name has.",
             ),
-            ("session", "A cookie stands for a login."),
+            ("session", "A cookie keeps clients logged in."),
             ("acl", "Only some groups of consumers may pass."),
             ("ip-restriction", "Only some addresses may pass."),
             ("bot-detection", "Known bots are refused."),
-            ("cors", "Pages of other sites may send requests."),
+            ("cors", "CORS: pages of other origins may send requests."),
             ("standard-webhooks", "Webhooks must have a valid signature."),
-            (
-                "acme",
-                "Certificates come from an authority such as Let's Encrypt.",
-            ),
+            ("acme", "Certificates come from a CA such as Let's Encrypt."),
         ],
     ),
     (
-        "Limits and caching",
+        "Rate limiting and caching",
         &[
-            (
-                "rate-limiting",
-                "So many requests for each second, minute or hour.",
-            ),
+            ("rate-limiting", "Limits requests per second, minute or hour."),
             (
                 "response-ratelimiting",
-                "Limits that the service counts by a header.",
+                "Limits by a cost that the service reports in a header.",
             ),
             ("request-size-limiting", "Large requests are refused."),
             ("proxy-cache", "Responses are stored and sent again."),
@@ -171,7 +165,7 @@ mod tests {
                 .map(|(group, tiles)| (*group, tiles.iter().map(|(name, _)| *name).collect::<Vec<_>>()))
                 .collect::<Vec<_>>(),
             [
-                ("Who may send requests", vec!["key-auth", "cors"]),
+                ("Authentication and security", vec!["key-auth", "cors"]),
                 ("Your own", vec!["mine"])
             ]
         );

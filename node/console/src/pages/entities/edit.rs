@@ -219,7 +219,7 @@ impl RecordForm<'_> {
                 Ok(Reply::Changed(self.kind.address(id) + query))
             }
             Err(refused) if refused.status == StatusCode::PRECONDITION_FAILED => {
-                let text = "Somebody changed this record after you opened it. The form has the new values and your changes; look at them, then save again.";
+                let text = "Somebody changed this entity after you opened it. The form has the new values and your changes; look at them, then save again.";
                 let refused = json!({ "message": text });
                 Ok(self
                     .page(request, Some(&refused), self.revision.as_deref())
