@@ -7,7 +7,7 @@ use troop_schema::{Entity, Registry, page};
 
 const ENTITIES: &str = "# Entities
 
-Generated from the schemas of the program; `GET /schemas/{entity}` returns the same as JSON, and
+Generated from troop's schemas; `GET /schemas/{entity}` returns the same as JSON, and
 [openapi.json](openapi.json) describes every request. A field without \"required\" may be null. Records have a row for
 each of their fields; `[]` stands for the elements of a list.
 ";

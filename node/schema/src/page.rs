@@ -138,8 +138,8 @@ fn attributes(field: &Field) -> Vec<String> {
     attributes.extend(field.auto.map(|auto| generated(auto).to_owned()));
     let on_delete = match field.on_delete {
         OnDelete::Restrict => None,
-        OnDelete::Cascade => Some("deleted together with the record it refers to"),
-        OnDelete::Null => Some("null once the record it refers to is deleted"),
+        OnDelete::Cascade => Some("deleted together with the entity it refers to"),
+        OnDelete::Null => Some("null once the entity it refers to is deleted"),
     };
     attributes.extend(on_delete.map(str::to_owned));
     attributes.extend(field.rules.iter().filter_map(rule));

@@ -187,5 +187,5 @@ impl PluginSchema {
 fn refused_scope(schema: &'static str) -> Field {
     Field::foreign(schema)
         .eq(Value::Null)
-        .describe("Always null: this plugin cannot be bound to such a record.")
+        .describe("Always null: this plugin cannot be bound to such an entity.")
 }

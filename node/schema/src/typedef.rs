@@ -41,7 +41,7 @@ const TTL_MAX_SECONDS: u32 = 100_000_000;
 /// The primary key; random if it is not sent.
 pub fn id() -> Field {
     let id = Field::string().uuid().auto(Auto::Id).never_null();
-    id.describe("Id of the record.")
+    id.describe("Id of the entity.")
 }
 
 /// The id of a record that is not referred to by a foreign key.
@@ -72,7 +72,7 @@ pub fn updated_at_with_fraction() -> Field {
 /// Remaining life of a record that can expire. It is not one of the entity's fields.
 pub(crate) fn ttl() -> Field {
     let ttl = Field::integer().between(0, TTL_MAX_SECONDS);
-    ttl.describe("Time until the record expires, in seconds. Responses show the remaining time. 0 and null mean that the record does not expire.")
+    ttl.describe("Time until the entity expires, in seconds. Responses show the remaining time. 0 and null mean that the entity does not expire.")
 }
 
 /// The consumer of a credential. The credential is deleted with it.
@@ -98,7 +98,7 @@ pub fn utf8_name() -> Field {
 
 pub fn tags() -> Field {
     let tags = Field::set(Field::string().custom(words::tag));
-    tags.describe("Tags by which lists of records can be filtered.")
+    tags.describe("Tags by which lists of entities can be filtered.")
 }
 
 /// A host name or IP address without a port.

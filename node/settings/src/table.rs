@@ -230,9 +230,9 @@ settings! {
         pg_schema: Option<String> = "", kong "pg_schema";
         /// Connects to `pg_host` with TLS if the server supports it.
         pg_ssl: bool = "off", kong "pg_ssl";
-        /// With `pg_ssl`: connects only with TLS and a certificate of an authority that the machine trusts.
+        /// With `pg_ssl`: connects only with TLS and a certificate of a CA that the machine trusts.
         pg_ssl_verify: bool = "off", kong "pg_ssl_verify";
-        /// A node that has not responded for this long is removed from the cluster for good, unless the cluster
+        /// A node that has not responded for this long is removed from the cluster permanently, unless the cluster
         /// would tolerate fewer failures without it. 0 removes none. Must be the same on every node; see [Dead
         /// nodes](../operate/members.md#remove-dead-nodes-automatically).
         dead_node_timeout: DeadNodeTimeout = "0";
@@ -463,7 +463,7 @@ settings! {
         /// Free disk space that writes may not use. A leader with less free space accepts only deletes. With
         /// less than twice as much, a node logs a warning and hands leadership to a node with more space.
         disk_reserve: ByteSize = "256m";
-        /// How many changes of records the history keeps for `troop config history` and `rollback`. At least 1000 are
+        /// How many changes of entities the history keeps for `troop config history` and `rollback`. At least 1000 are
         /// kept. The leader's settings apply, so they should be the same on every node.
         history_max_changes: u64 = "100000";
         /// Largest size of the history, before compression. 0 is no limit.

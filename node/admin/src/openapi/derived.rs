@@ -62,14 +62,14 @@ impl EntityOperation<'_> {
         let response = json_schema::reference(self.entity, SchemaVariant::Response);
         shared::operation(&format!("Create one of {}", self.what()), Work::Writes, &[])
             .with_body(self.new_record(true))
-            .with_response(201, "The new record", Some(response))
+            .with_response(201, "The new entity", Some(response))
             .build()
     }
 
     fn read(&self) -> Value {
         let response = json_schema::reference(self.entity, SchemaVariant::Response);
         shared::operation(&format!("Read one of {}", self.what()), Work::Reads, &[])
-            .with_response(200, "The record", Some(response))
+            .with_response(200, "The entity", Some(response))
             .build()
     }
 
@@ -81,7 +81,7 @@ impl EntityOperation<'_> {
             &["If-Match"],
         )
         .with_body(self.new_record(false))
-        .with_response(200, "The updated or created record", Some(response))
+        .with_response(200, "The updated or created entity", Some(response))
         .build()
     }
 
@@ -93,7 +93,7 @@ impl EntityOperation<'_> {
             &["If-Match"],
         )
         .with_body(json_schema::reference(self.entity, SchemaVariant::Change))
-        .with_response(200, "The updated record", Some(response))
+        .with_response(200, "The updated entity", Some(response))
         .build()
     }
 
@@ -151,7 +151,7 @@ fn of_parent(parent: &Entity, field: &str, child: &Entity, method: &Method) -> V
     match *method {
         Method::GET => shared::operation(&format!("Read {what}"), Work::Reads, &[]).with_response(
             200,
-            "The record",
+            "The entity",
             response,
         ),
         Method::PUT => {
@@ -165,11 +165,11 @@ fn of_parent(parent: &Entity, field: &str, child: &Entity, method: &Method) -> V
                 json_schema::reference(parent, SchemaVariant::New),
                 &in_body,
             ))
-            .with_response(200, "The updated record", response)
+            .with_response(200, "The updated entity", response)
         }
         Method::PATCH => shared::operation(&format!("Change {what}"), Work::Writes, &["If-Match"])
             .with_body(json_schema::reference(parent, SchemaVariant::Change))
-            .with_response(200, "The updated record", response),
+            .with_response(200, "The updated entity", response),
         _ => shared::operation(
             &format!("Never allowed: {what} is deleted by its own path"),
             Work::Deletes,

@@ -18,12 +18,12 @@ const WITH_BODY: [u16; 2] = [413, 415];
 
 const ERRORS: [(u16, &str); 15] = [
     (400, "The request is invalid; the message names the fields"),
-    (404, "No such path, record or relation"),
+    (404, "No such path, entity or relation"),
     (405, "The path does not support this method"),
     (408, "The body did not arrive in time"),
-    (409, "Another record has a value that must be unique"),
+    (409, "Another entity has a value that must be unique"),
     (410, "The requested events are compacted"),
-    (412, "The record is not at the revision that `If-Match` names"),
+    (412, "The entity is not at the revision that `If-Match` names"),
     (413, "The body or the resulting change is too large"),
     (415, "The content type is not supported"),
     (422, "The `Idempotency-Key` was used for another request"),
@@ -189,7 +189,7 @@ pub(super) fn schemas() -> Record {
                     "message": text,
                     "code": { "type": "integer", "description": "Kong's error code" },
                     "name": { "type": "string", "description": "Kong's name of the error code" },
-                    "fields": { "type": "object", "description": "Errors by field; `@entity` for the whole record" },
+                    "fields": { "type": "object", "description": "Errors by field; `@entity` for the whole entity" },
                     "options": { "type": "object", "description": "Errors by query argument" },
                 },
                 "required": ["message"],
@@ -224,7 +224,7 @@ pub(super) fn parameters() -> Record {
         (
             "query",
             "tags",
-            "Only records with all tags of `a,b`, or any of `a/b`; at most five tags",
+            "Only entities with all tags of `a,b`, or any of `a/b`; at most five tags",
             json!({ "type": "string", "minLength": 1 }),
         ),
         (
@@ -278,7 +278,7 @@ pub(super) fn parameters() -> Record {
         (
             "header",
             "If-Match",
-            "Only if the record is still at this `ETag`",
+            "Only if the entity is still at this `ETag`",
             json!({ "type": "string" }),
         ),
     ];

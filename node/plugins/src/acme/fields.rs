@@ -33,7 +33,7 @@ fn fields() -> Vec<(&'static str, Field)> {
     vec![
         (
             "account_email",
-            secret("Address of the account at the authority, for warnings.")
+            secret("Address of the account at the CA, for warnings.")
                 .required()
                 .matches(r"[A-Za-z0-9]*[[:punct:]]*@+[A-Za-z0-9]*\.?[A-Za-z0-9]*"),
         ),
@@ -50,17 +50,17 @@ fn fields() -> Vec<(&'static str, Field)> {
             "api_uri",
             typedef::url()
                 .default("https://acme-v02.api.letsencrypt.org/directory")
-                .describe("Directory of the authority."),
+                .describe("Directory of the CA."),
         ),
         (
             "tos_accepted",
             Field::boolean()
                 .default(false)
-                .describe("Whether you accept the authority's terms of service."),
+                .describe("Whether you accept the CA's terms of service."),
         ),
         (
             "eab_kid",
-            secret("Id of an account that the authority already knows; null for none."),
+            secret("Id of an account that the CA already knows; null for none."),
         ),
         ("eab_hmac_key", secret("Its key, in Base64.")),
         (
@@ -111,7 +111,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ("storage_config", storage_config()),
         (
             "preferred_chain",
-            Field::string().describe("Has no effect: the authority chooses the chain."),
+            Field::string().describe("Has no effect: the CA chooses the chain."),
         ),
         (
             "enable_ipv4_common_name",

@@ -21,7 +21,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .required()
                     .custom(certificates)
-                    .describe("Certificate of the authority, in PEM."),
+                    .describe("Certificate of the CA, in PEM."),
             ),
             (
                 "cert_digest",

@@ -45,7 +45,7 @@ pub(crate) fn table() -> Entity {
             (
                 "snis",
                 Field::array(typedef::wildcard_host())
-                    .describe("Host names for which the certificate is presented. Each is a record of `snis`."),
+                    .describe("Host names for which the certificate is presented. Each is an entity of `snis`."),
             ),
         ],
     )

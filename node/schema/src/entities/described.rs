@@ -62,7 +62,7 @@ fn tags() -> Entity {
                 "entity_name",
                 Field::string()
                     .required()
-                    .describe("Schema of the record that has the tag, such as `services`."),
+                    .describe("Schema of the entity that has the tag, such as `services`."),
             ),
             (
                 "entity_id",
@@ -70,7 +70,7 @@ fn tags() -> Entity {
                     .uuid()
                     .auto(Auto::Id)
                     .required()
-                    .describe("Id of the record that has the tag."),
+                    .describe("Id of the entity that has the tag."),
             ),
         ],
     )

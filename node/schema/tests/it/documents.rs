@@ -16,7 +16,7 @@ fn field(document: &Value, name: &str) -> Value {
 fn a_document_describes_each_field_in_order() {
     let registry = registry();
     let document = registry.document(registry.entity("services").unwrap());
-    assert_eq!(document["fields"][0]["id"]["description"], "Id of the record.");
+    assert_eq!(document["fields"][0]["id"]["description"], "Id of the entity.");
     assert_eq!(
         field(&document, "port"),
         json!({"type": "integer", "required": true, "default": 80, "between": [0, 65535]})

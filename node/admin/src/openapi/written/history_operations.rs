@@ -14,7 +14,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/history",
         Method::DELETE,
-        "Removes older revisions for good",
+        "Removes older revisions permanently",
         200,
         ResponseDoc::Object,
     ),

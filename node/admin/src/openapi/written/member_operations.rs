@@ -14,7 +14,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/certificates",
         Method::GET,
-        "Certificates of the nodes and their authority",
+        "Certificates of the nodes and their CA",
         200,
         ResponseDoc::Object,
     ),

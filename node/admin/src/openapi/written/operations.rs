@@ -23,7 +23,7 @@ macro_rules! target {
 }
 
 /// Kong has these endpoints and refuses the requests.
-const TAGS: &str = "Refused: tags are written with their records";
+const TAGS: &str = "Refused: tags are written with their entities";
 
 pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
@@ -93,14 +93,14 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/tags",
         Method::GET,
-        "All tags with their records",
+        "All tags with their entities",
         200,
         ResponseDoc::Page,
     ),
     (
         "/tags/{tags}",
         Method::GET,
-        "The records with this tag",
+        "The entities with this tag",
         200,
         ResponseDoc::Page,
     ),
@@ -153,7 +153,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/schemas/{name}/validate",
         Method::POST,
-        "Validate a record without storing it",
+        "Validate an entity without storing it",
         200,
         ResponseDoc::Message,
     ),
@@ -293,7 +293,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/records",
         Method::GET,
-        "All records as they are stored, at one revision",
+        "All entities as they are stored, at one revision",
         200,
         ResponseDoc::Text("application/x-ndjson"),
     ),
@@ -307,7 +307,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/changes/{id}",
         Method::POST,
-        "Add records to a change set",
+        "Add entities to a change set",
         200,
         ResponseDoc::Object,
     ),
@@ -370,7 +370,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/search",
         Method::GET,
-        "Records, or only those of `entity`, with all words of `q` in their names, hosts, paths, tags or ids",
+        "Entities, or only those of `entity`, with all words of `q` in their names, hosts, paths, tags or ids",
         200,
         ResponseDoc::Object,
     ),
