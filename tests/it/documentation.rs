@@ -1,27 +1,35 @@
 //! The examples of the manual, run as they stand on the page.
 //!
 //! The `sh` blocks of a page are one shell session; a `text`, `json` or `http` block behind one is its
-//! expected output. Only the ports differ from the page, so that pages can be tested side by side.
+//! expected output. A page gets an empty directory and `troop` on the `PATH`, but no node and no other server. Only
+//! the ports differ from the page, so that pages can be tested side by side.
 
+mod links;
+mod markdown;
+
+use markdown::{Block, blocks, pages, read};
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
     fs,
-    os::unix::fs::symlink,
-    path::{Path, PathBuf},
+    os::unix::{ffi::OsStrExt, fs::symlink},
+    path::Path,
     process::Command,
     time::Duration,
 };
-use troop_tests::{deadline::wait_for_time_left, origin::Origin, permits::ProcessPermits, ports, program};
+use troop_tests::{
+    deadline::{DEADLINE, try_within, wait_for_time_left},
+    permits::ProcessPermits,
+    ports, program,
+};
 
 /// A page with three nodes takes 10 s on a quiet machine.
 const TIMEOUT: Duration = Duration::from_secs(480);
 /// Limits of the pages, with the seconds after which their counters begin anew.
-const PERIODS: [(&str, u64); 3] = [(".minute=", 60), (".hour=", 3_600), (".day=", 86_400)];
-/// The program's default ports.
+const PERIODS: [(&str, u64); 3] = [(".hour=", 3_600), ("{hour:", 3_600), (".day=", 86_400)];
+/// troop's default ports.
 const DEFAULT_PORTS: [u16; 5] = [8000, 8443, 8001, 8007, 7443];
-/// Where the pages say that an HTTP server listens.
-const BACKEND_PORT: u16 = 9000;
 /// Settings that hold the default ports.
 const LISTENERS: [(&str, &str); 4] = [
     ("proxy_listen", "0.0.0.0:8000, 0.0.0.0:8443 ssl http2"),
@@ -29,9 +37,6 @@ const LISTENERS: [(&str, &str); 4] = [
     ("status_listen", "127.0.0.1:8007"),
     ("peer_listen", "127.0.0.1:7443"),
 ];
-/// Starts the node that a page takes for granted, and waits for it.
-const START_NODE: &str =
-    "troop start >node.log 2>&1 &\nuntil troop health >/dev/null 2>&1; do sleep 0.1; done\n";
 
 macro_rules! pages {
     ($($name:ident: $path:literal,)*) => {
@@ -43,9 +48,9 @@ macro_rules! pages {
         #[test]
         fn every_page_with_commands_is_tested() {
             let tested = [$($path),*];
-            let missing: Vec<_> = pages_with_commands()
+            let missing: Vec<_> = pages()
                 .into_iter()
-                .filter(|page| !tested.contains(&page.as_str()))
+                .filter(|page| has_commands(page) && !tested.contains(&page.as_str()))
                 .collect();
             assert!(missing.is_empty(), "add these to `pages!`: {missing:?}");
         }
@@ -54,87 +59,65 @@ macro_rules! pages {
 
 pages! {
     the_readme_works: "README.md",
-    the_introduction_works: "docs/src/introduction.md",
-    the_quick_start_works: "docs/src/start/quick-start.md",
-    the_page_on_the_console_works: "docs/src/guides/console.md",
-    the_page_on_clusters_works: "docs/src/operate/cluster.md",
-    the_page_on_edges_works: "docs/src/operate/edges.md",
-    the_page_on_backups_works: "docs/src/operate/backups.md",
-    the_page_on_encryption_works: "docs/src/operate/encryption.md",
-    the_page_on_members_works: "docs/src/operate/members.md",
-    the_page_on_failures_works: "docs/src/operate/troubleshooting.md",
-    the_page_on_the_admin_api_works: "docs/src/guides/admin-api.md",
-    the_page_on_access_works: "docs/src/operate/rbac.md",
-    the_page_on_safe_writes_works: "docs/src/guides/safe-writes.md",
-    the_page_on_routing_works: "docs/src/guides/routing.md",
-    the_page_on_balancing_works: "docs/src/guides/load-balancing.md",
-    the_page_on_listeners_works: "docs/src/operate/listeners.md",
-    the_page_on_tls_works: "docs/src/guides/tls.md",
-    the_page_on_limits_works: "docs/src/reference/limits.md",
-    the_page_on_streams_works: "docs/src/guides/streams.md",
-    the_page_on_history_works: "docs/src/guides/history.md",
-    the_page_on_files_works: "docs/src/guides/declarative.md",
-    the_page_on_moving_works: "docs/src/kong/migrate.md",
-    the_page_on_differences_works: "docs/src/kong/differences.md",
-    the_page_on_plugins_works: "docs/src/concepts/plugins.md",
-    the_page_on_integrations_works: "docs/src/guides/serverless.md",
-    the_page_on_ai_plugins_works: "docs/src/guides/ai.md",
-    the_page_on_openid_connect_works: "docs/src/guides/openid-connect.md",
-    the_page_on_lua_plugins_works: "docs/src/guides/lua-plugins.md",
-    the_page_on_observing_works: "docs/src/operate/logs.md",
+    start_quick_start_works: "docs/src/start/quick-start.md",
+    concepts_entities_works: "docs/src/concepts/entities.md",
+    concepts_plugins_works: "docs/src/concepts/plugins.md",
+    concepts_revisions_works: "docs/src/concepts/revisions.md",
+    guides_access_control_works: "docs/src/guides/access-control.md",
+    guides_acme_works: "docs/src/guides/acme.md",
+    guides_admin_api_works: "docs/src/guides/admin-api.md",
+    guides_ai_works: "docs/src/guides/ai.md",
+    guides_authentication_works: "docs/src/guides/authentication.md",
+    guides_caching_works: "docs/src/guides/caching.md",
+    guides_db_less_works: "docs/src/guides/db-less.md",
+    guides_declarative_works: "docs/src/guides/declarative.md",
+    guides_error_pages_works: "docs/src/guides/error-pages.md",
+    guides_expressions_works: "docs/src/guides/expressions.md",
+    guides_grpc_works: "docs/src/guides/grpc.md",
+    guides_health_checks_works: "docs/src/guides/health-checks.md",
+    guides_history_works: "docs/src/guides/history.md",
+    guides_load_balancing_works: "docs/src/guides/load-balancing.md",
+    guides_log_plugins_works: "docs/src/guides/log-plugins.md",
+    guides_lua_entities_works: "docs/src/guides/lua-entities.md",
+    guides_lua_plugins_works: "docs/src/guides/lua-plugins.md",
+    guides_lua_scripts_works: "docs/src/guides/lua-scripts.md",
+    guides_openid_connect_works: "docs/src/guides/openid-connect.md",
+    guides_rate_limiting_works: "docs/src/guides/rate-limiting.md",
+    guides_request_errors_works: "docs/src/guides/request-errors.md",
+    guides_routing_works: "docs/src/guides/routing.md",
+    guides_safe_writes_works: "docs/src/guides/safe-writes.md",
+    guides_secrets_works: "docs/src/guides/secrets.md",
+    guides_serverless_works: "docs/src/guides/serverless.md",
+    guides_streams_works: "docs/src/guides/streams.md",
+    guides_tls_works: "docs/src/guides/tls.md",
+    guides_transformations_works: "docs/src/guides/transformations.md",
+    operate_admin_security_works: "docs/src/operate/admin-security.md",
+    operate_audit_log_works: "docs/src/operate/audit-log.md",
+    operate_backups_works: "docs/src/operate/backups.md",
+    operate_cluster_works: "docs/src/operate/cluster.md",
+    operate_edges_works: "docs/src/operate/edges.md",
+    operate_encryption_works: "docs/src/operate/encryption.md",
+    operate_listeners_works: "docs/src/operate/listeners.md",
+    operate_load_balancer_works: "docs/src/operate/load-balancer.md",
+    operate_logs_works: "docs/src/operate/logs.md",
+    operate_members_works: "docs/src/operate/members.md",
+    operate_metrics_works: "docs/src/operate/metrics.md",
+    operate_node_certificates_works: "docs/src/operate/node-certificates.md",
+    operate_rbac_works: "docs/src/operate/rbac.md",
+    operate_restart_works: "docs/src/operate/restart.md",
+    operate_restore_works: "docs/src/operate/restore.md",
+    operate_status_works: "docs/src/operate/status.md",
+    operate_tracing_works: "docs/src/operate/tracing.md",
+    operate_upgrade_works: "docs/src/operate/upgrade.md",
+    kong_migrate_works: "docs/src/kong/migrate.md",
+    kong_plugins_works: "docs/src/kong/plugins.md",
+    kong_settings_works: "docs/src/kong/settings.md",
+    reference_http_works: "docs/src/reference/http.md",
+    reference_limits_works: "docs/src/reference/limits.md",
 }
 
-/// A fenced block of a page.
-struct Block {
-    language: String,
-    text: String,
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-fn blocks(page: &str) -> Vec<Block> {
-    let mut blocks = Vec::new();
-    let mut open: Option<Block> = None;
-    for line in page.lines() {
-        match (&mut open, line.trim_start().strip_prefix("```")) {
-            (None, Some(language)) => {
-                open = Some(Block {
-                    language: language.trim().to_owned(),
-                    text: String::new(),
-                });
-            }
-            (Some(_), Some(_)) => blocks.extend(open.take()),
-            (Some(block), None) => {
-                block.text.push_str(line);
-                block.text.push('\n');
-            }
-            (None, None) => {}
-        }
-    }
-    assert!(open.is_none(), "a block without an end");
-    blocks
-}
-
-/// Pages of the manual that hold a block for the shell.
-fn pages_with_commands() -> Vec<String> {
-    let mut pages = vec!["README.md".to_owned()];
-    for entry in fs::read_dir(root().join("docs/src")).expect("the manual is there") {
-        let name = entry.expect("a directory can be read").file_name();
-        let name = name.to_str().expect("pages have plain names");
-        if Path::new(name)
-            .extension()
-            .is_some_and(|extension| extension == "md")
-        {
-            pages.push(format!("docs/src/{name}"));
-        }
-    }
-    let has_commands = |page: &String| {
-        let text = fs::read_to_string(root().join(page)).expect("a page can be read");
-        blocks(&text).iter().any(|block| block.language == "sh")
-    };
-    pages.into_iter().filter(has_commands).collect()
+fn has_commands(page: &str) -> bool {
+    blocks(&read(page)).iter().any(|block| block.language == "sh")
 }
 
 /// The name in the first line of a configuration file's block: `# kong.yaml`.
@@ -148,10 +131,8 @@ fn file_name(block: &Block) -> Option<&str> {
 struct Ports(BTreeMap<u16, u16>);
 
 impl Ports {
-    fn new(backend: u16) -> Self {
-        let mut ports: BTreeMap<u16, u16> = DEFAULT_PORTS.map(|port| (port, ports::free().port())).into();
-        ports.insert(BACKEND_PORT, backend);
-        Ports(ports)
+    fn new() -> Self {
+        Ports(DEFAULT_PORTS.map(|port| (port, ports::free().port())).into())
     }
 
     /// Gives a free port to each number behind a colon.
@@ -186,22 +167,60 @@ impl Ports {
     }
 }
 
+/// Kills what a page has left running, also if its test fails.
+///
+/// A detached node is neither a child of the shell nor in its process group. It does inherit the shell's `HOME`,
+/// which is a temporary directory of this test alone.
+struct Leftovers<'a> {
+    home: &'a Path,
+}
+
+impl Leftovers<'_> {
+    fn processes(&self) -> Vec<Pid> {
+        let variable = [b"HOME=", self.home.as_os_str().as_bytes()].concat();
+        let of_this_page = |process: fs::DirEntry| {
+            let pid = Pid::from_raw(process.file_name().to_str()?.parse().ok()?)?;
+            let environment = fs::read(process.path().join("environ")).ok()?;
+            let mut variables = environment.split(|byte| *byte == 0);
+            variables.any(|found| found == variable).then_some(pid)
+        };
+        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+        processes.filter_map(of_this_page).collect()
+    }
+}
+
+impl Drop for Leftovers<'_> {
+    fn drop(&mut self) {
+        let ended = try_within(DEADLINE, || {
+            let running = self.processes();
+            for pid in &running {
+                // It may have ended since the list was read.
+                let _ = kill_process(*pid, Signal::KILL);
+            }
+            if running.is_empty() { Ok(()) } else { Err(running) }
+        });
+        assert!(
+            ended.is_ok() || std::thread::panicking(),
+            "still running: {ended:?}"
+        );
+    }
+}
+
 fn run_page(page: &str) {
-    let text = fs::read_to_string(root().join(page)).expect("the page is there");
+    let text = read(page);
     let blocks = blocks(&text);
     let nodes = blocks
         .iter()
         .filter(|block| block.language == "sh")
         .map(|block| block.text.matches("troop start").count())
         .sum::<usize>();
-    let _permits = ProcessPermits::take(nodes.max(1));
+    let _permits = ProcessPermits::take(nodes);
     for (limit, seconds) in PERIODS {
         if text.contains(limit) {
             wait_for_time_left(Duration::from_secs(seconds));
         }
     }
-    let backend = Origin::start("backend");
-    let mut ports = Ports::new(backend.address().port());
+    let mut ports = Ports::new();
     for block in &blocks {
         ports.learn(&block.text);
     }
@@ -213,10 +232,7 @@ fn run_page(page: &str) {
     }
     symlink(program::program(), bin.join("troop")).expect("a link can be made");
 
-    let mut script = String::from("trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n");
-    if nodes == 0 {
-        script.push_str(START_NODE);
-    }
+    let mut script = String::new();
     for (number, block) in blocks.iter().enumerate() {
         let text = ports.replace(&block.text);
         if block.language == "sh" {
@@ -257,6 +273,7 @@ fn run_page(page: &str) {
             command.env(format!("TROOP_{}", name.to_uppercase()), ports.replace(value));
         }
     }
+    let _leftovers = Leftovers { home: &work };
     let finished = program::finish_within(command, TIMEOUT);
     let output_of = |number: usize| fs::read_to_string(outputs.join(number.to_string())).unwrap_or_default();
     let last = (0..blocks.len())
@@ -268,7 +285,7 @@ fn run_page(page: &str) {
         last.map_or("(none)", |last| &blocks[last].text),
         last.map(output_of).unwrap_or_default(),
         finished.stderr,
-        fs::read_to_string(work.join("node.log")).unwrap_or_default(),
+        fs::read_to_string(work.join("troop-data/troop.log")).unwrap_or_default(),
     );
     for (number, pair) in blocks.windows(2).enumerate() {
         let [command, expected] = pair else { continue };
@@ -295,11 +312,51 @@ fn check_output(page: &str, expected: &str, output: &str) {
 }
 
 #[test]
+fn no_example_serves_a_directory_or_polls() {
+    // A file server would publish the data directory beside it, with the Admin token.
+    const FILE_SERVERS: [&str; 4] = ["http.server", "SimpleHTTPServer", "http-server", "php -S"];
+    for page in pages() {
+        let text = read(&page);
+        for server in FILE_SERVERS {
+            assert!(!text.contains(server), "{page} mentions `{server}`");
+        }
+        for block in blocks(&text)
+            .iter()
+            .filter(|block| block.language.starts_with("sh"))
+        {
+            let polls = block.text.split_whitespace().any(|word| word == "sleep");
+            assert!(!polls, "{page} sleeps:\n{}", block.text);
+        }
+    }
+}
+
+#[test]
+fn a_detached_node_ends_with_its_page() {
+    let _permits = ProcessPermits::take(1);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let ports = Ports::new();
+    let mut start = program::command();
+    start
+        .args(["start", "--detach"])
+        .current_dir(home.path())
+        .env("HOME", home.path());
+    for (name, value) in LISTENERS {
+        start.env(format!("TROOP_{}", name.to_uppercase()), ports.replace(value));
+    }
+    let leftovers = Leftovers { home: home.path() };
+    program::finish(start).expecting(0);
+    let admin = ports.replace("127.0.0.1:8001");
+    program::run(&["health", "--admin", &admin]).expecting(0);
+    drop(leftovers);
+    program::run(&["health", "--admin", &admin]).expecting(3);
+}
+
+#[test]
 fn ports_are_replaced_and_other_numbers_stay() {
     let ports = Ports(BTreeMap::from([(8000, 1), (9000, 2)]));
-    let text = "curl localhost:8000/a8000 -d 1.8000 http.server 9000 18000";
+    let text = "curl localhost:8000/a8000 -d 1.8000 nc -l 9000 18000";
     assert_eq!(
         ports.replace(text),
-        "curl localhost:1/a8000 -d 1.8000 http.server 2 18000"
+        "curl localhost:1/a8000 -d 1.8000 nc -l 2 18000"
     );
 }

@@ -1,0 +1,63 @@
+//! Every relative link of the documentation leads to a file and a heading, and every page is in the book.
+
+use super::markdown::{BOOK, anchors, link_targets, pages, read, root};
+use std::path::Path;
+
+#[test]
+fn every_relative_link_and_anchor_resolves() {
+    let mut broken = Vec::new();
+    for page in pages() {
+        for target in link_targets(&read(&page)) {
+            if let Err(reason) = resolve(&page, &target) {
+                broken.push(format!("{page}: {target}: {reason}"));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn every_page_is_in_the_summary() {
+    let listed = link_targets(&read(&format!("{BOOK}/SUMMARY.md")));
+    let pages = pages();
+    let missing: Vec<_> = pages
+        .iter()
+        .filter_map(|page| page.strip_prefix(BOOK)?.strip_prefix('/'))
+        .filter(|page| *page != "SUMMARY.md" && !listed.iter().any(|target| target == page))
+        .collect();
+    assert!(missing.is_empty(), "add these to SUMMARY.md: {missing:?}");
+}
+
+#[test]
+fn a_missing_file_or_heading_and_a_link_out_of_the_book_are_reported() {
+    let page = "docs/src/start/install.md";
+    assert_eq!(resolve(page, "../introduction.md#introduction"), Ok(()));
+    assert_eq!(resolve(page, "#install"), Ok(()));
+    assert_eq!(resolve(page, "introduction.md"), Err("no such file"));
+    assert_eq!(resolve(page, "#introduction"), Err("no such heading"));
+    assert_eq!(resolve(page, "../../../README.md"), Err("outside of the book"));
+}
+
+fn resolve(page: &str, target: &str) -> Result<(), &'static str> {
+    // An empty target is a group in SUMMARY.md.
+    if target.is_empty() || target.contains("://") {
+        return Ok(());
+    }
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let linked = if file.is_empty() {
+        page.to_owned()
+    } else {
+        Path::new(page).with_file_name(file).display().to_string()
+    };
+    let path = root().join(&linked).canonicalize().or(Err("no such file"))?;
+    // mdBook copies only its sources, so such a link would work in the repository and not on the website.
+    let book = root().join(BOOK).canonicalize().expect("the book is there");
+    if page.starts_with(BOOK) && !path.starts_with(book) {
+        return Err("outside of the book");
+    }
+    if anchor.is_empty() || anchors(&read(&linked)).iter().any(|found| found == anchor) {
+        Ok(())
+    } else {
+        Err("no such heading")
+    }
+}
