@@ -291,13 +291,15 @@ async fn a_call_does_not_get_the_body_of_the_next_request() {
     harness.route("/call", Some(service), json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     let head = "POST /call HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n";
-    for _ in 0..2 {
-        client.send(format!("{head}hello").as_bytes()).await;
-        // Apart, so that the gateway reads them apart.
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        client.send(b"again").await;
-        assert_eq!(client.read_response().await.status, 200);
-    }
+    // After this call, both sides have agreed on the small window. It has no body: for data that h2 reads before the
+    // window shrinks, it never sends the WINDOW_UPDATE that the rest waits for.
+    client.send(b"GET /call HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    assert_eq!(client.read_response().await.status, 200);
+    client.send(format!("{head}hello").as_bytes()).await;
+    // The gateway must read the halves apart.
+    until("the second call", async || server.calls.load(SeqCst) == 2).await;
+    client.send(b"again").await;
+    assert_eq!(client.read_response().await.status, 200);
     client.send(head.as_bytes()).await;
     until("the third call", async || server.calls.load(SeqCst) == 3).await;
     for byte in b"other body" {
