@@ -59,6 +59,7 @@ mod printed_text;
 mod proxying;
 mod recovery;
 mod recovery_guide;
+mod releases;
 mod replaced_trust;
 mod rolling_restart;
 mod router_flavors;

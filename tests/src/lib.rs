@@ -2,6 +2,7 @@
 //!
 //! * [`node`], [`cluster`], [`program`]: processes under test
 //! * [`admin`], [`wire`], [`load`], [`browser`], [`curl`]: clients
+//! * [`release`]: what earlier releases offered and stored
 //! * [`origin`], [`http_server`], [`tls_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`]: servers that
 //!   nodes talk to
 //! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`tls_files`]: waiting, work in other threads,
@@ -30,6 +31,7 @@ pub mod postgres;
 pub mod program;
 pub mod redis;
 pub mod relay;
+pub mod release;
 pub mod response;
 pub mod s3;
 pub mod tls_files;

@@ -1,0 +1,25 @@
+//! Records a release in `tests/released/COMMIT/`, so that later versions are tested against it.
+//!
+//! `cargo run -p troop-tests --example record_release -- COMMIT BINARY SOURCE_TREE`
+
+use std::{env, fs};
+use troop_tests::release::{self, data, interface};
+
+fn main() {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let [commit, binary, root] = &arguments[..] else {
+        panic!("usage: record_release COMMIT BINARY SOURCE_TREE");
+    };
+    let [binary, root] = [binary, root].map(|path| fs::canonicalize(path).expect("the path exists"));
+    let folder = release::folder(commit);
+    fs::create_dir_all(&folder).expect("a directory");
+
+    let interface = interface::of(&binary, &root);
+    let text: String = interface.iter().flat_map(|line| [line, "\n"]).collect();
+    fs::write(folder.join("interface.txt"), text).expect("a file");
+
+    data::record(&binary, &[], &folder, "plain");
+    if interface.contains("setting encryption_key") {
+        data::record(&binary, &[data::ENCRYPTION_KEY], &folder, "encrypted");
+    }
+}

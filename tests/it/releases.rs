@@ -1,0 +1,89 @@
+//! The two promises to users of earlier releases: what a release offered is still there, and what it stored opens whole.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+use troop_tests::{
+    node::Node,
+    permits::ProcessPermits,
+    program,
+    release::{self, data, interface},
+};
+
+/// The second release renamed these fields. With both names, its own struct literals would not compile.
+const FIELDS_RENAMED_BY_176282F: [&str; 9] = [
+    "Exchange::facts",
+    "LogRecord::journey",
+    "LogRecord::peer_target",
+    "LogRecord::tries",
+    "Misconfigured::problem",
+    "SessionRecord::tries",
+    "Setup::backstage",
+    "Timing::peer_ms",
+    "Try::peer",
+];
+
+#[test]
+fn everything_that_a_release_offered_is_still_there() {
+    let mut current = interface::of(program::program(), &release::source_root());
+    current.extend(FIELDS_RENAMED_BY_176282F.map(|field| format!("plugin-api {field}")));
+    let mut gone = Vec::new();
+    for folder in release::folders() {
+        let recorded = fs::read_to_string(folder.join("interface.txt")).expect("a recorded interface");
+        assert!(recorded.contains("command troop start\n"), "{folder:?}");
+        let lines = recorded.lines().filter(|line| !current.contains(*line));
+        gone.extend(lines.map(|line| format!("{}: {line}", folder.file_name().expect("a name").display())));
+    }
+    assert!(gone.is_empty(), "bring these back:\n{}", gone.join("\n"));
+}
+
+#[test]
+fn the_data_directory_of_every_release_opens_whole() {
+    let _permits = ProcessPermits::take(1);
+    for (archive, contents) in recorded(".tar.gz") {
+        let mut node = node_for(&archive);
+        data::unpack(&archive, &node);
+        // What the first start has migrated must open again.
+        for _ in 0..2 {
+            node.kill();
+            node.start();
+            node.wait_healthy();
+        }
+        data::check(&node, &contents);
+    }
+}
+
+#[test]
+fn the_snapshot_of_every_release_is_restored_whole() {
+    let _permits = ProcessPermits::take(1);
+    for (snapshot, contents) in recorded(".snapshot") {
+        let mut node = node_for(&snapshot);
+        let path = snapshot.to_str().expect("text");
+        node.run_with_settings("snapshot restore", &[path]).expecting(0);
+        node.start();
+        node.wait_healthy();
+        data::check(&node, &contents);
+    }
+}
+
+/// The files of all releases with this ending, each with the file that lists its contents.
+fn recorded(ending: &str) -> Vec<(PathBuf, PathBuf)> {
+    let files = release::folders()
+        .into_iter()
+        .flat_map(|folder| release::files_in(&folder));
+    let found: Vec<_> = files
+        .filter_map(|path| {
+            let contents = format!("{}.json", path.to_str()?.strip_suffix(ending)?);
+            Some((path, PathBuf::from(contents)))
+        })
+        .collect();
+    assert!(!found.is_empty(), "no {ending} is recorded");
+    found
+}
+
+fn node_for(file: &Path) -> Node {
+    let name = file.file_name().expect("a name").to_string_lossy();
+    let key = name.starts_with("encrypted").then_some(data::ENCRYPTION_KEY);
+    Node::new("released", key.as_slice())
+}

@@ -1,0 +1,51 @@
+//! What earlier releases offered and stored, as recorded in `tests/released/COMMIT/`.
+//!
+//! `interface.txt` has one line for each thing that programs may rely on ([`interface`]). Each `NAME.tar.gz` is a data
+//! directory that the release wrote, `NAME.snapshot` its snapshot, and `NAME.json` what both hold ([`data`]). These
+//! files never change; `examples/record_release.rs` writes those of a new release.
+
+pub mod data;
+pub mod interface;
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+/// The root of this source tree.
+pub fn source_root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// The folder of a release, which is named by its commit.
+pub fn folder(commit: &str) -> PathBuf {
+    source_root().join("tests/released").join(commit)
+}
+
+/// The folders of all releases.
+pub fn folders() -> Vec<PathBuf> {
+    let folders = files_in(&folder(""));
+    assert!(!folders.is_empty(), "no release is recorded");
+    folders
+}
+
+/// The entries of a directory, sorted.
+pub fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    paths.sort();
+    paths
+}
+
+/// The binary of a release, in the directory that `TROOP_RELEASES` names. `./ci test` builds them.
+pub fn binary(commit: &str) -> PathBuf {
+    let usual = || Path::new(&env::var_os("HOME").unwrap_or_default()).join(".cache/troop/releases");
+    let directory = env::var_os("TROOP_RELEASES").map_or_else(usual, PathBuf::from);
+    let path = directory.join(format!("troop-{commit}"));
+    fs::canonicalize(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}; `./ci test` builds it", path.display()))
+}
+
+pub(crate) fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}

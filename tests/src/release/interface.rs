@@ -1,0 +1,291 @@
+//! Lists what a version offers, one line each: `flag node list --admin`, `endpoint GET /status`.
+//!
+//! The binary is asked wherever it can answer. Lua functions and rare metrics come from the generated reference pages,
+//! and the items of `plugin-api` from its source, by name only.
+
+use super::{files_in, read};
+use crate::{
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    origin::Origin,
+    permits::ProcessPermits,
+    program,
+    wire::{self, Request},
+};
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, path::Path};
+
+pub type Interface = BTreeSet<String>;
+
+/// Endpoints whose responses are no entities, so that no schema names their fields.
+const DOCUMENTS: [&str; 6] = [
+    "/",
+    "/status",
+    "/troop/status",
+    "/troop/nodes",
+    "/troop/health",
+    "/troop/digest",
+];
+
+/// The interface of a binary that was built from the source tree at `root`.
+pub fn of(binary: &Path, root: &Path) -> Interface {
+    let mut lines = Interface::new();
+    add_command(binary, &[], &mut lines);
+    add_settings(binary, &mut lines);
+    add_endpoints(root, &mut lines);
+    add_documented_metrics(root, &mut lines);
+    add_lua(root, &mut lines);
+    add_plugin_api(root, &mut lines);
+
+    let _permits = ProcessPermits::take(1);
+    let mut node = Node::new("interface", &[]);
+    node.set_program(Some(binary.to_owned()));
+    node.start();
+    node.wait_healthy();
+    add_schemas(&node, root, &mut lines);
+    for path in DOCUMENTS {
+        let document = node.admin().get(path).expecting(200).json();
+        add_members(&format!("response {path} "), &document, &mut lines);
+    }
+    add_exported_metrics(&node, &mut lines);
+    lines
+}
+
+fn output_of(binary: &Path, arguments: &[&str]) -> program::Finished {
+    let mut command = program::command_of(binary);
+    command.args(arguments);
+    program::finish(command).expecting(0)
+}
+
+/// A command with its flags and subcommands, as its help lists them.
+fn add_command(binary: &Path, words: &[&str], lines: &mut Interface) {
+    let help = output_of(binary, &[words, &["--help"]].concat()).stdout;
+    let name = [&["troop"], words].concat().join(" ");
+    lines.insert(format!("command {name}"));
+    let mut section = "";
+    for line in help.lines() {
+        let text = line.trim_start();
+        let indent = line.len() - text.len();
+        match indent {
+            0 if !text.is_empty() => section = text,
+            2 if section == "Commands:" => {
+                let word = text.split(' ').next().expect("a first word");
+                if word != "help" {
+                    add_command(binary, &[words, &[word]].concat(), lines);
+                }
+            }
+            2 | 6 if text.starts_with('-') => {
+                let flags = text.split([' ', ',']).filter(|word| !word.is_empty());
+                let flags = flags.take_while(|word| word.starts_with('-'));
+                lines.extend(flags.map(|flag| format!("flag {name} {}", flag.trim_end_matches('.'))));
+            }
+            _ => {}
+        }
+        if let Some((variable, _)) = text
+            .split_once("[env: ")
+            .and_then(|(_, rest)| rest.split_once('='))
+        {
+            lines.insert(format!("variable {name} {variable}"));
+        }
+    }
+}
+
+fn add_settings(binary: &Path, lines: &mut Interface) {
+    let document = output_of(binary, &["settings", "--output", "json"]).json();
+    for setting in document["settings"].as_array().expect("a list of settings") {
+        lines.insert(format!("setting {}", setting["name"].as_str().expect("a name")));
+    }
+}
+
+fn add_endpoints(root: &Path, lines: &mut Interface) {
+    let document = read(&root.join("docs/src/reference/openapi.json"));
+    let document: Value = serde_json::from_str(&document).expect("an OpenAPI document");
+    for (path, methods) in document["paths"].as_object().expect("paths") {
+        // Clients do not see the names of a path's parameters.
+        let segments = path
+            .split('/')
+            .map(|part| if part.starts_with('{') { "*" } else { part });
+        let path = segments.collect::<Vec<_>>().join("/");
+        let methods = methods.as_object().expect("methods").keys();
+        let methods = methods.filter(|method| *method != "parameters");
+        lines.extend(methods.map(|method| format!("endpoint {} {path}", method.to_uppercase())));
+    }
+}
+
+/// The words in backticks.
+fn quoted(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+/// The cells of every table row that starts with a word in backticks.
+fn rows(page: &str) -> impl Iterator<Item = Vec<&str>> {
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    rows.map(|row| row.split('|').skip(1).collect())
+}
+
+fn add_documented_metrics(root: &Path, lines: &mut Interface) {
+    for cells in rows(&read(&root.join("docs/src/reference/metrics.md"))) {
+        lines.extend(quoted(cells[0]).map(|name| format!("metric {name}")));
+    }
+}
+
+fn add_lua(root: &Path, lines: &mut Interface) {
+    let path = root.join("docs/src/reference/lua.md");
+    // The first release had no Lua.
+    let page = if path.exists() { read(&path) } else { String::new() };
+    for cells in rows(&page) {
+        let module = quoted(cells[0]).next().expect("a module");
+        lines.extend(quoted(cells[1]).map(|function| format!("lua {module}.{function}")));
+    }
+    let modules = page
+        .lines()
+        .filter_map(|line| quoted(line.strip_prefix("* ")?).next());
+    lines.extend(modules.map(|module| format!("lua-module {module}")));
+}
+
+/// Relies on rustfmt: items start in the first column, and their members are indented once.
+fn add_plugin_api(root: &Path, lines: &mut Interface) {
+    const KINDS: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "async", "mod"];
+    let name_in = |text: &str| {
+        let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        let name = words.find(|word| !word.is_empty() && !KINDS.contains(word));
+        name.unwrap_or_default().to_owned()
+    };
+    let mut aliases = Vec::new();
+    let mut open = vec![root.join("node/plugin-api/src")];
+    while let Some(path) = open.pop() {
+        if path.is_dir() {
+            open.extend(files_in(&path));
+            continue;
+        }
+        // The type whose members follow, and whether they are public without `pub`.
+        let (mut owner, mut all_public) = (None, false);
+        let source = read(&path);
+        for line in source.lines().take_while(|line| *line != "mod tests {") {
+            if let Some((alias, item)) = line
+                .strip_prefix("pub type ")
+                .and_then(|rest| rest.split_once(" = "))
+            {
+                aliases.push((name_in(alias), name_in(item)));
+            } else if let Some((item, alias)) = line
+                .strip_prefix("pub use crate::")
+                .and_then(|rest| rest.split_once(" as "))
+            {
+                aliases.push((name_in(alias), name_in(item)));
+            } else if let Some(item) = line.strip_prefix("pub ").filter(|item| !item.starts_with("use ")) {
+                lines.insert(format!("plugin-api {}", name_in(item)));
+                all_public = item.starts_with("enum ") || item.starts_with("trait ");
+                owner = Some(name_in(item));
+            } else if let Some(rest) = line.strip_prefix("impl").filter(|rest| !rest.contains(" for ")) {
+                let rest = if rest.starts_with('<') {
+                    rest.split_once("> ").map_or(rest, |(_, rest)| rest)
+                } else {
+                    rest
+                };
+                (owner, all_public) = (Some(name_in(rest)), false);
+            } else if line.starts_with('}') {
+                owner = None;
+            } else if let (Some(owner), Some(member)) = (&owner, line.strip_prefix("    ")) {
+                let unmarked = (all_public && member.starts_with(char::is_alphabetic)).then_some(member);
+                if let Some(member) = member.strip_prefix("pub ").or(unmarked) {
+                    lines.insert(format!("plugin-api {owner}::{}", name_in(member)));
+                }
+            }
+        }
+    }
+    for (alias, item) in aliases {
+        let prefix = format!("plugin-api {item}::");
+        let members = lines.iter().filter_map(|line| line.strip_prefix(&prefix));
+        let members: Vec<_> = members
+            .map(|member| format!("plugin-api {alias}::{member}"))
+            .collect();
+        lines.extend(members);
+        lines.insert(format!("plugin-api {alias}"));
+    }
+}
+
+fn add_schemas(node: &Node, root: &Path, lines: &mut Interface) {
+    let get = |path: &str| node.admin().get(path).expecting(200).json();
+    let page = read(&root.join("docs/src/reference/entities.md"));
+    for entity in page.lines().filter_map(|line| line.strip_prefix("## ")) {
+        add_fields(
+            &format!("field {entity} "),
+            &get(&format!("/schemas/{entity}")),
+            lines,
+        );
+    }
+    for plugin in get("/plugins/enabled")["enabled_plugins"]
+        .as_array()
+        .expect("plugins")
+    {
+        let name = plugin.as_str().expect("a name");
+        lines.insert(format!("plugin {name}"));
+        add_fields(
+            &format!("plugin-field {name} "),
+            &get(&format!("/schemas/plugins/{name}")),
+            lines,
+        );
+    }
+}
+
+/// The fields of a schema in Kong's form, where each is an object with one member.
+fn add_fields(prefix: &str, schema: &Value, lines: &mut Interface) {
+    let lists = ["fields", "shorthand_fields"].map(|list| schema[list].as_array());
+    let fields = lists.into_iter().flatten().flatten();
+    for (name, field) in fields.filter_map(Value::as_object).flatten() {
+        lines.insert(format!("{prefix}{name}"));
+        for inner in [field, &field["elements"], &field["values"]] {
+            add_fields(&format!("{prefix}{name}."), inner, lines);
+        }
+    }
+}
+
+fn add_members(prefix: &str, document: &Value, lines: &mut Interface) {
+    match document {
+        Value::Array(items) => items.iter().for_each(|item| add_members(prefix, item, lines)),
+        Value::Object(members) => {
+            // An empty text stands for a setting without a value, which Kong leaves out.
+            for (name, member) in members.iter().filter(|(_, member)| *member != "") {
+                lines.insert(format!("{prefix}{name}"));
+                add_members(&format!("{prefix}{name}."), member, lines);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The metrics and their labels, after a request through the plugins that have metrics of their own.
+fn add_exported_metrics(node: &Node, lines: &mut Interface) {
+    let origin = Origin::start("origin");
+    let prometheus = json!({"status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true});
+    let limit = json!({"hour": 1_000, "policy": "cluster"});
+    for (name, config) in [("prometheus", prometheus), ("rate-limiting", limit)] {
+        node.admin()
+            .post("/plugins", &json!({"name": name, "config": config}))
+            .expecting(201);
+    }
+    node.admin().publish("echo", origin.address(), "/echo");
+    node.fetch("/echo").expecting(200);
+    let text = eventually(DEADLINE, "the request is counted", || {
+        let response = wire::send(node.addresses().status, &Request::get("/metrics")).expect("a response");
+        let text = response.expecting(200).text();
+        let is_counted = [
+            "kong_http_requests_total{",
+            "kong_upstream_latency_ms_sum{",
+            "kong_bandwidth_bytes{",
+        ];
+        if is_counted.iter().all(|sample| text.contains(sample)) {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    });
+    for line in text.lines() {
+        if let Some(name_and_type) = line.strip_prefix("# TYPE ") {
+            lines.insert(format!("exported {name_and_type}"));
+        } else if let Some((name, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
+            let labels = labels.split("\",").filter_map(|label| label.split_once('='));
+            lines.extend(labels.map(|(label, _)| format!("label {name} {label}")));
+        }
+    }
+}
