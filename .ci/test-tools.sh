@@ -141,15 +141,17 @@ build_releases() {
     done
 }
 
-# In the same target directory, so that dependencies are not compiled again. Without debug information, cargo keeps the
-# release's own crates apart from those of this tree.
+dev_profile() { sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml | sed '$d'; }
+
+# In the same target directory and with this tree's profile, so that dependencies are not compiled again. Without debug
+# information, cargo keeps the release's own crates apart from those of this tree.
 build_release() { # COMMIT
     local source status=0
     git cat-file -e "$1^{commit}" 2>/dev/null || missing "the commit $1" "run git fetch --unshallow" || return
     say "building the release $1 once: some minutes"
     source=$(mktemp -d)
     mkdir -p "$source/.cargo" "$TROOP_RELEASES"
-    cp .cargo/config.toml "$source/.cargo/"
+    { cat .cargo/config.toml && dev_profile; } >"$source/.cargo/config.toml"
     git archive "$1" | tar --extract --touch --directory "$source" &&
         (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
             cargo build --quiet --locked --bin troop "${with_features_of_tests[@]}") &&

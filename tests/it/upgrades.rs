@@ -1,24 +1,35 @@
-//! Upgrades from the version before this one, and back. `TROOP_PREVIOUS_BIN` names its program.
+//! Rolling upgrades from the earlier releases, and back.
 
 use serde_json::{Value, json};
+use std::path::PathBuf;
 use troop_tests::{
     cluster::{Cluster, token, with_cluster, with_cluster_and, with_cluster_of},
     deadline::{DEADLINE, eventually},
     node::{Node, inventory},
     origin::Origin,
-    program,
+    release,
 };
+
+/// It has feature level 1.
+fn first_release() -> PathBuf {
+    release::binary("4d2ff84")
+}
 
 /// Restarts a node with another version. Every node must accept changes before the next one is restarted.
 #[track_caller]
 fn restart(cluster: &mut Cluster, n: usize, previous: bool) {
+    restart_with(cluster, n, previous.then(first_release));
+}
+
+#[track_caller]
+fn restart_with(cluster: &mut Cluster, n: usize, release: Option<PathBuf>) {
+    let word = if release.is_some() { "back" } else { "up" };
     assert_eq!(cluster.node_mut(n).stop(), Some(0), "{}", cluster.node(n).log());
     let node = cluster.node_mut(n);
-    node.set_program(previous.then(program::previous));
+    node.set_program(release);
     node.start();
     node.wait_healthy();
     for here in cluster.numbers() {
-        let word = if previous { "back" } else { "up" };
         let path = format!("/services/{word}-{n}-{here}?wait=all");
         let written = cluster.node(here).admin().put(&path, &json!({"host": "a.test"}));
         assert_eq!(written.expecting(200).required_header("X-Troop-Wait"), "complete");
@@ -42,7 +53,7 @@ fn order(cluster: &mut Cluster) -> Vec<usize> {
 #[ignore = "needs the earlier releases"]
 fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
     let origin = Origin::start("origin");
-    with_cluster_of(program::previous(), 3, |cluster| {
+    with_cluster_of(first_release(), 3, |cluster| {
         cluster.node(1).admin().publish("echo", origin.address(), "/echo");
         let order = order(cluster);
         restart(cluster, order[0], false);
@@ -73,7 +84,7 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
         });
         assert_eq!(cluster.node_mut(n).stop(), Some(0));
         let before = inventory(&cluster.node(n).data_dir());
-        cluster.node_mut(n).set_program(Some(program::previous()));
+        cluster.node_mut(n).set_program(Some(first_release()));
         let refused = cluster.node_mut(n).start_refused();
         assert!(
             refused.stderr.contains("written by a newer version of troop"),
@@ -87,6 +98,21 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
         cluster.node(n).run_command(&["downgrade"]).expecting(0);
         for n in order {
             restart(cluster, n, true);
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the earlier releases"]
+fn nodes_of_the_last_release_are_upgraded_and_go_back_one_at_a_time() {
+    let last_release = release::binary("176282f");
+    let origin = Origin::start("origin");
+    with_cluster_of(last_release.clone(), 3, |cluster| {
+        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
+        for release in [None, Some(last_release)] {
+            for n in order(cluster) {
+                restart_with(cluster, n, release.clone());
+            }
         }
     });
 }
@@ -126,7 +152,7 @@ fn a_node_of_an_older_version_does_not_join_a_newer_cluster() {
     with_cluster(1, |cluster| {
         let host = cluster.node(1);
         let mut old = Node::new("old", &[]);
-        old.set_program(Some(program::previous()));
+        old.set_program(Some(first_release()));
         old.set_join(&host.addresses().peer.to_string(), &token(host, &json!({})));
         let refused = old.start_refused();
         assert!(

@@ -84,13 +84,6 @@ fn build(profile: &Path) {
     );
 }
 
-/// The program of the version before this one, which `TROOP_PREVIOUS_BIN` names.
-pub fn previous() -> PathBuf {
-    let path = env::var_os("TROOP_PREVIOUS_BIN");
-    let path = path.expect("TROOP_PREVIOUS_BIN names no program: `./ci test` builds one");
-    fs::canonicalize(&path).unwrap_or_else(|error| panic!("TROOP_PREVIOUS_BIN={}: {error}", path.display()))
-}
-
 /// The program, without settings from the caller's environment.
 pub fn command() -> Command {
     command_of(program())
