@@ -38,7 +38,7 @@ pub(super) async fn close(connection: Rc<Http1Connection>, reason: CloseReason) 
         tunnel.give_up(&client);
     }
     let error = match reason {
-        CloseReason::Stalled => return io.stream.reset_on_drop(),
+        CloseReason::Stalled | CloseReason::Aborted => return io.stream.reset_on_drop(),
         CloseReason::Gone => return,
         CloseReason::Done => None,
         CloseReason::SlowHead => Some(ProxyError::RequestTimeout),

@@ -14,4 +14,6 @@ pub(super) enum CloseReason {
     Refused(ProxyError),
     /// The client reads nothing of its response.
     Stalled,
+    /// A body without length or chunks is incomplete. A regular close would be its regular end.
+    Aborted,
 }

@@ -50,7 +50,13 @@ pub(super) async fn send_response(
         Poll::Pending => sender.poll_timeout(),
     })
     .await?;
-    Ok(response.after)
+    if !sender.is_broken {
+        return Ok(response.after);
+    }
+    Err(match response.framing {
+        Framing::UntilClose => CloseReason::Aborted,
+        _ => CloseReason::Done,
+    })
 }
 
 /// Writes the head into the output.
@@ -122,7 +128,7 @@ struct BodySender<'a> {
     left: u64,
     /// What is left to be written of the data at hand, or of the chunk whose size was written.
     chunk_left: usize,
-    /// The upstream ended early.
+    /// The upstream ended early, or a filter failed.
     is_broken: bool,
 }
 
@@ -152,11 +158,7 @@ impl BodySender<'_> {
         }
         ready!(self.poll_flush(cx))?;
         self.connection.io().release_output();
-        Poll::Ready(if self.is_broken {
-            Err(CloseReason::Done)
-        } else {
-            Ok(())
-        })
+        Poll::Ready(Ok(()))
     }
 
     /// Sends `count` bytes of data, or some of them.
