@@ -1,5 +1,6 @@
 //! Lua plugins on real nodes. Those in `tests/lua` are written for Kong, and know nothing of troop.
 
+mod body_filters;
 mod calls_to_other_servers;
 mod changed_requests;
 mod changed_responses;
@@ -10,6 +11,7 @@ mod runaway_scripts;
 use serde_json::{Value, json};
 use troop_tests::{
     cluster::{Cluster, with_cluster_and},
+    deadline::{DEADLINE, eventually},
     node::Node,
 };
 
@@ -34,4 +36,12 @@ fn add_plugin(node: &Node, route: &str, name: &str, config: Value) {
     let path = format!("/routes/{route}/plugins?wait=all");
     let plugin = json!({"name": name, "config": config});
     node.admin().post(&path, &plugin).expecting(201);
+}
+
+#[track_caller]
+fn wait_logged(node: &Node, text: &str) {
+    eventually(DEADLINE, text, || {
+        let log = node.log();
+        if log.contains(text) { Ok(()) } else { Err(log) }
+    });
 }

@@ -8,12 +8,13 @@
 //! forward        picks a backend, sends the request, retries         forward.rs
 //! response       plugins that need the whole response                response_phase.rs
 //! header_filter  plugins, then the gateway's own headers             respond.rs
-//! body_filter    plugins, while the body is sent                     response_body.rs
+//! body_filter    plugins, while the body is sent                     body_filters.rs
 //! log            plugins, access log, spans                          exchange_log.rs
 //! ```
 //!
 //! Each phase may end the request with a response; the last three run in any case. No phase takes a lock.
 
+mod body_filters;
 pub(crate) mod certificate_phase;
 pub(crate) mod client;
 pub(crate) mod client_response;

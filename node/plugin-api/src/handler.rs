@@ -113,10 +113,11 @@ pub trait Handler: Send + Sync {
         Ok(())
     }
 
-    /// Runs for each chunk of the response body.
+    /// Runs for each chunk of the response body, and then for an empty last one. That has data only if an earlier
+    /// filter put some there.
     ///
     /// # Errors
-    /// [`PluginError`]: logged; the chunk is sent unchanged.
+    /// [`PluginError`]: logged; the response is aborted.
     fn body_filter(&self, _shared: &mut Shared, _chunk: &mut Chunk) -> Result<(), PluginError> {
         Ok(())
     }

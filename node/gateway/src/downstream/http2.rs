@@ -243,7 +243,8 @@ impl Http2Connection {
     }
 }
 
-fn for_http2(response: ClientResponse) -> Response<ResponseBody> {
+fn for_http2(mut response: ClientResponse) -> Response<ResponseBody> {
+    response.body.filter_if_empty();
     let mut converted = Response::new(response.body);
     *converted.status_mut() = response.status;
     *converted.headers_mut() = response.headers.into_map();

@@ -14,11 +14,12 @@ use crate::{
     observe::access_log::loggers::RequestLogger,
     proxy::{
         ProxyOutcome, RequestState,
+        body_filters::BodyFilters,
         client::Tunnel,
         client_response::ClientResponse,
         early_headers,
         exchange_log::{ExchangeLog, LogPhase, millis_since},
-        response_body::{BodyFilters, ResponseBody, ResponseSource},
+        response_body::{ResponseBody, ResponseSource},
         response_headers::{self, AfterResponse, ResponseOrigin},
         response_parts::ResponseParts,
     },
@@ -64,7 +65,7 @@ impl RequestState<'_> {
         if request.method == Method::HEAD {
             parts.strip_body();
         }
-        let filters = BodyFilters::of(&self.chain, &self.shared);
+        let mut filters = BodyFilters::of(&self.chain, &self.shared);
         let may_change_length = filters
             .as_ref()
             .is_some_and(|filters| filters.may_change_length());
@@ -91,6 +92,10 @@ impl RequestState<'_> {
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
         let mut exchange_log = self.exchange_log(request, &parts, head_at);
+        if filters.is_some() && (framing == Framing::Empty || parts.tunnel.is_some()) {
+            // nginx: where there is no body, no filter can add one.
+            (filters, parts.bytes) = (None, ResponseSource::Memory(bytes::Bytes::new()));
+        }
         if let Some(mut tunnel) = parts.tunnel {
             tunnel.exchange_log = exchange_log.take();
             client.tunnel.replace(Some(tunnel));

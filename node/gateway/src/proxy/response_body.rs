@@ -6,7 +6,7 @@
 
 use crate::{
     http::trailers::Trailers,
-    proxy::{client::Client, exchange_log::ExchangeLog, plugins::PluginChain},
+    proxy::{body_filters::BodyFilters, client::Client, exchange_log::ExchangeLog},
     timer::ConnectionState,
     upstream::{
         http1::response_body::{Http1ResponseBody, ResponseBodyError},
@@ -20,7 +20,6 @@ use std::{
     rc::Rc,
     task::{Context, Poll, ready},
 };
-use troop_plugin_api::{Chunk, Phases, Shared};
 
 pub(crate) enum ResponseSource {
     Memory(Bytes),
@@ -128,49 +127,6 @@ struct BrokenBody {
     flush_number: u64,
 }
 
-/// Plugins that filter or read the body.
-pub(crate) struct BodyFilters {
-    pub chain: Rc<PluginChain>,
-    pub shared: Shared,
-    ended: bool,
-}
-
-impl BodyFilters {
-    /// `None` if the chain has none.
-    pub fn of(chain: &Rc<PluginChain>, shared: &Shared) -> Option<Box<BodyFilters>> {
-        (chain.has(Phases::BODY_FILTER) || chain.has(Phases::BODY_READ)).then(|| {
-            Box::new(BodyFilters {
-                chain: Rc::clone(chain),
-                shared: shared.clone(),
-                ended: false,
-            })
-        })
-    }
-
-    pub fn may_change_length(&self) -> bool {
-        self.chain.has(Phases::BODY_FILTER)
-    }
-
-    /// What the client gets, and whether the body ends there. A plugin may end it early: then nobody sees the
-    /// rest.
-    fn apply(&mut self, data: Bytes, last: bool) -> (Bytes, bool) {
-        let mut chunk = Chunk { data, last };
-        for plugin in self.chain.of(Phases::NONE) {
-            if plugin.phases.has(Phases::BODY_FILTER)
-                && let Err(failure) = plugin.handler.body_filter(&mut self.shared, &mut chunk)
-            {
-                let plugin = plugin.position.plugin();
-                tracing::error!(plugin, error = %failure, "body filter failed; the chunk is sent unchanged");
-            }
-            if plugin.phases.has(Phases::BODY_READ) {
-                plugin.handler.read_body(&mut self.shared, &chunk);
-            }
-        }
-        self.ended = chunk.last;
-        (chunk.data, chunk.last)
-    }
-}
-
 impl ResponseBody {
     pub fn new(
         source: ResponseSource,
@@ -235,7 +191,26 @@ impl ResponseBody {
     /// Tells plugins that read the body that it is empty, because nobody will ask for data.
     pub fn end_empty(&mut self) {
         if let Some(filters) = self.filters.as_mut().filter(|filters| !filters.ended) {
-            filters.apply(Bytes::new(), true);
+            // Only filters fail, and with a filter no length is known in advance.
+            _ = filters.apply(Bytes::new(), true);
+        }
+    }
+
+    /// Runs the filters of an empty body before the head is sent. If it stays empty, the head ends the stream: gRPC
+    /// clients accept a status in the head only then.
+    pub fn filter_if_empty(&mut self) {
+        let Some(filters) = &mut self.filters else {
+            return;
+        };
+        if !self.source.is_done() || self.source.has_trailers() {
+            return;
+        }
+        match filters.apply(Bytes::new(), true) {
+            Ok(data) => {
+                self.source = ResponseSource::Memory(data);
+                self.filters = None;
+            }
+            Err(error) => self.fail(error),
         }
     }
 
@@ -250,25 +225,20 @@ impl ResponseBody {
                 return Poll::Ready(None);
             }
             let chunk = ready!(self.source.poll_chunk(cx));
-            let last = chunk.is_none() || self.source.is_done();
             let Some(filters) = &mut self.filters else {
                 return Poll::Ready(chunk);
             };
-            let data = match chunk {
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                None => Bytes::new(),
-                Some(Ok(data)) => data,
-            };
+            // nginx: the end is an empty chunk of its own, and filters that hold data back rely on it. Without filters
+            // the body may have a length, and then nobody asks again after its last byte.
+            let last = chunk.is_none() || (!filters.may_change_length() && self.source.is_done());
+            let data = chunk.transpose()?.unwrap_or_default();
             if last {
                 let trailers = self.source.trailers();
                 filters.shared.trailers = trailers.map(|trailers| Box::new(trailers.to_map()));
             }
-            let (data, last) = filters.apply(data, last);
+            let data = filters.apply(data, last)?;
             if !data.is_empty() {
                 return Poll::Ready(Some(Ok(data)));
-            }
-            if last {
-                return Poll::Ready(None);
             }
         }
     }
@@ -344,6 +314,7 @@ impl Body for ResponseBody {
 
     fn is_end_stream(&self) -> bool {
         self.source.is_done()
+            && self.broken.is_none()
             && !self.source.has_trailers()
             && self.splitter.as_ref().is_none_or(|splitter| splitter.is_empty())
             && self.filters.as_ref().is_none_or(|filters| filters.ended)

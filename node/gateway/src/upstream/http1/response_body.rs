@@ -36,6 +36,8 @@ pub(crate) enum ResponseBodyError {
     Trailers(#[from] TrailersError),
     #[error("upstream timed out")]
     TimedOut,
+    #[error("a body filter failed")]
+    Filter,
 }
 
 enum Remaining {

@@ -1,0 +1,52 @@
+//! The `body_filter` phase: each chunk of a response passes the plugins in their order.
+//! A filter that fails aborts the response. It may hold data, or be there to remove some, so neither the rest of the
+//! body nor a regular end is sent.
+
+use crate::{proxy::plugins::PluginChain, upstream::http1::response_body::ResponseBodyError};
+use bytes::Bytes;
+use std::rc::Rc;
+use troop_plugin_api::{Chunk, Phases, Shared};
+
+/// Plugins that filter or read the body.
+pub(crate) struct BodyFilters {
+    chain: Rc<PluginChain>,
+    pub shared: Shared,
+    /// The plugins have seen the last chunk. One of them may end the body early: then nobody sees the rest.
+    pub ended: bool,
+}
+
+impl BodyFilters {
+    /// `None` if the chain has none.
+    pub fn of(chain: &Rc<PluginChain>, shared: &Shared) -> Option<Box<BodyFilters>> {
+        (chain.has(Phases::BODY_FILTER) || chain.has(Phases::BODY_READ)).then(|| {
+            Box::new(BodyFilters {
+                chain: Rc::clone(chain),
+                shared: shared.clone(),
+                ended: false,
+            })
+        })
+    }
+
+    pub fn may_change_length(&self) -> bool {
+        self.chain.has(Phases::BODY_FILTER)
+    }
+
+    /// What the client gets. Kong: a filter gets data and end as the one before it left them, also both at once.
+    pub fn apply(&mut self, data: Bytes, last: bool) -> Result<Bytes, ResponseBodyError> {
+        let mut chunk = Chunk { data, last };
+        for plugin in self.chain.of(Phases::NONE) {
+            if plugin.phases.has(Phases::BODY_FILTER)
+                && let Err(failure) = plugin.handler.body_filter(&mut self.shared, &mut chunk)
+            {
+                let plugin = plugin.position.plugin();
+                tracing::error!(plugin, error = %failure, "body filter failed; the response is aborted");
+                return Err(ResponseBodyError::Filter);
+            }
+            if plugin.phases.has(Phases::BODY_READ) {
+                plugin.handler.read_body(&mut self.shared, &chunk);
+            }
+        }
+        self.ended = chunk.last;
+        Ok(chunk.data)
+    }
+}
