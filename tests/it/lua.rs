@@ -5,6 +5,7 @@ mod calls_to_other_servers;
 mod changed_requests;
 mod changed_responses;
 mod distributed;
+mod header_filters;
 mod own_entities;
 mod runaway_scripts;
 

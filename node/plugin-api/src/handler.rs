@@ -108,7 +108,7 @@ pub trait Handler: Send + Sync {
     /// Runs when the response head is known, also for responses made by the gateway itself.
     ///
     /// # Errors
-    /// [`PluginError`]: logged; the response is sent without this handler's changes.
+    /// [`PluginError`]: the client gets a 500 instead of the response, and no other filter runs.
     fn header_filter(&self, _shared: &mut Shared, _response: &mut Response<'_>) -> Result<(), PluginError> {
         Ok(())
     }

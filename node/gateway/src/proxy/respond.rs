@@ -19,6 +19,7 @@ use crate::{
         client_response::ClientResponse,
         early_headers,
         exchange_log::{ExchangeLog, LogPhase, millis_since},
+        plugin_failed,
         response_body::{ResponseBody, ResponseSource},
         response_headers::{self, AfterResponse, ResponseOrigin},
         response_parts::ResponseParts,
@@ -51,21 +52,21 @@ impl RequestState<'_> {
             Err(outcome) => self.gateway_parts(request, outcome),
         };
         self.apply_early_headers(&mut parts);
-        self.run_header_filters(&mut parts, request);
+        let is_filtered = self.run_header_filters(&mut parts, request);
         let asked_for_websocket = self.client.is_stream && request.headers.contains(KnownHeader::Upgrade);
         if asked_for_websocket && parts.tunnel.is_none() && parts.status.is_success() {
             // RFC 8441 §5: a success would tell the client that its WebSocket is open.
             parts.status = StatusCode::BAD_GATEWAY;
         }
         // Error pages name their charset themselves.
-        if !is_error_page {
+        if !is_error_page && is_filtered {
             response_headers::add_charset(&mut parts.headers);
         }
         let client = self.client;
         if request.method == Method::HEAD {
             parts.strip_body();
         }
-        let mut filters = BodyFilters::of(&self.chain, &self.shared);
+        let mut filters = BodyFilters::of(&self.chain, &self.shared).filter(|_| is_filtered);
         let may_change_length = filters
             .as_ref()
             .is_some_and(|filters| filters.may_change_length());
@@ -306,10 +307,11 @@ impl RequestState<'_> {
         }
     }
 
-    /// The `header_filter` phase.
-    fn run_header_filters(&mut self, parts: &mut ResponseParts, request: &ClientRequest) {
+    /// The `header_filter` phase. `false` if a filter failed: it may be there to remove something, so an error takes the
+    /// place of the response. Body filters must not get that, they have prepared for the other.
+    fn run_header_filters(&mut self, parts: &mut ResponseParts, request: &ClientRequest) -> bool {
         if !self.chain.has(Phases::HEADER_FILTER) {
-            return;
+            return true;
         }
         let (chain, mut shared) = (Rc::clone(&self.chain), std::mem::take(&mut self.shared));
         for plugin in chain.of(Phases::HEADER_FILTER) {
@@ -326,14 +328,18 @@ impl RequestState<'_> {
                 .with_request_edits(&self.edits.headers)
                 .with_body(body.as_ref());
             if let Err(failure) = plugin.handler.header_filter(&mut shared, &mut response) {
-                let (plugin, id) = (plugin.position.plugin(), self.id.as_str());
-                tracing::error!(plugin, request = id, error = %failure, "header filter failed; its changes are ignored");
-                continue;
+                let error = plugin_failed(plugin.position.plugin(), &self.id, &failure);
+                let ends = matches!(parts.after, AfterResponse::Close | AfterResponse::Tunnel);
+                *parts = self.gateway_parts(request, error);
+                parts.after = self.after(ends);
+                self.shared = shared;
+                return false;
             }
             let edits = response.into_edits();
             self.apply_response_edits(edits, parts, request);
         }
         self.shared = shared;
+        true
     }
 
     /// Applies what a plugin did in a phase of the response.
