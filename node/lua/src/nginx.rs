@@ -16,7 +16,7 @@ use crate::{
     runtime::Runtime,
     stage::{self, within},
 };
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use mlua::{Error, Lua, Result, Table, Value};
 
 pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime) -> Result<()> {
     request::add_to(lua, ngx)?;
@@ -39,7 +39,7 @@ pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime) -> Result<()> {
     native.raw_set("argument", lua.create_function(argument)?)?;
     let limit = runtime.options.limits.response_body_bytes;
     let set_argument =
-        move |_: &Lua, (index, value): (Value, Option<Value>)| set_argument(index, value, limit);
+        move |lua: &Lua, (index, value): (Value, Value)| set_argument(lua, &index, value, limit);
     native.raw_set("set_argument", lua.create_function(set_argument)?)?;
     ngx.raw_set(
         "get_phase",
@@ -65,23 +65,22 @@ fn argument(lua: &Lua, index: Value) -> Result<Value> {
 }
 
 /// `limit` is the size of a piece that a script puts together.
-fn set_argument(index: Value, value: Option<Value>, limit: usize) -> Result<()> {
+fn set_argument(lua: &Lua, index: &Value, value: Value, limit: usize) -> Result<()> {
     within(Phase::BODY_FILTER, |stage| {
         let Some(chunk) = stage.chunk() else {
             return Ok(());
         };
         match (index.as_i64(), value) {
-            (Some(1), None | Some(Value::Nil)) => chunk.data.clear(),
-            (Some(1), Some(Value::String(text))) => chunk.data = text.as_bytes().to_vec().into(),
-            (Some(1), Some(Value::Table(pieces))) => {
+            (Some(1), Value::Nil) => chunk.data.clear(),
+            (Some(1), Value::String(text)) => chunk.data = text.as_bytes().to_vec().into(),
+            (Some(1), value @ (Value::Table(_) | Value::Integer(_) | Value::Number(_))) => {
                 let mut text = BoundedText::new(limit);
-                for piece in pieces.sequence_values::<LuaString>() {
-                    text.push(&piece?.as_bytes())?;
-                }
+                response::append(lua, value, &mut text, 0)?;
                 chunk.data = text.into_bytes().into();
             }
+            (Some(2), Value::Nil | Value::Boolean(false)) => {}
             // nginx: the body ends here, and what follows is dropped.
-            (Some(2), Some(Value::Boolean(last))) => chunk.last |= last,
+            (Some(2), _) => chunk.last = true,
             _ => return Err(Error::runtime("bad argument to set ngx.arg")),
         }
         Ok(())

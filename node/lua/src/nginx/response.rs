@@ -170,7 +170,7 @@ fn print(lua: &Lua, (limit, values): (usize, MultiValue)) -> Result<()> {
 }
 
 /// nginx: tables are joined, however deep they are.
-fn append(lua: &Lua, value: Value, text: &mut BoundedText, depth: usize) -> Result<()> {
+pub(super) fn append(lua: &Lua, value: Value, text: &mut BoundedText, depth: usize) -> Result<()> {
     const DEPTH_MAX: usize = 32;
     match value {
         Value::Table(list) if depth < DEPTH_MAX => list
