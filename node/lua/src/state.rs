@@ -35,6 +35,8 @@ pub(crate) struct RequestState {
     pub status: Cell<Option<u16>>,
     /// Pieces of the response body that a script collects.
     pub collected: RefCell<Vec<u8>>,
+    /// The response body does not fit into `collected`.
+    pub is_body_too_large: Cell<bool>,
     /// A script made the response.
     pub has_exited: Cell<bool>,
     /// What scripts printed as the response body.

@@ -1,5 +1,6 @@
 //! Runs `pre-function` and `post-function` as the gateway does.
 
+mod body_filters;
 mod configurations;
 mod distributed;
 mod entities;

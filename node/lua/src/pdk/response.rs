@@ -57,6 +57,7 @@ pub(super) fn new(lua: &Lua) -> Result<Table> {
     response.raw_set("collect_body", lua.create_function(collect_body)?)?;
     let set = |_: &Lua, body: LuaString| {
         within(Phase::BODY_FILTER, |stage| {
+            state(stage)?.collected.take();
             if let Some(chunk) = stage.chunk() {
                 chunk.data = body.as_bytes().to_vec().into();
                 // Kong: this is the whole body, and what still comes is dropped.
@@ -159,8 +160,8 @@ fn upstream_body(lua: &Lua, (): ()) -> Result<LuaString> {
     }
 }
 
-/// Takes the pieces of the body until the last one, then returns all of them. If they are too large, they
-/// leave as they came.
+/// Takes the pieces of the body until the last one, then returns all of them. If they are too large, this
+/// and each later call fail, so that no part passes for the whole. A script that goes on sends them as they came.
 fn collect_body(lua: &Lua, limit: usize) -> Result<Option<LuaString>> {
     within(Phase::BODY_FILTER, |stage| {
         let state = state(stage)?;
@@ -168,7 +169,8 @@ fn collect_body(lua: &Lua, limit: usize) -> Result<Option<LuaString>> {
         let Some(chunk) = stage.chunk() else {
             return Ok(None);
         };
-        if collected.len() + chunk.data.len() > limit {
+        if state.is_body_too_large.get() || collected.len() + chunk.data.len() > limit {
+            state.is_body_too_large.set(true);
             collected.extend(&chunk.data);
             chunk.data = std::mem::take(&mut *collected).into();
             return Err(Error::runtime(format!(
