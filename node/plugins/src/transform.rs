@@ -68,6 +68,11 @@ impl<V> Changes<V> {
         names.map(String::as_str)
     }
 
+    /// Whether the receiver is not to see some values.
+    pub fn hides_values(&self) -> bool {
+        !self.remove.is_empty() || !self.replace.is_empty()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.remove.is_empty()
             && self.rename.is_empty()

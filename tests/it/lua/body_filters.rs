@@ -99,3 +99,19 @@ fn a_filter_that_fails_aborts_the_response() {
         check_aborted(&node, route, reason);
     }
 }
+
+#[test]
+fn a_body_too_large_to_be_masked_is_not_sent() {
+    let body = format!(r#"{{"secret":1,"text":"{}"}}"#, "x".repeat(33 << 20));
+    let node = node_with(&["script", "transformer"], "application/json", body);
+    let mask = "if kong.response.get_raw_body() then kong.response.set_raw_body('{}') end";
+    add_plugin(&node, "script", "post-function", json!({"body_filter": [mask]}));
+    check_aborted(&node, "script", "the response body is larger than");
+    add_plugin(
+        &node,
+        "transformer",
+        "response-transformer",
+        json!({"remove": {"json": ["secret"]}}),
+    );
+    check_aborted(&node, "transformer", "members cannot be removed");
+}

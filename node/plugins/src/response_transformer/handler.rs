@@ -1,5 +1,6 @@
 //! Changes response headers, and members of a JSON body.
-//! A JSON body is buffered and sent as a whole. A body larger than [`DOCUMENT_MAX_BYTES`] is sent unchanged.
+//! A JSON body is buffered and sent as a whole. A body larger than [`DOCUMENT_MAX_BYTES`] is sent unchanged,
+//! unless members are to be removed from it or replaced: then the response is aborted.
 
 use super::document::{self, Type};
 use crate::{
@@ -139,6 +140,12 @@ impl Handler for Transformer {
         };
         buffered.extend_from_slice(&chunk.data);
         if buffered.len() > DOCUMENT_MAX_BYTES {
+            // A list has no members.
+            if self.json.hides_values() && !buffered.trim_ascii_start().starts_with(b"[") {
+                return Err(PluginError::new(format!(
+                    "members cannot be removed or replaced in a body of more than {DOCUMENT_MAX_BYTES} bytes"
+                )));
+            }
             chunk.data = buffered.into();
         } else if chunk.last {
             let buffered = Bytes::from(buffered);

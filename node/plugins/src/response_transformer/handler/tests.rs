@@ -153,11 +153,13 @@ fn a_body_that_is_not_a_json_object_is_sent_unchanged() {
 #[test]
 fn a_json_body_too_large_to_buffer_is_sent_unchanged() {
     let large: &'static str = Box::leak(" ".repeat(super::DOCUMENT_MAX_BYTES).into_boxed_str());
-    let sent = filtered(members(), "application/json", &["{", large, "}"]);
-    assert_eq!(
-        sent.iter().map(String::len).collect::<Vec<_>>(),
-        [0, large.len() + 1, 1]
-    );
+    for (config, first) in [(json!({"add": {"json": ["a:1"]}}), "{"), (members(), "[")] {
+        let sent = filtered(config, "application/json", &[first, large, "}"]);
+        assert_eq!(
+            sent.iter().map(String::len).collect::<Vec<_>>(),
+            [0, large.len() + 1, 1]
+        );
+    }
 }
 
 #[test]
