@@ -152,10 +152,14 @@ impl Handler for ResponseTransformer {
         Box::pin(async move {
             let is_bodiless = matches!(response.status(), 204 | 304) || response.request().method() == "HEAD";
             let is_transformed = response.source() == Source::Upstream && !is_bodiless;
-            if let Some(body) = response.body().filter(|_| is_transformed) {
-                let reply = self.transformed(shared, response.status(), body).await;
-                response.respond(reply);
+            if !is_transformed {
+                return Ok(());
             }
+            // The model may be there to remove something, so a body that it cannot get is not sent.
+            let too_large = || PluginError::new("the response is too large to be transformed");
+            let body = response.body().ok_or_else(too_large)?;
+            let reply = self.transformed(shared, response.status(), body).await;
+            response.respond(reply);
             Ok(())
         })
     }
@@ -227,5 +231,23 @@ mod tests {
         let reply = run("", false).await.replaced.expect("a response");
         assert_eq!(reply.status, 400);
         assert!(run_with("HEAD", "new", false).await.replaced.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_response_that_was_not_read_whole_is_not_sent() {
+        let model =
+            json!({"provider": "openai", "name": "m", "options": {"upstream_url": "http://127.0.0.1:9/"}});
+        let config = json!({"prompt": "do it", "llm": {"route_type": "llm/v1/chat", "model": model}});
+        let (handler, head) = (
+            configured(&AiResponseTransformer, config),
+            TestExchange::default(),
+        );
+        let mut response = Response::new(200, Source::Upstream, &head, &head);
+        assert!(
+            handler
+                .response(&mut Shared::default(), &mut response)
+                .await
+                .is_err()
+        );
     }
 }
