@@ -13,6 +13,13 @@ use prost_reflect::{
 };
 use serde_json::Value;
 use std::{path::Path, sync::Arc};
+use troop_plugin_api::Response;
+
+/// Whether a server, or a proxy in front of it, failed in HTTP instead of gRPC. The body has no messages then.
+pub(crate) fn is_error_page(response: &Response<'_>) -> bool {
+    let content_type = response.arrived().first("content-type");
+    response.status() != 200 && !content_type.is_some_and(|kind| kind.starts_with(b"application/grpc"))
+}
 
 /// The methods of all services in a file.
 pub(crate) struct GrpcSchema(Vec<MethodDescriptor>);

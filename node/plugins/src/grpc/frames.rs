@@ -33,6 +33,17 @@ impl FrameReader {
         }
     }
 
+    /// To be called at the end of the body.
+    ///
+    /// # Errors
+    /// A part of a message is left.
+    pub fn finish(&self) -> Result<(), &'static str> {
+        match self.unread.is_empty() {
+            true => Ok(()),
+            false => Err("the body ends within a message"),
+        }
+    }
+
     /// The message of the next frame; `None` if more chunks are needed.
     ///
     /// # Errors

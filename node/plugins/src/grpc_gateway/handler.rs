@@ -6,7 +6,7 @@ use crate::{
     grpc::{
         GrpcSchema,
         frames::{FrameReader, frame},
-        from_json, to_json,
+        from_json, is_error_page, to_json,
     },
     stop::{Stop, finish, read_body},
 };
@@ -132,11 +132,14 @@ fn http_status(grpc_status: &[u8]) -> u16 {
 }
 
 impl State {
-    fn messages(&mut self, chunk: &[u8]) -> Result<Vec<u8>, String> {
-        self.reader.push(chunk);
+    fn messages(&mut self, chunk: &Chunk) -> Result<Vec<u8>, String> {
+        self.reader.push(&chunk.data);
         let mut messages = Vec::new();
         while let Some(message) = self.reader.next()? {
             messages.extend(to_json(&self.output, message)?);
+        }
+        if chunk.last {
+            self.reader.finish()?;
         }
         Ok(messages)
     }
@@ -155,8 +158,8 @@ impl Handler for Transcoder {
         if shared.get::<State>(STATE).is_none() {
             return Ok(());
         }
-        // A response of the gateway itself is no gRPC.
-        if response.source() == Source::Gateway {
+        // A response of the gateway itself is no gRPC, nor is an error page.
+        if response.source() == Source::Gateway || is_error_page(response) {
             shared.take::<State>(STATE);
             return Ok(());
         }
@@ -172,14 +175,9 @@ impl Handler for Transcoder {
         let Some(mut state) = shared.take::<State>(STATE) else {
             return Ok(());
         };
-        let messages = state.messages(&chunk.data).unwrap_or_else(|reason| {
-            tracing::error!(
-                reason,
-                plugin = "grpc-gateway",
-                "a message of the service cannot be converted"
-            );
-            Vec::new()
-        });
+        let messages = state.messages(chunk).map_err(|reason| {
+            PluginError::new(format!("a message of the service cannot be converted: {reason}"))
+        })?;
         chunk.data = messages.into();
         shared.put(STATE, state);
         Ok(())
@@ -249,5 +247,17 @@ mod tests {
             refused(with_file, "OPTIONS", "/x", ""),
             Some((200, "OK".to_owned()))
         );
+    }
+
+    #[test]
+    #[should_panic(expected = "the body ends within a message")]
+    fn a_body_that_ends_within_a_message_fails() {
+        let file = proto_file();
+        let exchange = TestExchange {
+            target: "/v1/books/items/7",
+            pieces: vec!["\0\0\0\0\u{2}\u{8}", ""],
+            ..TestExchange::default()
+        };
+        exchange.run(&*configured(&GrpcGateway, json!({"proto": file.path()})));
     }
 }

@@ -6,6 +6,7 @@ use crate::{
     grpc::{
         GrpcSchema,
         frames::{FrameReader, TRAILERS, frame},
+        is_error_page,
     },
     stop::{Stop, finish, read_body},
 };
@@ -140,7 +141,7 @@ fn preflight() -> Reply {
 
 impl State {
     /// Messages as the client expects them.
-    fn messages(&mut self, chunk: Bytes) -> Result<Bytes, String> {
+    fn messages(&mut self, chunk: Bytes, last: bool) -> Result<Bytes, String> {
         let Some(method) = &self.method else {
             return Ok(chunk);
         };
@@ -148,6 +149,9 @@ impl State {
         let mut messages = BytesMut::new();
         while let Some(message) = self.reader.next()? {
             messages.extend_from_slice(&self.encoding.response(message, method)?);
+        }
+        if last {
+            self.reader.finish()?;
         }
         Ok(messages.freeze())
     }
@@ -192,8 +196,8 @@ impl Handler for Translator {
         let Some(mut state) = shared.take::<State>(STATE) else {
             return Ok(());
         };
-        // A response of the gateway itself is no gRPC. Clients know its status.
-        if response.source() == Source::Gateway {
+        // A response of the gateway itself is no gRPC, nor is an error page. Clients know their status.
+        if response.source() == Source::Gateway || is_error_page(response) {
             return Ok(());
         }
         let first = |name: &str| response.arrived().first(name).map(Bytes::copy_from_slice);
@@ -209,16 +213,10 @@ impl Handler for Translator {
         let Some(mut state) = shared.take::<State>(STATE) else {
             return Ok(());
         };
-        let messages = state
-            .messages(std::mem::take(&mut chunk.data))
-            .unwrap_or_else(|reason| {
-                tracing::error!(
-                    reason,
-                    plugin = "grpc-web",
-                    "a message of the service cannot be converted"
-                );
-                Bytes::new()
-            });
+        let messages = state.messages(std::mem::take(&mut chunk.data), chunk.last);
+        let messages = messages.map_err(|reason| {
+            PluginError::new(format!("a message of the service cannot be converted: {reason}"))
+        })?;
         chunk.data = state.encoding.written(messages);
         if chunk.last && state.encoding.has_frames {
             let trailers = state.encoding.written(state.trailers(shared));

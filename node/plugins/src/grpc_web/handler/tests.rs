@@ -101,3 +101,14 @@ fn json_needs_a_description_of_the_service() {
         Some((400, "Unknown path \"/other\"".to_owned()))
     );
 }
+
+#[test]
+#[should_panic(expected = "a compressed message cannot be converted")]
+fn a_message_that_cannot_be_converted_is_not_left_out() {
+    let file = proto_file();
+    let exchange = TestExchange {
+        pieces: vec!["\u{1}\0\0\0\0", ""],
+        ..post("application/json", "/shop.Shop/Find", "{}")
+    };
+    run(json!({"proto": file.path()}), &exchange);
+}
