@@ -83,7 +83,7 @@ impl StreamTranslator {
         self.rest.extend_from_slice(chunk);
         let mut events = Vec::new();
         if self.format == Format::Bedrock {
-            self.read_frames(&mut events)?;
+            self.read_frames(&mut events, last)?;
         } else {
             self.read_lines(&mut events, last);
         }
@@ -149,9 +149,12 @@ impl StreamTranslator {
     }
 
     /// The binary frames of AWS. The kind of an event is in a header.
-    fn read_frames(&mut self, events: &mut Vec<(String, Value)>) -> Result<(), &'static str> {
+    fn read_frames(&mut self, events: &mut Vec<(String, Value)>, last: bool) -> Result<(), &'static str> {
         loop {
             match self.frames.decode_frame(&mut self.rest) {
+                Ok(DecodedFrame::Incomplete) if last && !self.rest.is_empty() => {
+                    return Err("an event is cut");
+                }
                 Ok(DecodedFrame::Incomplete) => return Ok(()),
                 Ok(DecodedFrame::Complete(message)) => {
                     let Ok(event) = serde_json::from_slice::<Value>(message.payload()) else {

@@ -440,11 +440,9 @@ impl Handler for ModelProxy {
         if !progress.passes {
             match progress.stream.push(chunk.data.clone(), chunk.last) {
                 Ok(data) => chunk.data = data,
+                Err(reason) if progress.stream.translates() => return Err(PluginError::new(reason)),
                 Err(reason) => {
-                    tracing::error!(reason, plugin = "ai-proxy", "a streamed response cannot be read");
-                    if progress.stream.translates() {
-                        chunk.data = Bytes::new();
-                    }
+                    tracing::error!(reason, plugin = "ai-proxy", "a streamed response cannot be read")
                 }
             }
         }

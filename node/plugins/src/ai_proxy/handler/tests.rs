@@ -202,3 +202,13 @@ fn requests_that_are_no_chats_are_refused() {
         assert_eq!((status, &message["error"]["message"]), (400, &json!(expected)));
     }
 }
+
+#[tokio::test]
+#[should_panic(expected = "the provider sends no valid events")]
+async fn a_stream_that_cannot_be_translated_fails() {
+    let model = json!({"provider": "bedrock", "name": "m", "options": {"bedrock": {"aws_region": "r"}}});
+    let auth = json!({"aws_access_key_id": "AKID", "aws_secret_access_key": "secret"});
+    let body = r#"{"stream":true,"messages":[{"role":"user","content":"q"}]}"#;
+    let config = json!({"route_type": "llm/v1/chat", "model": model, "auth": auth});
+    run(config, &chat(body, vec!["\0".repeat(64).leak(), ""]));
+}
