@@ -51,6 +51,7 @@ mod metrics;
 mod missing_secrets;
 mod new_addresses;
 mod node_certificates;
+mod oauth2_scopes;
 mod openid_connect;
 mod plugin_chain;
 mod plugin_records;

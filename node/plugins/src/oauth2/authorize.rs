@@ -91,18 +91,19 @@ impl Authorization<'_> {
             return Err(refused("unsupported_response_type", "Invalid response_type").into());
         }
         let user = parameters.filled("authenticated_userid");
+        let service = TokenStore::service(settings, self.service);
         if is_implicit {
             let request = TokenRequest {
                 application: application.0.id,
+                service,
                 user,
                 scope,
                 has_refresh_token: false,
                 renewed: None,
             };
-            return Ok(self.tokens.issue(settings, self.service, request).await?);
+            return Ok(self.tokens.issue(settings, request).await?);
         }
         let challenge = pkce::challenge(parameters, application.kind(), settings.pkce)?;
-        let service = TokenStore::service(settings, self.service);
         let record = json!({
             "service": service.map(|id| json!({ "id": id })),
             "credential": { "id": application.0.id },

@@ -9,6 +9,7 @@ use super::{
     settings::Settings,
     tokens::{TOKENS, TokenRequest, TokenStore, failed, fits_service, id, reference, text},
 };
+use crate::form::Field;
 use http::{HeaderValue, header::WWW_AUTHENTICATE};
 use troop_plugin_api::{Exchange, PluginError, Reply};
 use troop_schema::Record;
@@ -112,9 +113,28 @@ fn check_provision_key(settings: &Settings, parameters: &Parameters) -> Result<(
     }
 }
 
+fn scope_mismatch() -> OAuthError {
+    refused("invalid_scope", "Scope mismatch")
+}
+
 impl Exchanging<'_> {
     async fn issue(&self, request: TokenRequest) -> Result<Members, Failure> {
-        Ok(self.tokens.issue(self.settings, self.service, request).await?)
+        Ok(self.tokens.issue(self.settings, request).await?)
+    }
+
+    /// What was granted for one service stays bound to it, also at an instance with `global_credentials`.
+    fn service_of(&self, granted: &Record) -> Option<Uuid> {
+        reference(granted, "service").or(TokenStore::service(self.settings, self.service))
+    }
+
+    /// Kong: an instance issues no scope that it does not list, whichever instance granted it.
+    fn check_scope(&self, granted: &Record) -> Result<(), OAuthError> {
+        let listed = self.settings.scopes.as_deref().unwrap_or_default();
+        let mut scopes = text(granted, "scope").unwrap_or_default().split_whitespace();
+        match scopes.all(|scope| listed.iter().any(|own| own == scope)) {
+            true => Ok(()),
+            false => Err(scope_mismatch()),
+        }
     }
 
     async fn for_code(&self) -> Result<Members, Failure> {
@@ -138,6 +158,7 @@ impl Exchanging<'_> {
             kind,
             self.settings.pkce,
         )?;
+        self.check_scope(&code)?;
         // A code is valid once, also if two nodes get it at the same time.
         let is_first = self
             .tokens
@@ -150,6 +171,7 @@ impl Exchanging<'_> {
         }
         self.issue(TokenRequest {
             application: self.application.0.id,
+            service: self.service_of(&code),
             user: text(&code, "authenticated_userid").map(str::to_owned),
             scope: text(&code, "scope").map(str::to_owned),
             has_refresh_token: true,
@@ -173,6 +195,7 @@ impl Exchanging<'_> {
         if !self.owns(&token) {
             return Err(invalid().into());
         }
+        self.check_scope(&token)?;
         let scope = self.narrowed_scope(text(&token, "scope"))?;
         let keeps = self.settings.reuses_refresh_token;
         if !keeps && !records.delete(TOKENS, id(&token)).await.map_err(failed)? {
@@ -180,6 +203,7 @@ impl Exchanging<'_> {
         }
         self.issue(TokenRequest {
             application: self.application.0.id,
+            service: self.service_of(&token),
             user: text(&token, "authenticated_userid").map(str::to_owned),
             scope,
             has_refresh_token: true,
@@ -196,15 +220,16 @@ impl Exchanging<'_> {
 
     /// RFC 6749 §6: the new token has no scope that the old one had not.
     fn narrowed_scope(&self, granted: Option<&str>) -> Result<Option<String>, OAuthError> {
-        let granted_text = granted.unwrap_or_default();
-        let Some(wanted) = self.parameters.filled("scope") else {
-            return Ok(granted.map(str::to_owned));
+        let wanted = match self.parameters.get("scope") {
+            Field::Text(wanted) if !wanted.trim().is_empty() => wanted,
+            Field::Several => return Err(refused("invalid_scope", "scope must be a string")),
+            _ => return Ok(granted.map(str::to_owned)),
         };
-        let mut wanted = wanted.split_whitespace();
-        if wanted.all(|scope| granted_text.split(' ').any(|own| own == scope)) {
-            Ok(self.parameters.filled("scope"))
-        } else {
-            Err(refused("invalid_scope", "Scope mismatch"))
+        let wanted: Vec<_> = wanted.split_whitespace().collect();
+        let granted: Vec<_> = granted.unwrap_or_default().split_whitespace().collect();
+        match wanted.iter().all(|scope| granted.contains(scope)) {
+            true => Ok(Some(wanted.join(" "))),
+            false => Err(scope_mismatch()),
         }
     }
 
@@ -215,6 +240,7 @@ impl Exchanging<'_> {
         }
         self.issue(TokenRequest {
             application: self.application.0.id,
+            service: TokenStore::service(self.settings, self.service),
             user,
             scope: scope(self.parameters, self.settings)?,
             has_refresh_token: false,
@@ -236,6 +262,7 @@ impl Exchanging<'_> {
             .ok_or_else(missing)?;
         self.issue(TokenRequest {
             application: self.application.0.id,
+            service: TokenStore::service(self.settings, self.service),
             user: Some(user),
             scope: scope(self.parameters, self.settings)?,
             has_refresh_token: true,

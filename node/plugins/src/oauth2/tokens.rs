@@ -17,6 +17,8 @@ const TOKEN_LEN: usize = 32;
 /// Who gets a token, and for what.
 pub(super) struct TokenRequest {
     pub application: Uuid,
+    /// The service for which it is valid; `None` for all.
+    pub service: Option<Uuid>,
     pub user: Option<String>,
     pub scope: Option<String>,
     pub has_refresh_token: bool,
@@ -58,17 +60,13 @@ impl TokenStore {
     }
 
     /// Makes a token, and returns what the application gets.
-    pub async fn issue(
-        &self,
-        settings: &Settings,
-        service: Option<Uuid>,
-        request: TokenRequest,
-    ) -> Result<Members, PluginError> {
+    pub async fn issue(&self, settings: &Settings, request: TokenRequest) -> Result<Members, PluginError> {
         let expires_in_s = settings.expires_in_s;
         let record = match &request.renewed {
             Some(renewed) => {
                 let changes = json!({
                     "access_token": random_token(), "expires_in": expires_in_s, "created_at": now_s(),
+                    "scope": request.scope,
                 });
                 let changes = changes.as_object().cloned().unwrap_or_default();
                 let updated = self
@@ -79,7 +77,7 @@ impl TokenStore {
                 updated.ok_or_else(|| PluginError::new("a token was deleted while it was renewed"))?
             }
             None => {
-                let record = new_record(settings, service, &request);
+                let record = new_record(settings, &request);
                 self.records.insert(TOKENS, record).await.map_err(failed)?
             }
         };
@@ -99,7 +97,7 @@ impl TokenStore {
     }
 }
 
-fn new_record(settings: &Settings, service: Option<Uuid>, request: &TokenRequest) -> Record {
+fn new_record(settings: &Settings, request: &TokenRequest) -> Record {
     let expires_in_s = settings.expires_in_s;
     let has_refresh_token = request.has_refresh_token && expires_in_s > 0;
     // The record lives as long as one of its tokens.
@@ -110,7 +108,7 @@ fn new_record(settings: &Settings, service: Option<Uuid>, request: &TokenRequest
     };
     let reference = |id: Option<Uuid>| id.map_or(Value::Null, |id| json!({ "id": id }));
     let record = json!({
-        "service": reference(TokenStore::service(settings, service)),
+        "service": reference(request.service),
         "credential": { "id": request.application },
         "authenticated_userid": request.user,
         "scope": request.scope,

@@ -1,5 +1,7 @@
 //! All grants from the request of an application to its access, and what each of them refuses.
 
+mod scopes;
+
 use crate::{
     oauth2::OAuth2,
     test_exchange::{TestExchange, TestResult, TestTasks, configured_with, consumer},
