@@ -1,7 +1,12 @@
-//! The plugins that may be configured on this node.
+//! The plugins that may be configured on this node. As in Kong, files on the Lua path come before a bundled plugin
+//! of the same name. If they cannot be used, the node does not start: the bundled one would lack their checks.
 
-use anyhow::{Result, ensure};
-use std::{collections::BTreeMap, sync::Arc};
+use anyhow::{Error, Result, ensure};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tokio::task::spawn_blocking;
 use troop_admin::{Service, WithPluginEndpoints};
 use troop_gateway::Plugins;
@@ -11,6 +16,9 @@ use troop_plugins::ClusterCounters;
 use troop_schema::{Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
 use troop_store::Store;
+
+/// Bundled here and not in Kong. There their files run only if `plugins` names them.
+const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// The plugins of a node, but for those whose code is in the store.
 pub struct Allowed {
@@ -31,7 +39,16 @@ pub fn allowed(
 ) -> Result<Allowed> {
     let mut plugins = troop_plugins::bundled_with(cluster_counters, &troop_lua::scripts(lua));
     plugins.extend(troop_lua::plugins(lua));
-    let (installed, missing) = installed(names, &plugins, lua)?;
+    let own_files = own_files(names, &plugins, lua)?;
+    let (installed, missing) = installed(names, &plugins, &own_files, lua)?;
+    for (plugin, directory) in &own_files {
+        let directory = directory.display();
+        if replaces(names, plugin) {
+            tracing::info!(plugin, %directory, "these files run instead of the bundled plugin");
+        } else {
+            tracing::warn!(plugin, %directory, "the bundled plugin runs; name it in `plugins` to run these files");
+        }
+    }
     for (error, nearest) in missing {
         let meant = nearest.map(|nearest| format!("; did you mean {nearest}?"));
         tracing::warn!(
@@ -40,9 +57,42 @@ pub fn allowed(
         );
     }
     let bundled = plugins.iter().map(|plugin| plugin.name()).collect();
-    plugins.retain(|plugin| names.allows(plugin.name()));
-    plugins.extend(installed);
+    let plugins = offered(names, plugins, installed);
     Ok(Allowed { plugins, bundled })
+}
+
+/// The installed plugins, and the bundled ones that are allowed and not replaced.
+fn offered(
+    names: &PluginNames,
+    mut plugins: Vec<Arc<dyn Plugin>>,
+    installed: Vec<Arc<dyn Plugin>>,
+) -> Vec<Arc<dyn Plugin>> {
+    let is_replaced = |name: &str| installed.iter().any(|own| own.name() == name);
+    plugins.retain(|plugin| names.allows(plugin.name()) && !is_replaced(plugin.name()));
+    plugins.extend(installed);
+    plugins
+}
+
+/// Bundled plugins that also have files, with their directories.
+type OwnFiles = BTreeMap<&'static str, PathBuf>;
+
+fn own_files(names: &PluginNames, bundled: &[Arc<dyn Plugin>], lua: &troop_lua::Runtime) -> Result<OwnFiles> {
+    let bundled = bundled.iter().map(|plugin| plugin.name());
+    let allowed: Vec<_> = bundled.filter(|name| names.allows(name)).collect();
+    let mut found = troop_lua::directories_of(lua, &allowed).map_err(Error::msg)?;
+    found.retain(|name, directory| NOT_IN_KONG.contains(name) || !is_part_of_kong(directory));
+    Ok(found)
+}
+
+/// Whether `kong/plugins/NAME` belongs to an installation of Kong on the same machine. Its plugins need its core.
+fn is_part_of_kong(directory: &Path) -> bool {
+    let kong = directory.ancestors().nth(2);
+    kong.is_some_and(|kong| kong.join("init.lua").exists())
+}
+
+/// Whether files run instead of the bundled plugin of their name.
+fn replaces(names: &PluginNames, name: &str) -> bool {
+    !NOT_IN_KONG.contains(&name) || names.names.iter().any(|named| named == name)
 }
 
 /// The plugins of a node, with those whose code is in the store. `registry` has the schemas of the others.
@@ -74,14 +124,24 @@ type Installed = (Vec<Arc<dyn Plugin>>, Vec<Missing>);
 fn installed(
     names: &PluginNames,
     bundled: &[Arc<dyn Plugin>],
+    own_files: &OwnFiles,
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Installed> {
     let unknown = unknown(names, bundled);
-    let wanted: Vec<_> = unknown.iter().map(|(name, _)| *name).collect();
+    let mut wanted: Vec<_> = unknown.iter().map(|(name, _)| *name).collect();
+    wanted.extend(own_files.keys().copied().filter(|name| replaces(names, name)));
     let (installed, errors) = troop_lua::installed(lua, &wanted);
     let (mut missing, mut invalid) = (Vec::new(), Vec::new());
     for error in errors {
         match &error {
+            InstallError::Missing { name, .. } | InstallError::Invalid { name, .. }
+                if own_files.contains_key(&**name) =>
+            {
+                let directory = own_files[&**name].display();
+                invalid.push(format!(
+                    "{error}\nTo run the bundled plugin '{name}' instead, remove {directory}"
+                ));
+            }
             InstallError::Missing { name, .. } => {
                 let nearest = unknown.iter().find(|(own, _)| own == name);
                 missing.push((error.clone(), nearest.and_then(|(_, nearest)| nearest.clone())));
@@ -113,9 +173,9 @@ pub fn registry(flavor: Flavor, settings: Option<&Settings>) -> Result<Registry>
             package_path: settings.lua_package_path.clone(),
             ..troop_lua::Options::default()
         });
-        let (installed, _) = installed(&settings.plugins, &plugins, &lua)?;
-        plugins.retain(|plugin| settings.plugins.allows(plugin.name()));
-        plugins.extend(installed);
+        let own_files = own_files(&settings.plugins, &plugins, &lua)?;
+        let (installed, _) = installed(&settings.plugins, &plugins, &own_files, &lua)?;
+        plugins = offered(&settings.plugins, plugins, installed);
     }
     let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
     Ok(Registry::of_flavor(flavor, schemas)?)
@@ -157,6 +217,14 @@ fn unknown<'a>(names: &'a PluginNames, plugins: &[Arc<dyn Plugin>]) -> Vec<(&'a 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_plugins_that_kong_lacks_are_bundled() {
+        let bundled = bundled();
+        for name in NOT_IN_KONG {
+            assert!(bundled.iter().any(|plugin| plugin.name() == name), "{name}");
+        }
+    }
 
     #[test]
     fn unknown_plugin_names_are_found_with_the_nearest_known_one() {

@@ -7,6 +7,7 @@ mod changed_responses;
 mod distributed;
 mod header_filters;
 mod own_entities;
+mod own_files;
 mod runaway_scripts;
 
 use serde_json::{Value, json};

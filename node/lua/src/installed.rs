@@ -39,6 +39,8 @@ use troop_schema::PluginSchema;
 use uuid::Uuid;
 use worker::Installation;
 
+pub use files::directories_of;
+
 /// Why a plugin is not available.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum InstallError {

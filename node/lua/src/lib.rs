@@ -52,7 +52,7 @@ mod watchdog;
 mod tests;
 
 pub use database::Records;
-pub use installed::{InstallError, admin_endpoints, installed, loader};
+pub use installed::{InstallError, admin_endpoints, directories_of, installed, loader};
 pub use modules::define_dictionary;
 pub use runtime::{Connection, Limits, Options, Runtime, UntrustedLua};
 pub use scripts::scripts;

@@ -127,7 +127,7 @@ pub(crate) fn done() -> LightUserData {
 
 /// The places of modules. Kong: the usual ones come last. A folder stands for the modules in it: without a `?` it
 /// would be taken for the file of every module.
-fn module_path(own: &str, usual: &str) -> String {
+pub(crate) fn module_path(own: &str, usual: &str) -> String {
     let places = own.split(';').chain([usual]).filter(|place| !place.is_empty());
     let places = places.map(|place| {
         if place.contains('?') {

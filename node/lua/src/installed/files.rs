@@ -1,9 +1,44 @@
 //! Finds and loads the modules of plugins.
 
-use crate::distributed::Texts;
-use mlua::{Error, Function, Lua, Result, Table, Value};
-use std::{fs, path::Path};
+use crate::{distributed::Texts, runtime::Runtime, vm::module_path};
+use mlua::{Error, Function, Lua, LuaOptions, Result, StdLib, Table, Value};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 use troop_plugin_api::PluginFiles;
+
+/// For those of these plugins that have a handler or a schema on the Lua path: their directory `kong/plugins/NAME`. No
+/// code runs, and a file that cannot be read counts too.
+///
+/// # Errors
+/// Why the Lua path is not known.
+pub fn directories_of<'a>(
+    runtime: &Runtime,
+    names: &[&'a str],
+) -> std::result::Result<BTreeMap<&'a str, PathBuf>, String> {
+    let usual = || -> Result<String> {
+        let lua = Lua::new_with(StdLib::PACKAGE, LuaOptions::default())?;
+        lua.globals().get::<Table>("package")?.get("path")
+    };
+    let usual = usual().map_err(|error| error.to_string())?;
+    let places = module_path(&runtime.options.package_path, &usual);
+    let directory = |name: &str| {
+        let files = places.split(';').flat_map(|place| {
+            ["handler", "schema"].map(|module| place.replace('?', &format!("kong/plugins/{name}/{module}")))
+        });
+        let file = files
+            .map(PathBuf::from)
+            .find(|file| file.symlink_metadata().is_ok())?;
+        let directory = file.ancestors().find(|directory| directory.ends_with(name))?;
+        Some(directory.to_owned())
+    };
+    Ok(names
+        .iter()
+        .filter_map(|name| Some((*name, directory(name)?)))
+        .collect())
+}
 
 /// The file of a module.
 ///
