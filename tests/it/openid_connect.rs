@@ -6,6 +6,7 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     http_server::HttpServer,
     node::Node,
+    origin::{Origin, echoed},
     response::Response,
     wire::Request,
 };
@@ -148,4 +149,22 @@ fn every_node_reads_the_cookies_of_the_others() {
                 .ok_or("it does not")
         });
     });
+}
+
+#[test]
+fn the_service_gets_no_cookies_of_an_unfinished_login() {
+    let (provider, origin, node) = (provider(), Origin::start("origin"), Node::single(&[]));
+    let admin = node.admin();
+    admin.publish("page", origin.address(), "/page");
+    let plugin = json!({"name": "openid-connect", "config": {
+        "issuer": format!("http://{}", provider.address()), "client_id": "shop", "client_secret": "secret",
+        "auth_methods": ["authorization_code", "session"], "run_on_preflight": false,
+    }});
+    admin
+        .post("/routes/page/plugins?wait=all", &plugin)
+        .expecting(201);
+    let cookies = format!("cart=1; {}; authorization_required=no", begin_login(&node));
+    let request = Request::new("OPTIONS", "/page").header("Cookie", &cookies);
+    let seen = node.proxy(&request).expecting(200).json();
+    assert_eq!(echoed(&seen, "cookie"), ["cart=1; authorization_required=no"]);
 }

@@ -4,11 +4,11 @@ use super::{
     claims::Claims,
     client::{CallError, ProviderCalls},
     cookie_keys::NoKey,
-    cookies::SET_COOKIE,
+    cookies::{self, SET_COOKIE},
     engine::{Engine, failed, payload},
     presented::read_form,
     refusal::Refusal,
-    request_facts::crosses_sites,
+    request_facts::{self, crosses_sites},
     session::{OpenSession, Session},
     subject::Subject,
 };
@@ -74,6 +74,38 @@ impl Engine {
         }
         options.cookie.hide(exchange, is_https);
         Ok(Some(Arc::clone(&open.subject)))
+    }
+
+    /// Removes the cookies of logins and of the session from a request that goes on, whatever let it pass.
+    pub fn hide_cookies(&self, exchange: &mut Exchange<'_>) {
+        if !exchange.request.has_header("cookie") {
+            return;
+        }
+        let options = &self.options;
+        cookies::hide_where(exchange, |name, value| options.login.is_cookie(name, value));
+        if !options.methods.login && !options.methods.session {
+            return;
+        }
+        let is_https = request_facts::is_https(exchange);
+        for cookie in [&options.session.cookie, &options.login.cookie] {
+            // Browsers send what they got over http also over https, where the name is free for the service.
+            for over_https in [true, false] {
+                let is_own = if is_https && !over_https {
+                    let text = cookie.read(&exchange.request, false);
+                    text.is_some_and(|text| self.has_sealed(&text))
+                } else {
+                    cookie.is_in(&exchange.request, over_https)
+                };
+                if is_own {
+                    cookie.hide(exchange, over_https);
+                }
+            }
+        }
+    }
+
+    fn has_sealed(&self, text: &str) -> bool {
+        let mut kinds = ["session", "session id", "logins"].into_iter();
+        kinds.any(|kind| self.cookie_keys.open(&self.purpose(kind), text).is_some())
     }
 
     /// The session that a cookie holds or names.

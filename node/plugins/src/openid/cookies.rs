@@ -10,6 +10,8 @@ const PART_BYTES: usize = 3_600;
 /// A request head may have 32 KiB, and other cookies need room too.
 const PARTS_MAX: usize = 6;
 
+const HOST_PREFIX: &str = "__Host-";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SameSite {
     Strict,
@@ -27,6 +29,8 @@ pub(crate) struct CookieOptions {
     /// `None`: if the client uses https.
     pub secure: Option<bool>,
     pub same_site: SameSite,
+    /// Whether it is read as the client sent it. Several plugins have cookies of one name, and the first hides all.
+    pub is_read_as_sent: bool,
 }
 
 impl CookieOptions {
@@ -39,6 +43,7 @@ impl CookieOptions {
             http_only: true,
             secure: None,
             same_site: SameSite::Lax,
+            is_read_as_sent: false,
         }
     }
 
@@ -47,7 +52,7 @@ impl CookieOptions {
         let is_host_only = self.domain.is_none() && self.path == "/" && self.is_secure(is_https);
         let has_prefix = self.name.starts_with("__");
         let prefix = if is_host_only && is_https && !has_prefix {
-            "__Host-"
+            HOST_PREFIX
         } else {
             ""
         };
@@ -59,11 +64,21 @@ impl CookieOptions {
         self.secure.unwrap_or(is_https) || self.same_site == SameSite::None
     }
 
+    fn each(&self, request: &Request<'_>, visit: &mut dyn FnMut(&str, &str)) {
+        if self.is_read_as_sent {
+            request
+                .arrived()
+                .each_of("cookie", &mut |line| each_in(line, visit));
+        } else {
+            each(request, visit);
+        }
+    }
+
     /// The value in a request.
     pub fn read(&self, request: &Request<'_>, is_https: bool) -> Option<String> {
         let name = self.full_name(is_https);
         let mut parts: [Option<String>; PARTS_MAX] = Default::default();
-        each(request, &mut |own, value| {
+        self.each(request, &mut |own, value| {
             if let Some(at) = part_number(&name, own) {
                 parts[at] = Some(value.to_owned());
             }
@@ -80,7 +95,7 @@ impl CookieOptions {
     pub fn name_ends(&self, request: &Request<'_>, is_https: bool) -> Vec<String> {
         let start = format!("{}_", self.full_name(is_https));
         let mut found = Vec::new();
-        each(request, &mut |own, _| {
+        self.each(request, &mut |own, _| {
             found.extend(own.strip_prefix(&start).map(str::to_owned));
         });
         found
@@ -110,7 +125,7 @@ impl CookieOptions {
     pub fn remove(&self, request: &Request<'_>, from: usize, is_https: bool) -> Vec<HeaderValue> {
         let name = self.full_name(is_https);
         let mut found = Vec::new();
-        each(request, &mut |own, _| {
+        self.each(request, &mut |own, _| {
             found.extend(part_number(&name, own).filter(|at| *at >= from));
         });
         let removed = found
@@ -144,6 +159,21 @@ impl CookieOptions {
         Some(value)
     }
 
+    /// What follows the name of this cookie in the name `own`, over either scheme.
+    pub fn rest_of<'a>(&self, own: &'a str) -> Option<&'a str> {
+        let plain = || own.strip_prefix(HOST_PREFIX)?.strip_prefix(&self.name);
+        own.strip_prefix(&self.name).or_else(plain)
+    }
+
+    /// Whether a request has the cookie, or at least its first part. The service may have one of the same name.
+    pub fn is_in(&self, request: &Request<'_>, is_https: bool) -> bool {
+        let (name, mut is_found) = (self.full_name(is_https), false);
+        each(request, &mut |own, value| {
+            is_found |= own == name && is_first_part(value.as_bytes());
+        });
+        is_found
+    }
+
     /// Removes the cookie from the request to the service.
     pub fn hide(&self, exchange: &mut Exchange<'_>, is_https: bool) {
         let name = self.full_name(is_https);
@@ -170,21 +200,40 @@ fn part_number(name: &str, own: &str) -> Option<usize> {
     }
 }
 
+/// Whether a value begins with a number of parts, and has more than that.
+pub(crate) fn is_first_part(value: &[u8]) -> bool {
+    matches!(value, [count @ b'1'..=b'9', _, ..] if usize::from(count - b'0') <= PARTS_MAX)
+}
+
 /// Removes the cookies with these names from the request to the service.
 pub(crate) fn hide(exchange: &mut Exchange<'_>, is_hidden: impl Fn(&str) -> bool) {
-    let mut rest: Vec<String> = Vec::new();
-    let mut is_found = false;
-    each(&exchange.request, &mut |own, value| {
-        if is_hidden(own) {
-            is_found = true;
-        } else {
-            rest.push(format!("{own}={value}"));
-        }
-    });
+    hide_where(exchange, |name, _| is_hidden(name));
+}
+
+/// The same by name and value. The other cookies keep their bytes.
+pub(crate) fn hide_where(exchange: &mut Exchange<'_>, is_hidden: impl Fn(&str, &[u8]) -> bool) {
+    fn pairs(line: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let pairs = line.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+        pairs.filter(|pair| !pair.is_empty())
+    }
+    let is_hidden = |pair: &[u8]| {
+        let mut parts = pair.splitn(2, |byte| *byte == b'=');
+        let name = str::from_utf8(parts.next().unwrap_or_default());
+        name.is_ok_and(|name| is_hidden(name, parts.next().unwrap_or_default()))
+    };
+    let (request, mut is_found) = (&exchange.request, false);
+    request.each_header("cookie", &mut |line| is_found |= pairs(line).any(is_hidden));
     if !is_found {
         return;
     }
-    match HeaderValue::try_from(rest.join("; ")) {
+    let mut rest: Vec<u8> = Vec::new();
+    request.each_header("cookie", &mut |line| {
+        for pair in pairs(line).filter(|pair| !is_hidden(pair)) {
+            rest.extend(if rest.is_empty() { "" } else { "; " }.bytes());
+            rest.extend(pair);
+        }
+    });
+    match HeaderValue::from_bytes(&rest) {
         Ok(value) if !rest.is_empty() => exchange.request.set_header(COOKIE, value),
         _ => exchange.request.remove_header(COOKIE),
     }
@@ -192,12 +241,14 @@ pub(crate) fn hide(exchange: &mut Exchange<'_>, is_hidden: impl Fn(&str) -> bool
 
 /// Calls `visit` with the name and value of each cookie of a request.
 pub(crate) fn each(request: &Request<'_>, visit: &mut dyn FnMut(&str, &str)) {
-    request.each_header("cookie", &mut |line| {
-        let line = String::from_utf8_lossy(line);
-        for (name, value) in line.split(';').filter_map(|pair| pair.trim().split_once('=')) {
-            visit(name, value);
-        }
-    });
+    request.each_header("cookie", &mut |line| each_in(line, visit));
+}
+
+fn each_in(line: &[u8], visit: &mut dyn FnMut(&str, &str)) {
+    let line = String::from_utf8_lossy(line);
+    for (name, value) in line.split(';').filter_map(|pair| pair.trim().split_once('=')) {
+        visit(name, value);
+    }
 }
 
 #[cfg(test)]

@@ -50,6 +50,23 @@ impl OpenId {
         }
     }
 
+    /// Whether the request needs no authentication here, or has a token that is cached.
+    fn passes_at_once(&self, exchange: &mut Exchange<'_>) -> bool {
+        let options = &self.engine.options;
+        let is_preflight = exchange.request.method() == "OPTIONS";
+        if is_satisfied(exchange, options.anonymous.as_deref())
+            || (options.skips_authenticated
+                && exchange
+                    .identity()
+                    .is_some_and(|known| known.credential.is_some()))
+        {
+            return true;
+        }
+        (is_preflight && !options.on_preflight)
+            || self.is_open(exchange.request.raw_path())
+            || self.admit_cached(exchange)
+    }
+
     /// Lets a client in whose token is cached. Nearly all requests with tokens end here, without a future.
     fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
         let options = &self.engine.options;
@@ -184,23 +201,15 @@ impl Handler for OpenId {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let options = &self.engine.options;
-        let is_preflight = exchange.request.method() == "OPTIONS";
-        if is_satisfied(exchange, options.anonymous.as_deref())
-            || (options.skips_authenticated
-                && exchange
-                    .identity()
-                    .is_some_and(|known| known.credential.is_some()))
-        {
+        if self.passes_at_once(exchange) {
+            self.engine.hide_cookies(exchange);
             return AccessResult::CONTINUE;
         }
-        if (is_preflight && !options.on_preflight) || self.is_open(exchange.request.raw_path()) {
-            return AccessResult::CONTINUE;
-        }
-        if self.admit_cached(exchange) {
-            return AccessResult::CONTINUE;
-        }
-        AccessResult::later(self.run(exchange))
+        AccessResult::later(async move {
+            let action = self.run(exchange).await;
+            self.engine.hide_cookies(exchange);
+            action
+        })
     }
 }
 

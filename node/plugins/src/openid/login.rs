@@ -3,7 +3,7 @@
 
 use super::{
     client_authentication::random_text,
-    cookies::{CookieOptions, SameSite},
+    cookies::{CookieOptions, SameSite, is_first_part},
 };
 use crate::{clock::now_s, query::written};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -151,7 +151,10 @@ impl LoginOptions {
     /// Logins of at most ten minutes that lead to the page that was asked for.
     pub fn new(cookie: &str) -> Self {
         LoginOptions {
-            cookie: CookieOptions::new(cookie),
+            cookie: CookieOptions {
+                is_read_as_sent: true,
+                ..CookieOptions::new(cookie)
+            },
             time_max: Duration::from_secs(600),
             by_form: false,
             max_age_s: None,
@@ -167,6 +170,17 @@ impl LoginOptions {
         // Longer ones are further parts of a long cookie.
         let starts = ends.filter(|end| end.len() == NAME_CHARACTERS);
         starts.map(|start| self.cookie_of(&start)).collect()
+    }
+
+    /// Whether this is a login's cookie, or a further part of it. The service may have `authorization_required`.
+    pub fn is_cookie(&self, name: &str, value: &[u8]) -> bool {
+        let end = self.cookie.rest_of(name).and_then(|rest| rest.strip_prefix('_'));
+        let part = end.and_then(|end| end.get(NAME_CHARACTERS..));
+        match part.map(str::as_bytes) {
+            Some([]) => is_first_part(value),
+            Some([b'_', b'1'..=b'9']) => true,
+            _ => false,
+        }
     }
 
     /// The cookie of the login with this state.

@@ -2,6 +2,7 @@
 
 mod browsers;
 mod clients;
+mod hidden_cookies;
 mod possession;
 mod providers;
 mod sessions;
