@@ -71,6 +71,7 @@ mod startup_errors;
 mod state_digests;
 mod status_api;
 mod stream_proxying;
+mod third_parties;
 mod tidy;
 mod top;
 mod tracing;

@@ -343,6 +343,7 @@ impl<'c> RequestState<'c> {
         exchange.shared = std::mem::take(&mut self.shared);
         exchange.response_headers = std::mem::take(&mut self.response_headers);
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);
+        exchange.secrets = &self.chain.secrets;
         let chain = Rc::clone(&self.chain);
         let AccessOutcome { chain, result } = chains
             .access(
@@ -355,8 +356,8 @@ impl<'c> RequestState<'c> {
             .await;
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
-        (self.chain, self.shared, self.identity) = (chain, shared, identity);
         self.edits = request.into_edits();
+        (self.chain, self.shared, self.identity) = (chain, shared, identity);
         body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
         // Plugins of the consumer may be the first that log.
         if self.matched.is_none() && self.chain.has(Phases::LOG) {

@@ -176,6 +176,8 @@ pub struct Exchange<'a> {
     /// and then the node's own spans belong to that trace. The node sends no trace headers if a plugin has changed
     /// them.
     pub trace: Option<&'a mut RequestTrace>,
+    /// The [secrets](crate::Handler::secrets) of all handlers of the route, in `access`.
+    pub secrets: &'a [String],
     lookup: &'a dyn Lookup,
     identity: Option<Identity>,
 }
@@ -189,6 +191,7 @@ impl<'a> Exchange<'a> {
             shared: Shared::default(),
             response_headers: Edits::new(),
             trace: None,
+            secrets: &[],
             lookup,
             identity: None,
         }

@@ -51,7 +51,7 @@ pub trait Handler: Send + Sync {
     fn phases(&self) -> Phases;
 
     /// Names of query arguments and headers that hold client secrets. Their values are not written to the access
-    /// log.
+    /// log, and not sent to the provider of a model.
     fn secrets(&self) -> &[String] {
         &[]
     }

@@ -1,6 +1,8 @@
 //! `ai-proxy`: sends chats and prompts in OpenAI's format to a model of any provider.
 
+mod credentials;
 mod handler;
+mod upstream_request;
 
 use crate::ai::schema::{llm_format_field, max_body_field, model_shape};
 use std::sync::Arc;

@@ -89,7 +89,7 @@ fn auth() -> Field {
             "allow_override",
             Field::boolean()
                 .default(false)
-                .describe("Whether a key that the client sends is kept."),
+                .describe("Whether the provider gets a key that the client sends. Otherwise it is removed."),
         ),
     ])
     .nullable()

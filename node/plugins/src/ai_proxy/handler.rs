@@ -1,5 +1,6 @@
 //! Sends the request to the provider, and translates the response: whole, or event by event.
 
+use super::{credentials, upstream_request::send_instead};
 use crate::{
     ai::{
         call::{ModelCaller, translated},
@@ -24,8 +25,8 @@ use std::{
     time::Instant,
 };
 use troop_plugin_api::{
-    AccessResult, Action, Chunk, Destination, Exchange, Handler, LogRecord, Misconfigured, Phases,
-    PluginError, Reply, ReplyBody, Response, Setup, Shared, Source,
+    AccessResult, Action, Chunk, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reply,
+    ReplyBody, Response, Setup, Shared, Source,
 };
 use uuid::Uuid;
 
@@ -128,8 +129,7 @@ impl ModelProxy {
         } else {
             model.route_type
         };
-        let verifies = !model.has_own_url();
-        send_instead(exchange, request, verifies, model.auth.keeps_clients_key)?;
+        send_instead(exchange, request, model)?;
         if let Some((name, _)) = &model.auth.query {
             exchange.shared.hide(name);
         }
@@ -157,7 +157,8 @@ impl ModelProxy {
     fn model(&self, exchange: &Exchange<'_>) -> Result<Cow<'_, Model>, Stop> {
         let read = |source: &str, name: &str| named_value(exchange, source, name);
         let model = self.caller.model.for_request(&read);
-        model.map_err(|reason| refusal(&reason))
+        let model = model.map_err(|reason| refusal(&reason))?;
+        Ok(credentials::with_key_in_query(model, exchange.request.query()))
     }
 
     /// A request in OpenAI's format. Kong: the checks, their order and their messages.
@@ -167,6 +168,7 @@ impl ModelProxy {
         let mut document = document.ok_or_else(|| {
             refusal("content-type header does not match request body, or bad JSON formatting")
         })?;
+        credentials::remove_members(&mut document, exchange, &model);
         let is_chat = document["messages"]
             .as_array()
             .is_some_and(|messages| !messages.is_empty());
@@ -239,9 +241,14 @@ impl ModelProxy {
 
     /// A request in the provider's own format. Its model and whether it streams are in the path.
     async fn pass_on(&self, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
-        let body = read_body(exchange).await?;
+        let mut body = read_body(exchange).await?;
         if body.len() > self.max_bytes {
             return Err(too_large());
+        }
+        if let Ok(mut document) = serde_json::from_slice::<Value>(&body)
+            && credentials::remove_members(&mut document, exchange, &self.caller.model)
+        {
+            body = document.to_string().into();
         }
         let path = exchange.request.raw_path().to_owned();
         // `…/converse-stream` or `…:streamGenerateContent`; the route may have the word in its path.
@@ -320,45 +327,6 @@ fn elapsed_ms(call: &Call) -> u64 {
 fn failure(reason: &str) -> Stop {
     tracing::error!(reason, plugin = "ai-proxy", "the model cannot be called");
     error(500, "LLM request failed before proxying").into()
-}
-
-/// Makes the gateway send this request instead of the client's.
-fn send_instead(
-    exchange: &mut Exchange<'_>,
-    sent: Request<Bytes>,
-    verifies: bool,
-    keeps_clients_key: bool,
-) -> Result<(), PluginError> {
-    let (head, body) = sent.into_parts();
-    let invalid = || PluginError::new("ai-proxy: the model has no valid URL");
-    let (host, authority) = head.uri.host().zip(head.uri.authority()).ok_or_else(invalid)?;
-    let is_https = head.uri.scheme_str() == Some("https");
-    let port = head.uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-    let request = &mut exchange.request;
-    for (name, value) in &head.headers {
-        let is_clients = value.is_sensitive() && keeps_clients_key && request.has_header(name.as_str());
-        if *name != header::HOST && !is_clients {
-            request.set_header(name.clone(), value.clone());
-        }
-        if value.is_sensitive() {
-            exchange.shared.hide(name.as_str());
-        }
-    }
-    // Events and answers are read here, so they must not be compressed.
-    request.set_header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-    request.set_host(HeaderValue::from_str(authority.as_str()).map_err(|_| invalid())?);
-    request.set_path(head.uri.path().to_owned());
-    request.set_query(head.uri.query().unwrap_or_default().to_owned());
-    request.set_method(head.method);
-    request.body().replace(body);
-    let upstream = request.edits_mut().upstream_mut();
-    upstream.destination = Some(Destination::Host(host.trim_matches(['[', ']']).to_owned(), port));
-    upstream.tls = Some(is_https);
-    // Otherwise the service's own `tls_verify` applies.
-    if verifies {
-        upstream.tls_verify = Some(true);
-    }
-    Ok(())
 }
 
 impl Handler for ModelProxy {

@@ -27,8 +27,10 @@ impl TokenSources {
         })
     }
 
-    pub fn arguments(&self) -> &[String] {
-        &self.arguments
+    /// Those of the query arguments and headers.
+    pub fn names(&self) -> Vec<String> {
+        let headers = self.headers.iter().map(HeaderName::to_string);
+        self.arguments.iter().cloned().chain(headers).collect()
     }
 
     /// All different tokens in the request.

@@ -18,6 +18,7 @@ const CREDENTIALS: &str = "jwt_secrets";
 
 pub(super) struct TokenCheck {
     sources: credentials::TokenSources,
+    secrets: Vec<String>,
     /// The claim that names the `key` of the credential.
     claim: String,
     secret_is_base64: bool,
@@ -43,8 +44,10 @@ impl TokenCheck {
         };
         let checked = config.optional_strings("claims_to_verify")?.unwrap_or_default();
         let checks = |claim: &str| checked.iter().any(|c| c == claim);
+        let sources = credentials::TokenSources::configure(&config)?;
         Ok(TokenCheck {
-            sources: credentials::TokenSources::configure(&config)?,
+            secrets: sources.names(),
+            sources,
             claim: config.text("key_claim_name").unwrap_or("iss").to_owned(),
             secret_is_base64: config.flag("secret_is_base64")?,
             checks_expiry: checks("exp"),
@@ -170,7 +173,7 @@ impl TokenCheck {
 
 impl Handler for TokenCheck {
     fn secrets(&self) -> &[String] {
-        self.sources.arguments()
+        &self.secrets
     }
 
     fn identity_headers(&self) -> &[HeaderName] {

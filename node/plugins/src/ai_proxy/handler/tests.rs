@@ -1,9 +1,12 @@
 //! Requests for providers, and what clients get back.
 
+mod protections;
+
 use super::super::AiProxy;
 use super::*;
 use crate::test_exchange::{TestExchange, TestResult, configured};
 use futures_util::FutureExt as _;
+use troop_plugin_api::Destination;
 
 fn anthropic(more: Value) -> Value {
     let mut config = json!({

@@ -1,0 +1,47 @@
+//! Turns the client's request into the one for the provider.
+
+use super::credentials;
+use crate::ai::model::Model;
+use bytes::Bytes;
+use http::{HeaderValue, Request, header};
+use troop_plugin_api::{Destination, Exchange, PluginError};
+
+/// Makes the gateway send this request instead of the client's.
+pub(super) fn send_instead(
+    exchange: &mut Exchange<'_>,
+    sent: Request<Bytes>,
+    model: &Model,
+) -> Result<(), PluginError> {
+    let (head, body) = sent.into_parts();
+    let invalid = || PluginError::new("ai-proxy: the model has no valid URL");
+    let (host, authority) = head.uri.host().zip(head.uri.authority()).ok_or_else(invalid)?;
+    let is_https = head.uri.scheme_str() == Some("https");
+    let port = head.uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
+    credentials::remove_headers(exchange, model);
+    let request = &mut exchange.request;
+    for (name, value) in &head.headers {
+        let is_clients =
+            value.is_sensitive() && model.auth.keeps_clients_key && request.has_header(name.as_str());
+        if *name != header::HOST && !is_clients {
+            request.set_header(name.clone(), value.clone());
+        }
+        if value.is_sensitive() {
+            exchange.shared.hide(name.as_str());
+        }
+    }
+    // Events and answers are read here, so they must not be compressed.
+    request.set_header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    request.set_host(HeaderValue::from_str(authority.as_str()).map_err(|_| invalid())?);
+    request.set_path(head.uri.path().to_owned());
+    request.set_query(head.uri.query().unwrap_or_default().to_owned());
+    request.set_method(head.method);
+    request.body().replace(body);
+    let upstream = request.edits_mut().upstream_mut();
+    upstream.destination = Some(Destination::Host(host.trim_matches(['[', ']']).to_owned(), port));
+    upstream.tls = Some(is_https);
+    // Otherwise the service's own `tls_verify` applies.
+    if !model.has_own_url() {
+        upstream.tls_verify = Some(true);
+    }
+    Ok(())
+}

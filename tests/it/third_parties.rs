@@ -1,0 +1,83 @@
+//! What providers of models and functions get of a request: its protections, and no credentials of the client.
+
+use serde_json::{Value, json};
+use troop_tests::{
+    admin::merged,
+    node::Node,
+    origin::{Origin, echoed},
+    wire::Request,
+};
+
+/// A route `/x` with these plugins, and a consumer with the key `s3cret`.
+fn node_with(origin: &Origin, plugins: &[(&str, Value)]) -> Node {
+    let node = Node::single(&[]);
+    let admin = node.admin();
+    admin.publish("x", origin.address(), "/x");
+    admin
+        .post("/consumers", &json!({"username": "ann"}))
+        .expecting(201);
+    admin
+        .post("/consumers/ann/key-auth", &json!({"key": "s3cret"}))
+        .expecting(201);
+    for (name, config) in plugins {
+        let plugin = json!({"name": name, "config": config});
+        admin.post("/routes/x/plugins?wait=all", &plugin).expecting(201);
+    }
+    node
+}
+
+/// The configuration of `ai-proxy` for a provider at this origin.
+fn proxy(origin: &Origin, provider: &str, auth: Value) -> Value {
+    let options =
+        json!({"upstream_url": format!("http://{}/", origin.address()), "bedrock": {"aws_region": "r"}});
+    json!({"route_type": "llm/v1/chat", "auth": auth, "model": {"provider": provider, "name": "m", "options": options}})
+}
+
+fn chat() -> Value {
+    json!({"messages": [{"role": "user", "content": "q"}]})
+}
+
+#[test]
+fn a_provider_gets_headers_of_the_operator_and_no_credentials_of_the_client() {
+    let provider = Origin::start("provider");
+    let auth = json!({"header_name": "api-key", "header_value": "ours"});
+    let transformer = json!({
+        "add": {"headers": ["x-project-key:p"]}, "append": {"headers": ["x-both-token:ours", "cookie:a=s3cret"]},
+    });
+    let plugins = [
+        ("jwt", json!({"header_names": ["x-badge"], "anonymous": "ann"})),
+        ("key-auth", json!({"key_names": ["X-Door"], "anonymous": "ann"})),
+        ("request-transformer", transformer),
+        ("ai-proxy", proxy(&provider, "openai", auth)),
+    ];
+    let node = node_with(&provider, &plugins);
+    let mut request = Request::new("POST", "/x?X-Door=s3cret").header("X-Title", "shop");
+    let names =
+        "X-Door x_door X-Badge Authorization Proxy-Authorization Cookie apikey Api-Key X-Both-Token Referer";
+    for name in names.split(' ') {
+        request = request.header(name, "s3cret");
+    }
+    let request = request.json(&merged(chat(), json!({"X-Door": "s3cret"})));
+    let seen = node.proxy(&request).expecting(200).json();
+    assert!(!seen.to_string().contains("s3cret"), "{seen}");
+    for (name, value) in [
+        ("api-key", "ours"),
+        ("x-project-key", "p"),
+        ("x-both-token", "ours"),
+        ("x-title", "shop"),
+    ] {
+        assert_eq!(echoed(&seen, name), [value], "{name}");
+    }
+}
+
+#[test]
+fn allow_override_lets_only_the_key_for_the_provider_pass() {
+    let provider = Origin::start("provider");
+    let auth = json!({"header_name": "Authorization", "header_value": "ours", "allow_override": true});
+    let node = node_with(&provider, &[("ai-proxy", proxy(&provider, "openai", auth))]);
+    let request = Request::new("POST", "/x").header("Authorization", "mine");
+    let request = request.header("Cookie", "a=s3cret").header("apikey", "s3cret");
+    let seen = node.proxy(&request.json(&chat())).expecting(200).json();
+    assert_eq!(echoed(&seen, "authorization"), ["mine"]);
+    assert!(!seen.to_string().contains("s3cret"), "{seen}");
+}
