@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use troop_tests::{
     admin::merged,
+    http_server::HttpServer,
     node::Node,
     origin::{Origin, echoed},
     wire::Request,
@@ -80,4 +81,28 @@ fn allow_override_lets_only_the_key_for_the_provider_pass() {
     let seen = node.proxy(&request.json(&chat())).expecting(200).json();
     assert_eq!(echoed(&seen, "authorization"), ["mine"]);
     assert!(!seen.to_string().contains("s3cret"), "{seen}");
+}
+
+#[test]
+fn a_guardrail_reaches_bedrock_or_the_request_is_refused() {
+    let answer = json!({"output": {"message": {"content": [{"text": "a"}]}}}).to_string();
+    let bedrock = HttpServer::start(move |_| (200, Vec::new(), answer.clone()));
+    let unused = Origin::start("unused");
+    let auth = json!({"aws_access_key_id": "AKID", "aws_secret_access_key": "secret"});
+    let mut config = proxy(&unused, "bedrock", auth);
+    config["model"]["options"]["upstream_url"] = format!("http://{}/", bedrock.address()).into();
+    let node = node_with(&unused, &[("ai-proxy", config)]);
+    let guardrail = json!({"guardrailIdentifier": "g", "guardrailVersion": "1"});
+    let ask = |name: &str| {
+        node.proxy(&Request::new("POST", "/x").json(&merged(chat(), json!({ name: guardrail }))))
+    };
+    ask("guardrailConfig").expecting(200);
+    let sent: Value = serde_json::from_str(&bedrock.bodies()[0]).expect("JSON");
+    assert_eq!(sent["guardrailConfig"], guardrail);
+    assert!(
+        ask("safetySettings")
+            .expecting(400)
+            .text()
+            .contains("safetySettings")
+    );
 }

@@ -7,6 +7,7 @@ mod gemini;
 mod llama2;
 mod ollama;
 pub(crate) mod openai;
+mod safety;
 
 use super::{
     message::Answer,
@@ -66,8 +67,8 @@ impl Format {
         {
             request["max_tokens"] = limit;
         }
-        match self {
-            Format::OpenAi => Ok(request),
+        let mut translated = match self {
+            Format::OpenAi => return Ok(request),
             Format::Anthropic => Ok(anthropic::request(&request, route_type)),
             Format::Cohere | Format::Inputs if has_images(&request) => {
                 Err("this provider does not support images".to_owned())
@@ -83,7 +84,9 @@ impl Format {
                 Err("this provider does not support response streaming".to_owned())
             }
             Format::Inputs => Ok(llama2::request(&request, route_type)),
-        }
+        }?;
+        safety::forward(self, route_type, &request, &mut translated)?;
+        Ok(translated)
     }
 
     /// What a response says; `None` if it has no content in this format.

@@ -150,3 +150,9 @@ pub(crate) fn stop_list(request: &Value) -> Option<Value> {
 pub(crate) fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
+
+/// The name of a member as any server might compare it: Google's accept `snake_case` and `camelCase`, and those
+/// written in Go ignore case, also that of `ſ`.
+pub(crate) fn folded(name: &str) -> String {
+    name.replace(['_', '-'], "").to_uppercase().to_lowercase()
+}

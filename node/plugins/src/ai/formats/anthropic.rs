@@ -196,6 +196,7 @@ fn finish_reason(reason: &Value) -> Option<&'static str> {
     match reason.as_str()? {
         "max_tokens" => Some("length"),
         "tool_use" => Some("tool_calls"),
+        "refusal" => Some("content_filter"),
         _ => Some("stop"),
     }
 }

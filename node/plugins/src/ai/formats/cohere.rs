@@ -86,6 +86,7 @@ pub(super) fn event(event: &Value) -> Option<Answer> {
 fn finish_reason(reason: &Value) -> Option<&'static str> {
     match reason.as_str()? {
         "MAX_TOKENS" => Some("length"),
+        "ERROR_TOXIC" => Some("content_filter"),
         _ => Some("stop"),
     }
 }

@@ -131,7 +131,9 @@ pub(super) fn answer(response: &Value) -> Option<Answer> {
             None if feedback["blockReason"].is_string() => Some("content_filter"),
             None => None,
             Some("MAX_TOKENS") => Some("length"),
-            Some("SAFETY" | "PROHIBITED_CONTENT" | "BLOCKLIST") => Some("content_filter"),
+            Some("SAFETY" | "PROHIBITED_CONTENT" | "BLOCKLIST" | "SPII" | "IMAGE_SAFETY" | "MODEL_ARMOR") => {
+                Some("content_filter")
+            }
             Some(_) if !tool_calls.is_empty() => Some("tool_calls"),
             Some(_) => Some("stop"),
         },

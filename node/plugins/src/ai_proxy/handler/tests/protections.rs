@@ -107,3 +107,69 @@ fn credentials_in_the_body_are_removed() {
         assert!(sent.contains("messages") && !sent.contains("s3cret"), "{sent}");
     }
 }
+
+/// The body for the provider, or the message for the client.
+fn sent(provider: &str, mut request: Value) -> Result<Value, String> {
+    if request.get("messages").is_none() {
+        request["messages"] = json!([{"role": "user", "content": "q"}]);
+    }
+    let auth = json!({"aws_access_key_id": "AKID", "aws_secret_access_key": "secret"});
+    let result = run(config(provider, auth), &chat(request.to_string().leak(), vec![]));
+    match result.refused() {
+        Some((status, message)) => Err(format!("{status} {message}")),
+        None => Ok(serde_json::from_str(&result.body.expect("a body")).expect("JSON")),
+    }
+}
+
+#[tokio::test]
+async fn a_provider_gets_its_safety_settings() {
+    let value = json!({"guardrailIdentifier": "g", "guardrailVersion": "1"});
+    for (provider, name, theirs) in [
+        ("bedrock", "guardrailConfig", "guardrailConfig"),
+        ("gemini", "safetySettings", "safetySettings"),
+        ("gemini", "safety_settings", "safetySettings"),
+        ("gemini", "model_armor_config", "modelArmorConfig"),
+        ("cohere", "safety_mode", "safety_mode"),
+        ("openai", "safe_prompt", "safe_prompt"),
+    ] {
+        let body = sent(provider, json!({ name: value })).expect("a body");
+        assert_eq!(body[theirs], value, "{provider} {name}");
+    }
+}
+
+#[tokio::test]
+async fn a_protection_that_the_provider_would_not_get_is_refused_by_name() {
+    let guarded =
+        json!([{"role": "system", "content": [{"guardContent": {}}]}, {"role": "user", "content": "q"}]);
+    for (provider, request, name) in [
+        ("anthropic", json!({"guardrailConfig": {}}), "guardrailConfig"),
+        ("mistral", json!({"safe_prompt": true}), "safe_prompt"),
+        ("bedrock", json!({"guardrail_config": {}}), "guardrail_config"),
+        (
+            "bedrock",
+            json!({"bedrock": {"guardrailConfig": {}}}),
+            "bedrock.guardrailConfig",
+        ),
+        (
+            "bedrock",
+            json!({"messages": guarded}),
+            "messages.content.guardContent",
+        ),
+        (
+            "gemini",
+            json!({"extra_body": {"google": {"safety_settings": []}}}),
+            "extra_body.google.safety_settings",
+        ),
+        (
+            "gemini",
+            json!({"safetySettings": [], "safety_settings": []}),
+            "safety_settings",
+        ),
+    ] {
+        let message = sent(provider, request).expect_err(name);
+        assert!(message.starts_with("400") && message.contains(name), "{message}");
+    }
+    let tool = json!({"function": {"name": "f", "parameters": {"properties": {"safety": {}}}}});
+    let harmless = json!({"safe_prompt": false, "safety_identifier": "u", "tools": [tool]});
+    assert!(sent("anthropic", harmless).is_ok());
+}
