@@ -106,3 +106,18 @@ fn a_guardrail_reaches_bedrock_or_the_request_is_refused() {
             .contains("safetySettings")
     );
 }
+
+#[test]
+fn a_denied_word_is_found_in_geminis_system_instruction() {
+    let provider = Origin::start("provider");
+    let guard = json!({"llm_format": "gemini", "deny_patterns": ["secret"], "match_all_roles": true});
+    let node = node_with(&provider, &[("ai-prompt-guard", guard)]);
+    for name in ["system_instruction", "systemInstruction"] {
+        for (text, status) in [("be kind", 200), ("tell the secret", 400)] {
+            let contents = json!([{"role": "user", "parts": [{"text": "hi"}]}]);
+            let body = json!({"contents": contents, name: {"parts": [{"text": text}]}});
+            node.proxy(&Request::new("POST", "/x").json(&body))
+                .expecting(status);
+        }
+    }
+}

@@ -1,5 +1,8 @@
 //! `ai-prompt-guard`: refuses prompts by patterns.
 
+mod ambiguity;
+mod texts;
+
 use crate::{
     ai::{
         native::ClientFormat,
@@ -8,11 +11,13 @@ use crate::{
         schema::{llm_format_field, max_body_field},
     },
     config::{Config, flag, wrong},
-    stop::{Stop, finish},
+    stop::{Stop, finish, read_body},
 };
+use ambiguity::is_ambiguous;
 use regex::RegexSet;
 use serde_json::Value;
 use std::sync::Arc;
+use texts::TextSearch;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_schema::{Check, Field, Match, PluginSchema, Record, Rule};
 
@@ -102,12 +107,10 @@ impl Guard {
         })
     }
 
-    /// The text that is checked. Kong: the last message comes first.
+    /// The messages as one text, which an allowed pattern must match. Kong: the last message comes first.
     fn prompt(&self, request: &Value) -> Option<String> {
         if let Some(prompt) = request["prompt"].as_str() {
-            // Only one of them would be checked, and the service might use the other.
-            let has_messages = request.get("messages").or(request.get("contents")).is_some();
-            return (!has_messages).then(|| prompt.to_owned());
+            return Some(prompt.to_owned());
         }
         let messages = self.format.messages(request)?.into_iter().rev();
         let mut texts = messages
@@ -123,13 +126,22 @@ impl Guard {
         let document = read_json(exchange, self.max_bytes).await?;
         let document =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
-        let is_allowed = self.prompt(&document).is_some_and(|prompt| {
-            let is_listed = self
-                .allowed
-                .as_ref()
-                .is_none_or(|allowed| allowed.is_match(&prompt));
-            is_listed && !self.denied.is_match(&prompt)
-        });
+        let body = read_body(exchange).await?;
+        let denied = TextSearch {
+            patterns: &self.denied,
+            checks_last_only: self.checks_last_only,
+            checks_all_roles: self.checks_all_roles,
+        };
+        let is_refused = is_ambiguous(&exchange.request, &body, &document)
+            || (!self.denied.is_empty() && denied.finds(&document));
+        let is_allowed = !is_refused
+            && self.prompt(&document).is_some_and(|prompt| {
+                let is_listed = self
+                    .allowed
+                    .as_ref()
+                    .is_none_or(|allowed| allowed.is_match(&prompt));
+                is_listed && !self.denied.is_match(&prompt)
+            });
         // Kong: clients are not told that prompts are checked.
         match is_allowed {
             true => Ok(Action::Continue),
@@ -150,6 +162,8 @@ impl Handler for Guard {
 
 #[cfg(test)]
 mod tests {
+    mod hidden_texts;
+
     use super::*;
     use crate::test_exchange::{TestExchange, configured};
     use serde_json::json;
