@@ -99,15 +99,22 @@ impl ClientFormat {
     fn add_to_system(self, request: &mut Value, texts: Vec<Value>) {
         let parts = match self {
             ClientFormat::Gemini => {
-                if !request["systemInstruction"].is_object() {
-                    request["systemInstruction"] = json!({});
+                // Gemini knows both names, and would not read both members.
+                let name = match request.get("system_instruction") {
+                    Some(_) => "system_instruction",
+                    None => "systemInstruction",
+                };
+                if !request[name].is_object() {
+                    request[name] = json!({});
                 }
-                &mut request["systemInstruction"]["parts"]
+                &mut request[name]["parts"]
             }
             _ => &mut request["system"],
         };
         match parts {
             Value::Array(parts) => parts.extend(texts),
+            // Gemini accepts a single part in place of a list.
+            part @ Value::Object(_) => *part = [part.take()].into_iter().chain(texts).collect(),
             other => *other = texts.into(),
         }
     }
@@ -150,6 +157,16 @@ mod tests {
                 "contents": [{"role": "user", "parts": [{"text": "q"}]}, {"role": "user", "parts": [{"text": "u"}]}],
                 "systemInstruction": {"parts": [{"text": "s"}]},
             }),
+        );
+    }
+
+    #[test]
+    fn a_message_of_the_system_joins_the_clients_instruction_under_either_name() {
+        let turn = |text| json!({"role": "user", "parts": [{"text": text}]});
+        check(
+            ClientFormat::Gemini,
+            json!({"contents": [turn("q")], "system_instruction": {"parts": {"text": "own"}}}),
+            json!({"contents": [turn("q"), turn("u")], "system_instruction": {"parts": [{"text": "own"}, {"text": "s"}]}}),
         );
     }
 }
