@@ -121,3 +121,20 @@ fn a_denied_word_is_found_in_geminis_system_instruction() {
         }
     }
 }
+
+#[test]
+fn a_function_does_not_get_a_hidden_key_in_its_request_uri() {
+    let aws = HttpServer::start(|_| (200, Vec::new(), "{}".to_owned()));
+    let lambda = json!({
+        "aws_key": "AKID", "aws_secret": "secret", "aws_region": "eu-west-1", "function_name": "f",
+        "host": "127.0.0.1", "port": aws.address().port(), "disable_https": true, "forward_request_uri": true,
+    });
+    let plugins = [
+        ("key-auth", json!({"hide_credentials": true})),
+        ("aws-lambda", lambda),
+    ];
+    let node = node_with(&Origin::start("unused"), &plugins);
+    node.fetch("/x?apikey=s3cret&a=1").expecting(200);
+    let event: Value = serde_json::from_str(&aws.bodies()[0]).expect("JSON");
+    assert_eq!(event["request_uri"], "/x?a=1");
+}

@@ -75,7 +75,7 @@ impl EventOptions {
             put("request_headers", headers_json::of(exchange).into());
         }
         if self.target {
-            put("request_uri", exchange.request.arrived().target().into());
+            put("request_uri", request_uri(exchange).into());
             put("request_uri_args", query_object(exchange.request.query()).into());
         }
         if self.body {
@@ -145,6 +145,15 @@ impl EventOptions {
                 "resourcePath": path,
             },
         })
+    }
+}
+
+/// With the query as earlier plugins left it: `hide_credentials` removes keys from it.
+fn request_uri(exchange: &Exchange<'_>) -> String {
+    let request = &exchange.request;
+    match request.query() {
+        "" => request.raw_path().to_owned(),
+        query => format!("{}?{query}", request.raw_path()),
     }
 }
 
