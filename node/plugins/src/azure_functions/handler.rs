@@ -16,6 +16,12 @@ use troop_schema::Record;
 /// Results are held in memory. Few are larger than some kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
 
+/// The fields with credentials for Azure, and their headers.
+const KEY_HEADERS: [(&str, &str); 2] = [
+    ("apikey", "x-functions-key"),
+    ("clientid", "x-functions-clientid"),
+];
+
 pub(super) struct Function {
     /// Scheme, host and path.
     url: String,
@@ -37,10 +43,7 @@ impl Function {
         };
         let (app, domain, function) = (text("appname"), text("hostdomain"), text("functionname"));
         let mut keys = Vec::new();
-        for (field, name) in [
-            ("apikey", "x-functions-key"),
-            ("clientid", "x-functions-clientid"),
-        ] {
+        for (field, name) in KEY_HEADERS {
             if let Some(key) = config.text(field) {
                 let mut value = HeaderValue::from_str(key).map_err(|_| wrong(field, "not a header value"))?;
                 value.set_sensitive(true);
@@ -83,6 +86,10 @@ impl Function {
                 headers.append(name, value);
             }
         });
+        // Kong: they are never the client's, also if none are configured.
+        for (_, name) in KEY_HEADERS {
+            headers.remove(name);
+        }
         for (name, value) in &self.keys {
             headers.insert(name.clone(), value.clone());
         }
@@ -173,5 +180,23 @@ mod tests {
             .await;
         let expected = r#"{"message":"An unexpected error occurred"}"#;
         assert_eq!(result.refused(), Some((500, expected.to_owned())));
+    }
+
+    #[tokio::test]
+    async fn the_headers_with_keys_are_never_the_clients() {
+        let mut server = TestServer::start(|_| response(200, "")).await;
+        let mut exchange = exchange();
+        exchange.headers = vec![("x-functions-key", "mine"), ("x-functions-clientid", "mine")];
+        exchange
+            .run_waiting(&function(format!("http://{}/", server.address)))
+            .await;
+        let call = server.next().await;
+        assert_eq!(
+            (
+                call.header("x-functions-key"),
+                call.header("x-functions-clientid")
+            ),
+            (Some("k"), None)
+        );
     }
 }
