@@ -8,6 +8,26 @@ local M = { TIMEOUT = 60, USERAGENT = "LuaSocket 3.1.0" }
 -- More are a loop.
 local REDIRECTS_MAX = 5
 
+-- What another server gets after a redirect. Any other header may be a credential.
+local FOR_ANY_SERVER = {
+  accept = true, ["accept-encoding"] = true, ["accept-language"] = true, range = true, ["user-agent"] = true,
+}
+
+local function server_of(url)
+  return url:lower():match("^[^/]*//[^/?#]*")
+end
+
+local function redirected(request, location)
+  local url = require("socket.url").absolute(request.url, location)
+  local headers = {}
+  for name, value in pairs(request.headers or {}) do
+    if server_of(url) == server_of(request.url) or FOR_ANY_SERVER[name:lower()] then
+      headers[name] = value
+    end
+  end
+  return setmetatable({ url = url, headers = headers }, { __index = request })
+end
+
 local function send(request, method, body, redirects)
   local client = http.new()
   client:set_timeout((request.timeout or M.TIMEOUT) * 1000)
@@ -25,9 +45,7 @@ local function send(request, method, body, redirects)
   local follows = request.redirect ~= false and (method == "GET" or method == "HEAD") and location
     and response.status > 300 and response.status < 309 and response.status ~= 304
   if follows and redirects < REDIRECTS_MAX then
-    local url = require("socket.url").absolute(request.url, location)
-    local next_request = setmetatable({ url = url }, { __index = request })
-    return send(next_request, method, body, redirects + 1)
+    return send(redirected(request, location), method, body, redirects + 1)
   end
   return response
 end

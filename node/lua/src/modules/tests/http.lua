@@ -124,6 +124,20 @@ tests["the clients of LuaSocket do not hold the worker"] = function()
   check({ socket_http.request("http://127.0.0.1:" .. ports.closed) }, { nil, "connection refused" })
 end
 
+tests["credentials follow a redirect only to the same server"] = function()
+  local function after_redirect(location)
+    local parts = {}
+    require("socket.http").request({
+      url = base .. "/redirect?" .. location, sink = require("ltn12").sink.table(parts),
+      headers = { Authorization = "a", ["X-Key"] = "k", Accept = "text/plain" },
+    })
+    local answer = cjson.decode(table.concat(parts))
+    return { header(answer, "Authorization") or "", header(answer, "X%-Key") or "", header(answer, "Accept") }
+  end
+  check(after_redirect("/x"), { "a", "k", "text/plain" })
+  check(after_redirect("https://127.0.0.1:" .. ports.https .. "/x"), { "", "", "text/plain" })
+end
+
 tests["URIs are taken apart"] = function()
   local client = http.new()
   check(client:parse_uri("https://a.test/b?c=d#e"), { "https", "a.test", 443, "/b?c=d" })

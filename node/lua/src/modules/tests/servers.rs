@@ -169,6 +169,10 @@ async fn respond(request: &Request, path: &str, connection: usize) -> Vec<u8> {
             let cookies = "Set-Cookie: a=1\r\nset-cookie: b=2";
             format!("HTTP/1.1 200 OK\r\n{cookies}\r\nContent-Length: 0\r\n\r\n").into()
         }
+        "/redirect" => {
+            let location = path.split_once('?').unwrap_or_default().1;
+            format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n").into()
+        }
         "/garbage" => "this is not HTTP\r\n\r\n".into(),
         "/slow" => {
             tokio::time::sleep(Duration::from_millis(500)).await;
