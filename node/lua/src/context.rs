@@ -8,7 +8,7 @@ use crate::{
     stage::{Stage, state},
     state::RequestState,
 };
-use mlua::{Error, IntoLua, Lua, LuaString, Result, Table, UserData, UserDataMethods, Value};
+use mlua::{IntoLua, Lua, Result, Table, UserData, UserDataMethods, Value};
 use serde_json::Value as Json;
 use std::cell::{Cell, RefCell};
 use troop_plugin_api::{Groups, ScriptValue, Shared};
@@ -43,18 +43,17 @@ impl ShownGroups {
         Ok(())
     }
 
-    /// The groups in the table, if a script has changed them. Kong: a value that is no table counts as none.
-    fn changed(&self, table: Option<Table>) -> Result<Option<Option<Groups>>> {
+    /// The groups in the table, if a script has changed them. Kong: a value that is no table counts as none, and a member
+    /// that is no text matches no group.
+    fn changed(&self, lua: &Lua, table: Option<Table>) -> Result<Option<Option<Groups>>> {
         let Some(table) = table else { return Ok(None) };
         let groups = match table.raw_get(GROUPS)? {
             Value::Table(list) => {
-                let names = list
-                    .sequence_values::<LuaString>()
-                    .map(|name| Ok(name?.to_string_lossy()));
-                let names = names.collect::<Result<_>>();
-                Some(Groups::new(names.map_err(|_| {
-                    Error::runtime(format!("{GROUPS} must be a list of strings"))
-                })?))
+                let mut names = Vec::new();
+                for member in list.sequence_values::<Value>() {
+                    names.extend(lua.coerce_string(member?)?.map(|name| name.to_string_lossy()));
+                }
+                Some(Groups::new(names))
             }
             _ => None,
         };
@@ -113,17 +112,25 @@ pub(crate) fn collect(lua: &Lua, shared: &mut Shared) -> Result<()> {
     let Some(state) = state.flatten() else {
         return Ok(());
     };
-    match state.shown.shared_groups.changed(state.shared_if_used(lua)?)? {
+    match state
+        .shown
+        .shared_groups
+        .changed(lua, state.shared_if_used(lua)?)?
+    {
         Some(Some(groups)) => shared.put(Shared::REQUEST_GROUPS, groups),
         // The script removed those that it saw.
         Some(None) => {
-            if shared.take::<Groups>(Shared::REQUEST_GROUPS).is_none() {
-                shared.take::<Groups>(Shared::LOGIN_GROUPS);
-            }
+            shared
+                .take::<Groups>(Shared::REQUEST_GROUPS)
+                .or_else(|| shared.take(Shared::LOGIN_GROUPS));
         }
         None => {}
     }
-    match state.shown.context_groups.changed(state.context_table(lua)?)? {
+    match state
+        .shown
+        .context_groups
+        .changed(lua, state.context_table(lua)?)?
+    {
         Some(Some(groups)) => shared.put(Shared::LOGIN_GROUPS, groups),
         Some(None) => _ = shared.take::<Groups>(Shared::LOGIN_GROUPS),
         None => {}

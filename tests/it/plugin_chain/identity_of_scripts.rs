@@ -16,7 +16,7 @@ fn acl_checks_the_groups_that_a_script_sets() {
         ("local groups = {} kong.ctx.shared.authenticated_groups = groups ngx.sleep(0) groups[1] = 'banned'", 403),
         ("kong.ctx.shared.authenticated_groups = {'banned'} ngx.ctx.authenticated_groups = {'a'}", 403),
         ("kong.ctx.shared.authenticated_groups = 'a' ngx.ctx.authenticated_groups = {'banned'}", 403),
-        ("kong.ctx.shared.authenticated_groups = {{}, 'banned'}", 500),
+        ("kong.ctx.shared.authenticated_groups = {{}, 'banned'}", 403),
         ("kong.ctx.shared.authenticated_groups = {'a', 'b'}", 200),
     ].into_iter().enumerate() {
         gateway.route(&format!("r{at}"), &json!({"pre-function": in_access(script), "key-auth": {}, "acl": acl}));
@@ -122,6 +122,20 @@ fn a_script_withdraws_an_identity_or_gives_one_without_an_id() {
         let document = gateway.get(&format!("/{name}"), &[]).expecting(200).json();
         assert_eq!(echoed(&document, "X-Consumer-Username"), consumer, "{name}");
     }
+}
+
+#[test]
+fn a_credential_of_a_script_need_not_be_a_table() {
+    let gateway = Gateway::start();
+    let plugins = json!({
+        "pre-function": in_access("ngx.ctx.authenticated_credential = 'a text'"), "acl": {"allow": ["staff"]},
+        "post-function": {"header_filter": ["kong.response.set_header('Seen', kong.client.get_credential())"]},
+    });
+    gateway.route("a", &plugins);
+    assert_eq!(
+        gateway.get("/a", &[]).expecting(403).header("Seen"),
+        Some("a text")
+    );
 }
 
 #[test]

@@ -92,8 +92,6 @@ local context = {
   __newindex = function(ctx, name, value)
     if (name ~= "authenticated_consumer" and name ~= "authenticated_credential") or ALONE[ngx.get_phase()] then
       rawset(ctx, name, value)
-    elseif value and type(value) ~= "table" then
-      error("ngx.ctx." .. name .. " must be a table or nil", 2)
     elseif name == "authenticated_consumer" then
       native.set_identity(value or nil, kong.client.get_credential())
     else

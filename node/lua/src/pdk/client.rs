@@ -82,14 +82,14 @@ fn authenticated(stage: &mut dyn Stage) -> Result<Option<Rc<Authenticated>>> {
     Ok(is_current.then_some(own))
 }
 
-fn consumer(lua: &Lua, (): ()) -> Result<Option<Table>> {
+fn consumer(lua: &Lua, (): ()) -> Result<Value> {
     let own = within(Phase::REQUEST, authenticated)?;
     if let Some(own) = own.as_ref().and_then(|own| own.consumer.as_ref())
         && let Some(table) = own.get(lua)?
     {
-        return Ok(Some(table));
+        return Ok(table);
     }
-    known_consumer(lua)
+    Ok(known_consumer(lua)?.map_or(Value::Nil, Value::Table))
 }
 
 /// The consumer with the fields that the gateway knows.
@@ -193,15 +193,21 @@ fn identity_of(consumer: Option<&Table>, credential: Option<&Table>) -> Result<O
 }
 
 /// Both arguments were checked.
-fn authenticate(lua: &Lua, tables: (Option<Table>, Option<Table>)) -> Result<()> {
+fn authenticate(lua: &Lua, tables: (Option<Value>, Option<Value>)) -> Result<()> {
     stage::phase().require(Phase::EARLY)?;
     set_identity(lua, tables)
 }
 
 /// Makes these the consumer and the credential for all plugins that follow, in any phase of a request.
-pub(crate) fn set_identity(lua: &Lua, (consumer, credential): (Option<Table>, Option<Table>)) -> Result<()> {
-    let identity = identity_of(consumer.as_ref(), credential.as_ref())?;
-    let kept = |table: Option<Table>| table.map(|table| Kept::new(lua, table)).transpose();
+pub(crate) fn set_identity(lua: &Lua, (consumer, credential): (Option<Value>, Option<Value>)) -> Result<()> {
+    // Kong: `ngx.ctx` takes any value. One that is no table counts as a client without an id.
+    let fields = |value: &Option<Value>| match value {
+        Some(Value::Table(table)) => Ok(Some(table.clone())),
+        Some(_) => lua.create_table().map(Some),
+        None => Ok(None),
+    };
+    let identity = identity_of(fields(&consumer)?.as_ref(), fields(&credential)?.as_ref())?;
+    let kept = |value: Option<Value>| value.map(|value| Kept::new(lua, value)).transpose();
     let authenticated = Authenticated {
         consumer: kept(consumer)?,
         credential: kept(credential)?,
