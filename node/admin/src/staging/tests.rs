@@ -1,0 +1,155 @@
+//! What is proposed for a change set, also when others write meanwhile or a proposal fails.
+
+use super::*;
+use futures_util::future::BoxFuture;
+use std::sync::Mutex;
+use tokio::sync::watch;
+use troop_store::{
+    EventPage, EventsError, Key, MemoryStore, ReadError, ReadView, ViewError, state::StateSummary,
+};
+
+/// Records what is proposed.
+#[derive(Default)]
+struct Recorder {
+    store: MemoryStore,
+    proposed: Mutex<Vec<Txn>>,
+    /// The number of the proposal that fails, from one.
+    fails_at: usize,
+    /// The number of the proposal without a reply.
+    unknown_at: usize,
+    /// Applied before the first proposal.
+    overtaken_by: Mutex<Option<Txn>>,
+}
+
+impl Store for Recorder {
+    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
+        self.store.read_dyn(f);
+    }
+
+    fn summary(&self) -> Result<StateSummary, ViewError> {
+        self.store.summary()
+    }
+
+    fn applied(&self) -> watch::Receiver<Revision> {
+        self.store.applied()
+    }
+
+    fn propose(&self, txn: Txn, within: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        if let Some(other) = self.overtaken_by.lock().unwrap().take() {
+            self.store.apply(&other).unwrap();
+        }
+        let mut proposed = self.proposed.lock().unwrap();
+        proposed.push(txn.clone());
+        if proposed.len() == self.fails_at {
+            return Box::pin(async { Err(ProposeError::Unavailable("no leader".into())) });
+        }
+        if proposed.len() == self.unknown_at {
+            let (request, reason) = (txn.request, "no reply".to_owned());
+            return Box::pin(async move { Err(ProposeError::Unknown { request, reason }) });
+        }
+        self.store.propose(txn, within)
+    }
+
+    fn linearize(&self, within: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {
+        self.store.linearize(within)
+    }
+
+    fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
+        self.store.events(after, limit)
+    }
+}
+
+async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revision>, ApiError> {
+    let author = Author {
+        actor: "admin".to_owned(),
+        comment: Some("rollout".to_owned()),
+    };
+    let store = Arc::clone(recorder);
+    let registry = Arc::new(Registry::new(Vec::new()).unwrap());
+    let staging = Staging::new(store, Arc::new(RequestIds::random()), author, registry);
+    staging.commit_ops(ops, Revision::ZERO).await
+}
+
+/// Commits a change set of two entries' size.
+async fn commit_to(recorder: &Arc<Recorder>) -> Result<Option<Revision>, ApiError> {
+    let put = |n: u8| Op::Put {
+        key: Key::record("services", &[n]),
+        value: vec![0; ENTRY_MAX_BYTES / 16].into(),
+    };
+    commit(recorder, (0..32).map(put).collect()).await
+}
+
+/// Somebody writes a record before the first proposal.
+fn overtaken_by(entity: &str) -> Recorder {
+    let other = Txn {
+        request: RequestIds::random().next(),
+        guards: Vec::new(),
+        ops: vec![put(entity)],
+        ensures: Vec::new(),
+        stamped_at_ms: 0,
+        actor: "node".to_owned(),
+    };
+    Recorder {
+        overtaken_by: Mutex::new(Some(other.with_note(None))),
+        ..Recorder::default()
+    }
+}
+
+fn put(entity: &str) -> Op {
+    Op::Put {
+        key: Key::record(entity, &[1; 16]),
+        value: vec![0].into(),
+    }
+}
+
+#[tokio::test]
+async fn new_tokens_refuse_only_a_change_set_that_they_concern() {
+    let delete = |entity| Op::Delete {
+        key: Key::record(entity, &[1; 16]),
+    };
+    for (op, meanwhile, expected) in [
+        (put("services"), "oauth2_tokens", true),
+        (delete("routes"), "sessions", true),
+        (put("services"), "consumers", false),
+        (put("oauth2_tokens"), "oauth2_tokens", false),
+        (delete("oauth2_credentials"), "oauth2_tokens", false),
+    ] {
+        let applied = commit(&Arc::new(overtaken_by(meanwhile)), vec![op.clone()]).await;
+        assert_eq!(applied.unwrap().is_some(), expected, "{op:?} {meanwhile}");
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_has_the_id_that_is_in_the_history() {
+    let recorder = Arc::new(Recorder {
+        unknown_at: 2,
+        ..overtaken_by("sessions")
+    });
+    let error = commit(&recorder, vec![put("services")]).await.unwrap_err();
+    let noted = recorder.proposed.lock().unwrap()[0].request;
+    assert!(
+        matches!(error, ApiError::WriteUnknown { request, .. } if request == noted),
+        "{error:?}"
+    );
+}
+
+#[tokio::test]
+async fn the_final_entry_of_a_staged_change_set_has_no_other_op() {
+    let recorder = Arc::new(Recorder::default());
+    assert!(commit_to(&recorder).await.unwrap().is_some());
+    let proposed = recorder.proposed.lock().unwrap();
+    let last = proposed.last().unwrap();
+    // With another one, the state machine would not apply it in chunks.
+    assert!(matches!(last.ops[..], [Op::Unstage { .. }]), "{last:?}");
+}
+
+#[tokio::test]
+async fn a_change_set_that_cannot_be_staged_leaves_no_chunks() {
+    let recorder = Arc::new(Recorder {
+        fails_at: 2,
+        ..Recorder::default()
+    });
+    assert!(commit_to(&recorder).await.is_err());
+    let left = read(&*recorder, |view| stage::stale(view, u64::MAX, 10)).unwrap();
+    assert!(left.is_empty(), "{left:?}");
+}
