@@ -7,14 +7,16 @@ mod approval;
 mod caller;
 pub(crate) mod endpoint_rules;
 mod last_uses;
+mod masks;
 mod role;
 mod token;
 mod visible;
 
-pub(crate) use approval::{Approval, has_masked_secret, masked_secret};
+pub(crate) use approval::Approval;
 pub use caller::Caller;
 pub use last_uses::TokenUses;
 pub(crate) use last_uses::last_use_key;
+pub(crate) use masks::{is_sent_back_unchanged, refuse_mask};
 pub use role::{BUILT_IN_ROLES, Rights, Role};
 pub(crate) use role::{EntityRights, StoredRole, is_role_name, roles};
 pub use token::AdminToken;

@@ -4,7 +4,7 @@
 //! until a record changes ([`loaded_fingerprint`]).
 
 use crate::{
-    access::{Approval, Role, VisibleView},
+    access::{Approval, Role, VisibleView, is_sent_back_unchanged},
     author::Author,
     context::ApiContext,
     endpoint::ApiRequest,
@@ -203,7 +203,7 @@ impl ApiContext {
                 let (_, changes) = changes(&catalog, view, &role, document, &mut context)?;
                 let copies = changes.changes().iter().cloned();
                 let ops = ops(&catalog, view, copies, now_ms())?;
-                Approval::of_write(&role, catalog.registry(), view, &ops)?;
+                Approval::of_write(&role, &catalog, view, &ops)?;
                 Ok(Ok((changes, view.revision())))
             })
         });
@@ -253,7 +253,8 @@ impl Writing<'_> {
                     }
                     let (store, request_ids) = (Arc::clone(self.store), Arc::clone(self.request_ids));
                     let registry = Arc::clone(self.catalog.registry());
-                    let staging = Staging::new(store, request_ids, self.author.clone(), registry);
+                    let staging =
+                        Staging::new(store, request_ids, self.author.clone(), registry);
                     if let Some(revision) = staging.commit_ops(ops, since).await? {
                         return Ok(Ok(Loaded::done(document, revision, changed)));
                     }
@@ -328,7 +329,7 @@ fn compare(
     let (document, changes) = changes(catalog, view, role, document, context)?;
     let changed = !changes.is_empty();
     let mut ops = ops(catalog, view, changes.into_changes(), now_ms())?;
-    Approval::of_write(role, catalog.registry(), view, &ops)?;
+    Approval::of_write(role, catalog, view, &ops)?;
     // The fingerprint is that of a whole configuration.
     let is_whole = role.limits().is_none_or(|rights| rights.all);
     if is_whole && (changed || stored_fingerprint(view)?.as_deref() != Some(fingerprint)) {
@@ -362,7 +363,10 @@ fn changes(
         }
     };
     let document = document.matching_ids(registry, &current, context);
-    let changes = diff(registry, &current, document.records());
+    let mut changes = diff(registry, &current, document.records());
+    if role.limits().is_some_and(|rights| !rights.secrets) {
+        changes = changes.retain(|change| !is_sent_back_unchanged(catalog, change));
+    }
     Ok((document, changes))
 }
 

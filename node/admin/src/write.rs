@@ -134,7 +134,7 @@ impl ApiContext {
         view: &dyn ReadView,
         mut prepared: PreparedWrite,
     ) -> Result<PreparedWrite, ApiError> {
-        let guards = Approval::of_write(&self.role, self.registry(), view, &prepared.ops)?;
+        let guards = Approval::of_write(&self.role, &self.catalog, view, &prepared.ops)?;
         prepared.guards.extend(guards);
         let is_sent = matches!(request.method, Method::POST | Method::PUT);
         if !is_sent && self.role.limits().is_some_and(|rights| !rights.secrets) {

@@ -1,10 +1,11 @@
 //! Checks the writes of a limited role, whichever endpoint they come from. Each record must be in the role's
 //! part of the configuration before and after the write. Parents may be written later in the same change set;
 //! [`Approval::finish`] refuses it if they were not. The parents that a decision is based on are guarded, so
-//! that they are the same when the write is applied. Asterisks never replace a secret, whoever sends them.
+//! that they are the same when the write is applied.
 
 use crate::{
     access::{
+        masks::refuse_masks,
         role::{EntityRights, Role},
         visible::{Parent, includes, is_parent, reference, stored},
     },
@@ -13,6 +14,7 @@ use crate::{
 use http::StatusCode;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
+use troop_catalog::Catalog;
 use troop_schema::{Entity, MASK, Record, Registry, VaultReference};
 use troop_store::{Guard, Key, Op, ReadView, ViewError};
 
@@ -26,7 +28,7 @@ pub(crate) struct Approval {
 }
 
 /// A record that is written; `None` if it is deleted.
-type Write = (Key, Option<Record>);
+pub(super) type Write = (Key, Option<Record>);
 
 struct Check<'a> {
     role: &'a Role,
@@ -39,12 +41,12 @@ impl Approval {
     /// Checks a whole write. Returns the guards that it needs.
     pub(crate) fn of_write(
         role: &Role,
-        registry: &Registry,
+        catalog: &Catalog,
         view: &dyn ReadView,
         ops: &[Op],
     ) -> Result<Vec<Guard>, ApiError> {
         let mut approval = Approval::default();
-        let guards = approval.check(role, registry, view, ops)?;
+        let guards = approval.check(role, catalog, view, ops)?;
         approval.finish(role)?;
         Ok(guards)
     }
@@ -53,15 +55,13 @@ impl Approval {
     pub(crate) fn check(
         &mut self,
         role: &Role,
-        registry: &Registry,
+        catalog: &Catalog,
         view: &dyn ReadView,
         ops: &[Op],
     ) -> Result<Vec<Guard>, ApiError> {
-        let rights = role.limits();
-        if rights.is_none_or(|rights| rights.secrets) {
+        let registry = catalog.registry();
+        let Some(rights) = role.limits() else {
             refuse_masks(registry, view, ops)?;
-        }
-        let Some(rights) = rights else {
             return Ok(Vec::new());
         };
         let check = Check {
@@ -77,6 +77,7 @@ impl Approval {
         for (key, after) in &writes {
             check.write(key, after.as_ref(), self, &mut guards)?;
         }
+        refuse_masks(registry, view, ops)?;
         Ok(guards.into_values().collect())
     }
 
@@ -90,7 +91,7 @@ impl Approval {
 }
 
 /// The record that an op writes. Other rows follow from records.
-fn write(op: &Op) -> Option<Write> {
+pub(super) fn write(op: &Op) -> Option<Write> {
     match op {
         Op::Put { key, value } if key.as_record().is_some() => {
             // What is no JSON object belongs to no entity, and is refused as such.
@@ -114,10 +115,7 @@ impl Check<'_> {
         let Some(entity) = self.registry.entity(schema).filter(|_| self.rights.write) else {
             return Err(self.refused(&format!("change {schema}")));
         };
-        let before = match stored(self.view, key)? {
-            Parent::Stored(before) => Some(before),
-            Parent::Visible | Parent::Missing => None,
-        };
+        let before = stored(self.view, key)?.record();
         if let Some(before) = &before
             && !self.includes(
                 entity,
@@ -282,71 +280,7 @@ impl Check<'_> {
     }
 }
 
-/// Refuses asterisks in the place of a secret from those who see secrets, too: they may come with an export of somebody
-/// who does not.
-fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ApiError> {
-    // Few values have any, and only those are decoded.
-    let has_mask = |op: &&Op| match op {
-        Op::Put { value, .. } => std::str::from_utf8(value).is_ok_and(|text| text.contains(MASK)),
-        _ => false,
-    };
-    for (key, after) in ops.iter().filter(has_mask).filter_map(write) {
-        let entity = key.as_record().and_then(|(schema, _)| registry.entity(schema));
-        let (Some(entity), Some(after)) = (entity, after) else {
-            continue;
-        };
-        if !has_masked_secret(registry, entity, &after) {
-            continue;
-        }
-        let is_old = match stored(view, &key)? {
-            Parent::Stored(before) => has_masked_secret(registry, entity, &before),
-            Parent::Visible | Parent::Missing => false,
-        };
-        if !is_old {
-            return Err(masked_secret(entity));
-        }
-    }
-    Ok(())
-}
-
-pub(crate) fn masked_secret(entity: &Entity) -> ApiError {
-    let name = entity.name();
-    ApiError::bad(format!(
-        "'{MASK}' stands for a secret in {name} that was not shown; send the secret itself"
-    ))
-}
-
-/// Whether asterisks are in the place of a secret. Elsewhere they are a text like others.
-pub(crate) fn has_masked_secret(registry: &Registry, entity: &Entity, record: &Record) -> bool {
-    /// In no record.
-    const MARK: &str = "\0";
-    let count = |record: &Record, wanted: &str| {
-        let mut count = 0;
-        record.values().for_each(|value| {
-            texts(value, &mut |text| count += usize::from(text == wanted));
-        });
-        count
-    };
-    let masks = count(record, MASK);
-    if masks == 0 {
-        return false;
-    }
-    let mut marked = record.clone();
-    marked.values_mut().for_each(|value| replace_masks(value, MARK));
-    // Those that are not secrets are left.
-    count(&registry.redacted(entity, marked), MARK) < masks
-}
-
-fn replace_masks(value: &mut Value, mark: &str) {
-    match value {
-        Value::String(text) if *text == MASK => mark.clone_into(text),
-        Value::Array(list) => list.iter_mut().for_each(|value| replace_masks(value, mark)),
-        Value::Object(members) => members.values_mut().for_each(|value| replace_masks(value, mark)),
-        _ => {}
-    }
-}
-
-fn refused(role: &Role, what: &str) -> ApiError {
+pub(super) fn refused(role: &Role, what: &str) -> ApiError {
     ApiError::other(
         StatusCode::FORBIDDEN,
         format!("the role '{}' may not {what}", role.name),

@@ -35,6 +35,15 @@ pub(crate) enum Parent {
     Missing,
 }
 
+impl Parent {
+    pub(super) fn record(self) -> Option<Record> {
+        match self {
+            Parent::Stored(record) => Some(record),
+            Parent::Visible | Parent::Missing => None,
+        }
+    }
+}
+
 /// Whether a role includes a record. `parent` finds the record of an entity by its id.
 pub(crate) fn includes(
     rights: &EntityRights,

@@ -118,7 +118,7 @@ async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let ops = work.bulk_write.take_ops();
     let approved = added.and_then(|()| {
         read(&*api.whole_store, |view| {
-            work.approval.check(&api.role, api.registry(), view, &ops)
+            work.approval.check(&api.role, &api.catalog, view, &ops)
         })
     });
     let staged = match check_unchanged(api, open.since, approved) {
@@ -165,7 +165,7 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     } = work;
     let rest = read(&*api.whole_store, |view| {
         let rest = bulk_write.finish(&api.catalog, view)?;
-        approval.check(&api.role, api.registry(), view, &rest)?;
+        approval.check(&api.role, &api.catalog, view, &rest)?;
         approval.finish(&api.role)?;
         Ok(rest)
     });

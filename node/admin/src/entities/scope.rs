@@ -2,7 +2,7 @@
 //! the responses.
 
 use crate::{
-    access::{has_masked_secret, masked_secret},
+    access::refuse_mask,
     context::ApiContext,
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
@@ -107,8 +107,8 @@ impl<'a> Scope<'a> {
         let prepare = |view: &dyn ReadView, context: &mut WriteContext<'_>| {
             self.check_visible(view, context.now_ms())?;
             // A hash of asterisks would not be recognized.
-            if self.entity.hashes() && has_masked_secret(self.api.registry(), self.entity, &self.body()) {
-                return Err(masked_secret(self.entity));
+            if self.entity.hashes() {
+                refuse_mask(self.api.registry(), self.entity, &self.body(), None)?;
             }
             let prepared = prepare(view, context);
             if self.api.options.database != Database::Off {

@@ -14,6 +14,7 @@ mod follower;
 #[path = "../support/guarded.rs"]
 mod guarded;
 mod history;
+mod masked_values;
 #[path = "../support/member_control.rs"]
 mod member_control;
 mod members;
@@ -29,5 +30,7 @@ mod search;
 mod single_node;
 mod sockets;
 mod tags;
+#[path = "../support/teams.rs"]
+mod teams;
 #[path = "../support/test_admin.rs"]
 mod test_admin;

@@ -39,7 +39,10 @@ impl Seen {
 
 impl Guarded {
     pub fn new(options: Options) -> Guarded {
-        let test_admin = TestAdmin::with(Arc::new(MemoryStore::new()), options);
+        Guarded::of(TestAdmin::with(Arc::new(MemoryStore::new()), options))
+    }
+
+    pub fn of(test_admin: TestAdmin) -> Guarded {
         let token = AdminToken::generate();
         let local = token.to_text();
         let control = AccessControl::new(Arc::clone(&test_admin.admin), token);

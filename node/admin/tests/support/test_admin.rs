@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use troop_admin::{Admin, AdminParts, Body, Options, PluginInfo};
 use troop_catalog::Catalog;
-use troop_schema::Registry;
+use troop_schema::{Flavor, Registry};
 use troop_store::{MemoryStore, Store};
 
 pub struct TestAdmin {
@@ -55,8 +55,13 @@ impl TestAdmin {
     }
 
     pub fn with(store: Arc<dyn Store>, options: Options) -> TestAdmin {
+        TestAdmin::of_flavor(Flavor::default(), store, options)
+    }
+
+    pub fn of_flavor(flavor: Flavor, store: Arc<dyn Store>, options: Options) -> TestAdmin {
         let plugins = troop_plugins::bundled();
-        let registry = Registry::new(plugins.iter().map(|plugin| plugin.schema()).collect()).unwrap();
+        let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
+        let registry = Registry::of_flavor(flavor, schemas).unwrap();
         let node_info = plugins.iter().map(|plugin| PluginInfo {
             name: plugin.name().into(),
             version: plugin.version().into(),

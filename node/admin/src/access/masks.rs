@@ -1,0 +1,59 @@
+//! Asterisks never replace a secret, whoever sends them: they may come with an export of somebody who does not see
+//! secrets.
+
+use crate::{
+    access::{
+        approval::write,
+        visible::{masked, stored},
+    },
+    error::ApiError,
+};
+use troop_catalog::Catalog;
+use troop_declarative::{Change, ChangeStep};
+use troop_schema::{Entity, MASK, Record, Registry};
+use troop_store::{Op, ReadView};
+
+pub(super) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ApiError> {
+    // Few values have any, and only those are decoded.
+    let has_mask = |op: &&Op| match op {
+        Op::Put { value, .. } => std::str::from_utf8(value).is_ok_and(|text| text.contains(MASK)),
+        _ => false,
+    };
+    for (key, after) in ops.iter().filter(has_mask).filter_map(write) {
+        let entity = key.as_record().and_then(|(schema, _)| registry.entity(schema));
+        let (Some(entity), Some(after)) = (entity, after) else {
+            continue;
+        };
+        refuse_mask(registry, entity, &after, stored(view, &key)?.record().as_ref())?;
+    }
+    Ok(())
+}
+
+/// Refuses asterisks in the place of a secret, unless the stored record has them. Elsewhere they are a text like others.
+pub(crate) fn refuse_mask(
+    registry: &Registry,
+    entity: &Entity,
+    record: &Record,
+    before: Option<&Record>,
+) -> Result<(), ApiError> {
+    let Some(path) = registry.mask_sent_back(entity, record, before) else {
+        return Ok(());
+    };
+    Err(ApiError::bad(format!(
+        "'{MASK}' stands for a secret in {} that was not shown ({path}); send the secret itself, or change only other \
+         fields with PATCH",
+        entity.name()
+    )))
+}
+
+/// Whether a document has a record exactly as it is shown without secrets. Its author wants to keep it.
+pub(crate) fn is_sent_back_unchanged(catalog: &Catalog, change: &Change) -> bool {
+    let registry = catalog.registry();
+    let (ChangeStep::Update { before, after }, Some(entity)) = (&change.step, registry.entity(change.entity))
+    else {
+        return false;
+    };
+    let rest = |record| catalog.without_clocks(change.entity, record).ok();
+    let shown = rest(masked(registry, entity, before.clone()));
+    shown.is_some() && shown == rest(after.clone())
+}
