@@ -8,6 +8,7 @@ mod caller;
 pub(crate) mod endpoint_rules;
 mod last_uses;
 mod masks;
+mod protected_plugins;
 mod role;
 mod token;
 mod visible;

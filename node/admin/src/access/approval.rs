@@ -6,6 +6,7 @@
 use crate::{
     access::{
         masks::refuse_masks,
+        protected_plugins::ProtectedPlugins,
         role::{EntityRights, Role},
         visible::{Parent, includes, is_parent, reference, stored},
     },
@@ -33,6 +34,7 @@ pub(super) type Write = (Key, Option<Record>);
 struct Check<'a> {
     role: &'a Role,
     rights: &'a EntityRights,
+    catalog: &'a Catalog,
     registry: &'a Registry,
     view: &'a dyn ReadView,
 }
@@ -67,6 +69,7 @@ impl Approval {
         let check = Check {
             role,
             rights,
+            catalog,
             registry,
             view,
         };
@@ -126,6 +129,19 @@ impl Check<'_> {
             )?
         {
             return Err(self.refused(&format!("change this one of {schema}")));
+        }
+        let protected = ProtectedPlugins {
+            rights: self.rights,
+            catalog: self.catalog,
+            view: self.view,
+        };
+        if let Some(before) = &before {
+            if protected.is_unchanged(entity, before, after)? {
+                return Ok(());
+            }
+            if let Some(what) = protected.undone_by(entity, before, after)? {
+                return Err(self.refused(&format!("{what}: the role has to list it in 'plugins'")));
+            }
         }
         let Some(after) = after else { return Ok(()) };
         let mut awaited = HashSet::new();

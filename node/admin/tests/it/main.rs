@@ -20,6 +20,7 @@ mod member_control;
 mod members;
 mod openapi;
 mod plugin_endpoints;
+mod protected_plugins;
 mod reference_pages;
 mod request_options;
 mod rollback;

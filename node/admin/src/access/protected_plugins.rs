@@ -1,0 +1,164 @@
+//! A plugin that a role may not configure stays in force: the role cannot change or delete it, neither by itself nor
+//! with its parent, and cannot move a route or a credential to where it does not run.
+
+use crate::{
+    access::{role::EntityRights, visible::is_parent},
+    request_ids::now_ms,
+};
+use serde_json::Value;
+use troop_catalog::{Catalog, CatalogError, PageQuery, Parent};
+use troop_schema::{Entity, Record};
+use troop_store::ReadView;
+use uuid::Uuid;
+
+const PLUGINS: &str = "plugins";
+/// The fields by which a plugin is attached.
+const SCOPES: [&str; 3] = ["service", "route", "consumer"];
+
+pub(super) struct ProtectedPlugins<'a> {
+    pub(super) rights: &'a EntityRights,
+    pub(super) catalog: &'a Catalog,
+    pub(super) view: &'a dyn ReadView,
+}
+
+impl ProtectedPlugins<'_> {
+    /// Whether a write leaves such a plugin as it is. A tool that sees asterisks takes it for changed if its file has
+    /// the real values.
+    pub(super) fn is_unchanged(
+        &self,
+        entity: &Entity,
+        before: &Record,
+        after: Option<&Record>,
+    ) -> Result<bool, CatalogError> {
+        let Some(after) = after.filter(|_| entity.name() == PLUGINS && self.is_protected(before)) else {
+            return Ok(false);
+        };
+        let rest = |record: &Record| self.catalog.without_clocks(PLUGINS, record.clone());
+        Ok(rest(before)? == rest(after)?)
+    }
+
+    /// What a write does to such a plugin, in words; `None` if it leaves all of them in force.
+    pub(super) fn undone_by(
+        &self,
+        entity: &Entity,
+        before: &Record,
+        after: Option<&Record>,
+    ) -> Result<Option<String>, CatalogError> {
+        if entity.name() == PLUGINS {
+            let verb = if after.is_some() { "configure" } else { "delete" };
+            let what = || format!("{verb} the plugin '{}'", name(before));
+            return Ok(self.is_protected(before).then(what));
+        }
+        let Some(after) = after else { return Ok(None) };
+        let left = match self.left_by_move(entity, before, after)? {
+            None if entity.name() == "routes" => self.left_by_protocol(before, after)?,
+            left => left,
+        };
+        Ok(left.map(|plugin| {
+            format!(
+                "take this one of {} away from the plugin '{}'",
+                entity.name(),
+                name(&plugin)
+            )
+        }))
+    }
+
+    /// A plugin of the old parent, unless the new one has the same.
+    fn left_by_move(
+        &self,
+        entity: &Entity,
+        before: &Record,
+        after: &Record,
+    ) -> Result<Option<Record>, CatalogError> {
+        let parents = entity.foreigns().filter(is_parent).map(|foreign| foreign.field);
+        for field in parents.filter(|field| SCOPES.contains(field)) {
+            let (old, new) = (parent_id(before, field), parent_id(after, field));
+            if old == new {
+                continue;
+            }
+            let there = self.in_force(field, new, after)?;
+            let is_same = |one: &Record, other: &Record| {
+                let members = ["name", "config", "protocols"].into_iter().chain(SCOPES);
+                members
+                    .filter(|member| *member != field)
+                    .all(|member| one.get(member) == other.get(member))
+            };
+            let mut here = self.in_force(field, old, before)?.into_iter();
+            if let Some(left) = here.find(|plugin| !there.iter().any(|other| is_same(plugin, other))) {
+                return Ok(Some(left));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A plugin that runs for a route, but not for a protocol that the route gets.
+    fn left_by_protocol(&self, before: &Record, after: &Record) -> Result<Option<Record>, CatalogError> {
+        let added = protocols(after)
+            .iter()
+            .filter(|one| !protocols(before).contains(one));
+        let added: Vec<&Value> = added.collect();
+        if added.is_empty() {
+            return Ok(None);
+        }
+        let mut plugins = self.in_force("service", parent_id(before, "service"), before)?;
+        plugins.extend(self.in_force("route", id(before.get("id")), before)?);
+        Ok(plugins.into_iter().find(|plugin| {
+            let runs_for = |protocol: &Value| protocols(plugin).contains(protocol);
+            protocols(before).iter().any(runs_for) && !added.iter().copied().all(runs_for)
+        }))
+    }
+
+    /// The enabled ones of a parent of `record`, without those for other routes.
+    fn in_force(
+        &self,
+        field: &'static str,
+        parent: Option<Uuid>,
+        record: &Record,
+    ) -> Result<Vec<Record>, CatalogError> {
+        let Some(parent) = parent else {
+            return Ok(Vec::new());
+        };
+        let mut query = PageQuery {
+            parent: Some(Parent { field, id: parent }),
+            ..PageQuery::default()
+        };
+        let counts = |plugin: &Record| {
+            let route = parent_id(plugin, "route").filter(|_| field == "service");
+            self.is_protected(plugin)
+                && plugin.get("enabled") != Some(&Value::Bool(false))
+                && route.is_none_or(|route| Some(route) == id(record.get("id")))
+        };
+        let mut found = Vec::new();
+        loop {
+            let page = self.catalog.page(self.view, PLUGINS, &query, now_ms())?;
+            found.extend(page.data.into_iter().filter(counts));
+            query.offset = page.offset;
+            if query.offset.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    fn is_protected(&self, plugin: &Record) -> bool {
+        !self.rights.may_configure(name(plugin))
+    }
+}
+
+fn name(plugin: &Record) -> &str {
+    plugin.get("name").and_then(Value::as_str).unwrap_or_default()
+}
+
+fn protocols(record: &Record) -> &[Value] {
+    record
+        .get("protocols")
+        .and_then(Value::as_array)
+        .map_or(&[], Vec::as_slice)
+}
+
+fn parent_id(record: &Record, field: &str) -> Option<Uuid> {
+    id(record.get(field)?.get("id"))
+}
+
+fn id(value: Option<&Value>) -> Option<Uuid> {
+    value?.as_str()?.parse().ok()
+}
