@@ -113,5 +113,6 @@ impl ApiContext {
             author,
             Arc::clone(self.catalog.registry()),
         )
+        .of_role(&self.role)
     }
 }

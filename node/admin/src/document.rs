@@ -254,7 +254,7 @@ impl Writing<'_> {
                     let (store, request_ids) = (Arc::clone(self.store), Arc::clone(self.request_ids));
                     let registry = Arc::clone(self.catalog.registry());
                     let staging =
-                        Staging::new(store, request_ids, self.author.clone(), registry);
+                        Staging::new(store, request_ids, self.author.clone(), registry).of_role(self.role);
                     if let Some(revision) = staging.commit_ops(ops, since).await? {
                         return Ok(Ok(Loaded::done(document, revision, changed)));
                     }

@@ -5,6 +5,7 @@
 //! are removed by the leader.
 
 use crate::{
+    access::Role,
     author::Author,
     error::ApiError,
     request_ids::{RequestIds, now_ms},
@@ -19,7 +20,7 @@ use troop_schema::Registry;
 use troop_store::{
     EventBody, FailedCondition, Guard, Op, Outcome, ProposeError, Revision, StageId, Store, Txn, codec,
     entry::ENTRY_MAX_BYTES,
-    read,
+    feature_level, read,
     stage::{self, CHUNK_BYTES, CHUNKS_MAX},
     state_machine::RESTORED_CHANNEL,
 };
@@ -51,6 +52,8 @@ pub(crate) struct Staging {
     written: BTreeSet<String>,
     /// Those of which it deletes some.
     deleted: BTreeSet<String>,
+    /// Whether it was checked against what roles own.
+    is_limited: bool,
 }
 
 impl Staging {
@@ -66,12 +69,18 @@ impl Staging {
             registry,
             written: BTreeSet::new(),
             deleted: BTreeSet::new(),
+            is_limited: false,
             stage: StageId::new(now_ms(), rand::random()),
             chunks: 0,
             ops: VecDeque::new(),
             bytes: 0,
             author,
         }
+    }
+
+    pub(crate) fn of_role(mut self, role: &Role) -> Self {
+        self.is_limited = role.limits().is_some();
+        self
     }
 
     pub(crate) fn id(&self) -> StageId {
@@ -130,6 +139,13 @@ impl Staging {
             error => error,
         };
         txn.guards.insert(0, Guard::UnchangedSince(since));
+        if self.is_limited {
+            // A change of what roles own writes no record, but the feature level.
+            match read(&*self.store, feature_level::level_guard)? {
+                Guard::RevisionIs { revision, .. } if revision > since => return Ok(None),
+                guard => txn.guards.push(guard),
+            }
+        }
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             let Some(now) = self.unaffected_until(since)? else {
                 return Ok(None);

@@ -6,6 +6,7 @@
 use crate::{
     access::{
         masks::refuse_masks,
+        ownership::Ownership,
         protected_plugins::ProtectedPlugins,
         role::{EntityRights, Role},
         visible::{Parent, includes, is_parent, reference, stored},
@@ -26,6 +27,7 @@ pub(crate) struct Approval {
     written: HashSet<Key>,
     /// Parents that were not there when their children were written.
     awaited: HashSet<Key>,
+    ownership: Ownership,
 }
 
 /// A record that is written; `None` if it is deleted.
@@ -80,8 +82,9 @@ impl Approval {
         for (key, after) in &writes {
             check.write(key, after.as_ref(), self, &mut guards)?;
         }
+        let claims = self.ownership.check(role, rights, registry, view, &writes)?;
         refuse_masks(registry, view, ops)?;
-        Ok(guards.into_values().collect())
+        Ok(guards.into_values().chain(claims).collect())
     }
 
     /// Refuses a change set with a record whose parent it did not write.

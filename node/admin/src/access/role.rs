@@ -2,6 +2,7 @@
 //! and are about entities only: which ones, whether they may be changed, whether secrets are shown. A stored
 //! role with a member that this program does not know gives no rights: it may be a limit.
 
+use crate::access::claims;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ const STORED_VERSION: u8 = 1;
 const NAMES_MAX: usize = 100;
 /// Also of each name in a list.
 const NAME_MAX_BYTES: usize = 128;
+/// Of what a role owns: a host name with a path.
+const CLAIM_MAX_BYTES: usize = 512;
 const ROWS_PER_READ: usize = 256;
 
 /// These run code, write files, or act with the identity of the machine, so who configures them can do more
@@ -57,6 +60,14 @@ pub struct EntityRights {
     pub services: Vec<String>,
     /// The plugins that may be configured; null for all but [`POWERFUL_PLUGINS`].
     pub plugins: Option<Vec<String>>,
+    /// What the role owns: hosts, path prefixes with or without a host, and names of upstreams. Empty lists are not
+    /// stored, so that older versions can read the role.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upstreams: Vec<String>,
 }
 
 /// The stored form of a role.
@@ -125,11 +136,24 @@ impl EntityRights {
             write: switch(body, "write")?,
             secrets: switch(body, "secrets")?,
             all: switch(body, "all")?,
-            tags: names(body, "tags")?.unwrap_or_default(),
-            services: names(body, "services")?.unwrap_or_default(),
-            plugins: names(body, "plugins")?,
+            tags: names(body, "tags", NAME_MAX_BYTES)?.unwrap_or_default(),
+            services: names(body, "services", NAME_MAX_BYTES)?.unwrap_or_default(),
+            plugins: names(body, "plugins", NAME_MAX_BYTES)?,
+            hosts: owned(body, "hosts", claims::host)?,
+            paths: owned(body, "paths", claims::path)?,
+            upstreams: owned(body, "upstreams", claims::upstream)?,
         };
-        const KNOWN: [&str; 6] = ["write", "secrets", "all", "tags", "services", "plugins"];
+        const KNOWN: [&str; 9] = [
+            "write",
+            "secrets",
+            "all",
+            "tags",
+            "services",
+            "plugins",
+            "hosts",
+            "paths",
+            "upstreams",
+        ];
         if let Some(unknown) = body.keys().find(|name| !KNOWN.contains(&name.as_str())) {
             return Err(format!("{unknown}: unknown; a role has {}", KNOWN.join(", ")));
         }
@@ -142,6 +166,17 @@ impl EntityRights {
             );
         }
         Ok(rights)
+    }
+
+    pub(crate) fn owns_something(&self) -> bool {
+        !(self.hosts.is_empty() && self.paths.is_empty() && self.upstreams.is_empty())
+    }
+
+    /// Whether it includes all entities that `other` includes.
+    pub(crate) fn covers(&self, other: &EntityRights) -> bool {
+        let has_all = |own: &[String], others: &[String]| others.iter().all(|name| own.contains(name));
+        self.all
+            || (!other.all && has_all(&self.tags, &other.tags) && has_all(&self.services, &other.services))
     }
 
     pub(crate) fn may_configure(&self, plugin: &str) -> bool {
@@ -203,7 +238,19 @@ fn switch(body: &Record, name: &str) -> Result<bool, String> {
     }
 }
 
-fn names(body: &Record, name: &str) -> Result<Option<Vec<String>>, String> {
+/// A list of what a role owns, in normal form.
+fn owned(
+    body: &Record,
+    name: &str,
+    normal: fn(&str) -> Result<String, &'static str>,
+) -> Result<Vec<String>, String> {
+    let texts = names(body, name, CLAIM_MAX_BYTES)?.unwrap_or_default();
+    let parse =
+        |text: &String| normal(text).map_err(|expected| format!("{name}: expected {expected}, got {text:?}"));
+    texts.iter().map(parse).collect()
+}
+
+fn names(body: &Record, name: &str, max_bytes: usize) -> Result<Option<Vec<String>>, String> {
     let expected = || format!("{name}: expected a list of at most {NAMES_MAX} names");
     let list = match body.get(name) {
         None | Some(Value::Null) => return Ok(None),
@@ -212,9 +259,7 @@ fn names(body: &Record, name: &str) -> Result<Option<Vec<String>>, String> {
     };
     let text = |value: &Value| {
         let text = value.as_str()?;
-        (1..=NAME_MAX_BYTES)
-            .contains(&text.len())
-            .then(|| text.to_owned())
+        (1..=max_bytes).contains(&text.len()).then(|| text.to_owned())
     };
     let names: Option<Vec<String>> = list.iter().map(text).collect();
     names

@@ -1,9 +1,15 @@
 //! `/troop/admin-roles`: what the holders of Admin tokens see and may change. `admin` and `read-only` always
-//! exist. A role that tokens have cannot be deleted.
+//! exist. A role that tokens have cannot be deleted, and two roles cannot own the same host, path or upstream.
+
+mod level;
 
 use crate::{
-    access::{BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, is_role_name, roles, tokens},
+    access::{
+        BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, conflicts, is_role_name, refuse_overlap,
+        roles, tokens,
+    },
     context::ApiContext,
+    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
@@ -13,9 +19,11 @@ use crate::{
 };
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
-use troop_store::{Guard, Op, ReadView};
+use troop_store::{Guard, Op, ReadView, Revision, read};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/troop/admin-roles", Method::GET, |api, request| {
@@ -62,7 +70,14 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 
 fn document(name: &str, rights: Option<&EntityRights>) -> Value {
     let mut document = match rights {
-        Some(rights) => json!(rights),
+        Some(rights) => {
+            let mut document = json!(rights);
+            // Also the empty lists, which are not stored.
+            document["hosts"] = json!(rights.hosts);
+            document["paths"] = json!(rights.paths);
+            document["upstreams"] = json!(rights.upstreams);
+            document
+        }
         None => json!({ "error": "this role needs a newer version of troop; it gives no rights here" }),
     };
     document["name"] = json!(name);
@@ -89,23 +104,45 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if rights.write && !api.options.tokens_everywhere {
         document["warning"] = json!(OPEN_LISTENERS);
     }
-    let value = StoredRole::new(rights).to_bytes();
+    let owns = rights.owns_something();
+    if owns {
+        level::check_nodes(api).await?;
+    }
+    let value = StoredRole::new(rights.clone()).to_bytes();
     let prepare = |view: &dyn ReadView, _: &mut WriteContext<'_>| {
         let key = StoredRole::key(name);
         if view.get(&key)?.is_none() && roles(view)?.len() >= ROLES_MAX {
             let text = format!("there are {ROLES_MAX} roles, which is the limit; delete some first");
             return Err(ApiError::other(StatusCode::CONFLICT, text));
         }
-        Ok(Some(PreparedWrite {
+        refuse_overlap(view, name, &rights)?;
+        let mut write = PreparedWrite {
             ops: vec![Op::Put {
                 key,
                 value: value.clone().into(),
             }],
             ..PreparedWrite::of_record(Record::new())
-        }))
+        };
+        level::add_to(&mut write, view, name, owns)?;
+        Ok(Some(write))
     };
-    let respond = |done: WriteResult| Ok(ResponseInfo::at(done.revision).on(response::ok(&document)));
-    api.write(request, prepare, respond).await
+    let mut revision = Revision::ZERO;
+    let written = |done: WriteResult| {
+        revision = done.revision;
+        Ok(response::empty(StatusCode::OK))
+    };
+    api.write(request, prepare, written).await?;
+    if owns {
+        // After the write, so that no role can add one that is not named.
+        let (store, catalog, name) = (
+            Arc::clone(&api.whole_store),
+            Arc::clone(&api.catalog),
+            name.to_owned(),
+        );
+        let found = spawn_blocking(move || read(&*store, |view| conflicts(&catalog, view, &name, &rights)));
+        document["conflicts"] = json!(joined(found.await)?);
+    }
+    Ok(ResponseInfo::at(revision).on(response::ok(&document)))
 }
 
 async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -129,11 +166,13 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             key: key.clone(),
             revision: row.modified,
         };
-        Ok(Some(PreparedWrite {
+        let mut write = PreparedWrite {
             guards: vec![unused],
             ops: vec![Op::Delete { key }],
             ..PreparedWrite::of_record(Record::new())
-        }))
+        };
+        level::add_to(&mut write, view, name, false)?;
+        Ok(Some(write))
     };
     api.write(request, prepare, deleted).await
 }

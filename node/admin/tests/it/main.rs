@@ -6,6 +6,8 @@ mod access;
 mod access_rules;
 mod access_tokens;
 mod batch_size;
+mod claim_changes;
+mod claims;
 mod consistency;
 mod declarative_config;
 mod endpoints;

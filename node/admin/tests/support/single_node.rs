@@ -19,7 +19,7 @@ use troop_admin::{
     Weights,
 };
 use troop_router::{ExplainRequest, ExplainResult};
-use troop_store::{Revision, Store};
+use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
 use uuid::Uuid;
 
 pub struct SingleNode {
@@ -33,6 +33,8 @@ pub struct SingleNode {
     pub health: Mutex<Health>,
     /// Whether it serves nothing new.
     pub lags: AtomicBool,
+    /// The newest feature level that it knows; `None` as if it did not respond.
+    pub known_level: Mutex<Option<u32>>,
     lagging: watch::Sender<Revision>,
     pub encryption: Arc<TestEncryption>,
 }
@@ -47,6 +49,7 @@ impl SingleNode {
             stopped: AtomicBool::new(false),
             health: Mutex::new(Health::GOOD),
             lags: AtomicBool::new(false),
+            known_level: Mutex::new(Some(KNOWN_LEVEL)),
             lagging: watch::Sender::new(Revision::ZERO),
             encryption: Arc::default(),
         })
@@ -97,7 +100,10 @@ impl ClusterControl for SingleNode {
             served_revision: Some(revision),
             lag: Some(0),
             router_flavor: Some("traditional_compatible".into()),
-            feature_level: Some(2),
+            feature_level: *self
+                .known_level
+                .lock()
+                .expect("invariant: no thread panics while holding the lock"),
         };
         let status = ClusterStatus {
             id: ME,

@@ -35,7 +35,7 @@ pub(super) const OPERATIONS: &[OperationDoc] = &[
     (
         "/troop/admin-roles/{name}",
         Method::PUT,
-        "Create or replace a role: `write`, `secrets`, and the entities it is for (`tags`, `services`, `all`)",
+        "Create or replace a role: `write`, `secrets`, the entities it is for (`tags`, `services`, `all`), and what it owns (`hosts`, `paths`, `upstreams`)",
         200,
         ResponseDoc::Object,
     ),

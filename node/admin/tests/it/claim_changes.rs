@@ -1,0 +1,171 @@
+//! How a role gets hosts, paths and upstreams: what others have there already, other owners, and older nodes.
+
+use crate::{
+    claims::{OF_B, claimed},
+    follower::Follower,
+    teams::Teams,
+};
+use serde_json::{Value, json};
+use std::sync::{Arc, atomic::Ordering};
+use troop_schema::Flavor;
+use troop_store::{MemoryStore, RequestId, Txn, feature_level, read};
+
+#[tokio::test]
+async fn a_change_set_from_before_the_claim_is_not_applied() {
+    let teams = Teams::new().await;
+    let route = json!({ "name": "r", "hosts": ["a.test"] });
+    let mut route = teams
+        .check(&teams.a, "POST /services/a/routes", route, 201, "")
+        .await;
+    route["hosts"] = json!(["b.test"]);
+    let commit = teams
+        .stage(&teams.a, "routes", &route["id"], route.clone())
+        .await
+        .unwrap();
+    teams.set_role("b", json!({ "hosts": ["b.test"] })).await;
+    teams
+        .check(&teams.a, &format!("POST {commit}"), json!({}), 409, "")
+        .await;
+    teams
+        .check(&teams.a, "GET /routes/r", Value::Null, 200, "a.test")
+        .await;
+}
+
+#[tokio::test]
+async fn a_route_from_before_the_claim_is_named_and_cannot_get_more() {
+    let teams = Teams::new().await;
+    let route = json!({ "name": "early", "hosts": ["b.test"], "methods": ["GET"] });
+    teams
+        .check(&teams.a, "POST /services/a/routes", route, 201, "")
+        .await;
+    let own = json!({ "name": "own", "hosts": ["b.test"], "methods": ["PUT"] });
+    teams
+        .check(&teams.b, "POST /services/b/routes", own, 201, "")
+        .await;
+    let set = teams.set_role("b", json!({ "hosts": ["b.test"] })).await.json();
+    assert_eq!(set["conflicts"], json!(["routes/early"]), "{set}");
+    teams
+        .check(
+            &teams.a,
+            "PATCH /routes/early",
+            json!({ "strip_path": false }),
+            200,
+            "",
+        )
+        .await;
+    teams
+        .check(
+            &teams.a,
+            "PATCH /routes/early",
+            json!({ "methods": null }),
+            403,
+            OF_B,
+        )
+        .await;
+    teams
+        .check(&teams.a, "DELETE /routes/early", Value::Null, 204, "")
+        .await;
+}
+
+#[tokio::test]
+async fn two_roles_cannot_own_the_same() {
+    let claims = json!({ "hosts": ["*.b.test"], "paths": ["/shop", "api.test/b"], "upstreams": ["b-*"] });
+    let teams = claimed(Flavor::default(), claims.clone()).await;
+    for (member, text, status) in [
+        ("hosts", "X.b.test.", 409),
+        ("hosts", "*.test", 409),
+        ("hosts", "www.*", 409),
+        ("hosts", "api.test", 409),
+        ("paths", "/shop/cart", 409),
+        ("paths", "/", 409),
+        ("paths", "api.test/b/c", 409),
+        ("paths", "x.b.test/a", 409),
+        ("upstreams", "b-pool", 409),
+        ("hosts", "b.test", 200),
+        ("paths", "api.test/a", 200),
+        ("upstreams", "a-pool", 200),
+        ("hosts", "a.test:80", 400),
+        ("hosts", "a.*.test", 400),
+        ("hosts", "http://a.test", 400),
+        ("paths", "~/a", 400),
+        ("paths", "a", 400),
+        ("paths", "/a*", 400),
+        ("paths", "/a%", 400),
+    ] {
+        let set = teams.set_role("a", json!({ member: [text] })).await;
+        assert_eq!(set.status, status, "{member} {text}: {set:?}");
+        assert!(status != 409 || set.text.contains(OF_B), "{set:?}");
+    }
+    assert_eq!(teams.set_role("b", claims).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_node_that_lags_does_not_miss_a_claim() {
+    let store = Follower::new();
+    let teams = Teams::on(Flavor::default(), store.clone()).await;
+    let elsewhere = async |hosts: Value| {
+        store.slow.store(true, Ordering::SeqCst);
+        let role = json!({ "write": true, "tags": ["b"], "hosts": hosts });
+        let request = "PUT /troop/admin-roles/b?wait=local&timeout=0";
+        teams.check(&teams.guarded.local, request, role, 200, "").await;
+        store.slow.store(false, Ordering::SeqCst);
+    };
+    elsewhere(json!(["b.test"])).await;
+    let route = json!({ "hosts": ["b.test"] });
+    teams
+        .check(&teams.a, "POST /services/a/routes", route, 403, OF_B)
+        .await;
+    elsewhere(json!(["c.test"])).await;
+    assert_eq!(
+        teams.set_role("a", json!({ "hosts": ["c.test"] })).await.status,
+        409
+    );
+}
+
+#[tokio::test]
+async fn claims_need_nodes_that_know_them_and_keep_older_ones_out() {
+    let store = Arc::new(MemoryStore::new());
+    let teams = Teams::on(Flavor::default(), store.clone()).await;
+    let level = || read(&*store, feature_level::read_level).unwrap().level;
+    let claims = json!({ "hosts": ["b.test"] });
+    for (known, status, part) in [
+        (Some(3), 409, "upgrade lone"),
+        (None, 503, "lone"),
+        (Some(4), 200, ""),
+    ] {
+        *teams.guarded.test_admin.node.known_level.lock().unwrap() = known;
+        let set = teams.set_role("b", claims.clone()).await;
+        assert!(set.status == status && set.text.contains(part), "{set:?}");
+        assert_eq!(level() == 4, status == 200);
+    }
+    teams.set_role("c", json!({ "hosts": ["c.test"] })).await;
+    teams.set_role("b", json!({})).await;
+    assert_eq!(level(), 4);
+    teams
+        .guarded
+        .prepare("DELETE", "/troop/admin-roles/c", Value::Null)
+        .await;
+    assert_eq!(level(), 3);
+
+    let held = feature_level::FeatureLevel {
+        level: 1,
+        at_most: Some(1),
+    };
+    let txn = Txn {
+        request: RequestId {
+            client: 1,
+            sequence: 1,
+        },
+        guards: Vec::new(),
+        ops: vec![held.put()],
+        ensures: Vec::new(),
+        stamped_at_ms: 0,
+        actor: String::new(),
+    };
+    store.apply(&txn).unwrap();
+    let set = teams.set_role("b", claims).await;
+    assert!(
+        set.status == 409 && set.text.contains("downgrade --cancel"),
+        "{set:?}"
+    );
+}
