@@ -60,6 +60,15 @@ pub(crate) enum AdminRoleCommand {
         /// Configure only this plugin; may be repeated. Default: all that run no code and write no files.
         #[arg(long = "plugin", value_name = "NAME")]
         plugins: Vec<String>,
+        /// Own this host, such as shop.example or '*.shop.example': other roles cannot route it; may be repeated.
+        #[arg(long = "host", value_name = "HOST")]
+        hosts: Vec<String>,
+        /// Own this path prefix, such as /shop or api.example/shop; may be repeated.
+        #[arg(long = "path", value_name = "PREFIX")]
+        paths: Vec<String>,
+        /// Own upstreams of this name, such as shop-pool or 'shop-*'; may be repeated.
+        #[arg(long = "upstream", value_name = "NAME")]
+        upstreams: Vec<String>,
         #[command(flatten)]
         target: Target,
     },

@@ -20,13 +20,14 @@ const TOKENS: [Column; 5] = [
     ("LAST USED", "last_used"),
 ];
 
-const ROLES: [Column; 6] = [
+const ROLES: [Column; 7] = [
     ("NAME", "name"),
     ("WRITE", "write"),
     ("SECRETS", "secrets"),
     ("TAGS", "tags"),
     ("SERVICES", "services"),
     ("PLUGINS", "plugins"),
+    ("OWNS", "owns"),
 ];
 
 pub(super) fn tokens(
@@ -95,15 +96,31 @@ pub(super) fn roles(
             tags,
             services,
             plugins,
+            hosts,
+            paths,
+            upstreams,
             target,
         } => {
             let plugins = Some(plugins).filter(|plugins| !plugins.is_empty());
-            let body = json!({
+            let mut body = json!({
                 "write": write, "secrets": secrets, "all": all, "tags": tags, "services": services, "plugins": plugins,
             });
+            // Older nodes refuse these members.
+            for (member, list) in [("hosts", hosts), ("paths", paths), ("upstreams", upstreams)] {
+                if !list.is_empty() {
+                    body[member] = list.into();
+                }
+            }
             let role = target.put(&format!("/troop/admin-roles/{name}"), &body)?;
             if let Some(warning) = role["warning"].as_str() {
                 writeln!(errors, "troop: {warning}")?;
+            }
+            for conflict in rows(&role, "conflicts").iter().filter_map(Value::as_str) {
+                let conflict = troop_stdx::escaped(conflict);
+                writeln!(
+                    errors,
+                    "troop: {conflict} is not of this role and still gets or uses what the role owns"
+                )?;
             }
             let set = |role: &Value| role_table(&json!({ "roles": [role] }));
             print(target.output, &role, set, output)
@@ -141,6 +158,16 @@ fn role_table(document: &Value) -> String {
             false if role["name"] == "admin" => "all".into(),
             false => "usual".into(),
         };
+        let owned = [("host", "hosts"), ("path", "paths"), ("upstream", "upstreams")].into_iter();
+        let owned = owned.flat_map(|(kind, list)| {
+            let names = role[list]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            names.map(move |name| format!("{kind} {name}"))
+        });
+        row["owns"] = json!(Some(owned.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty()));
         row
     });
     render(&ROLES, &rows.collect::<Vec<_>>())
@@ -154,7 +181,7 @@ mod tests {
     fn a_role_shows_what_it_is_for() {
         let roles = json!({ "roles": [
             { "name": "admin", "write": true, "secrets": true, "all": true },
-            { "name": "team-a", "write": true, "secrets": false, "all": false, "tags": ["a", "b"], "services": [], "plugins": null },
+            { "name": "team-a", "write": true, "secrets": false, "all": false, "tags": ["a", "b"], "services": [], "plugins": null, "hosts": ["a.test"], "paths": ["/a"] },
         ]});
         let table = role_table(&roles);
         let cells: Vec<Vec<&str>> = table
@@ -166,7 +193,18 @@ mod tests {
                     .collect()
             })
             .collect();
-        assert_eq!(cells[1], ["admin", "yes", "yes", "all", "all", "all"]);
-        assert_eq!(cells[2], ["team-a", "yes", "no", "a, b", "-", "usual"]);
+        assert_eq!(cells[1], ["admin", "yes", "yes", "all", "all", "all", "-"]);
+        assert_eq!(
+            cells[2],
+            [
+                "team-a",
+                "yes",
+                "no",
+                "a, b",
+                "-",
+                "usual",
+                "host a.test, path /a"
+            ]
+        );
     }
 }
