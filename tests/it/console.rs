@@ -310,6 +310,23 @@ fn a_form_that_is_refused_twice_overwrites_nothing_of_others() {
 }
 
 #[test]
+fn a_role_gets_its_hosts_in_a_form() {
+    let console = Console::start(&[]);
+    let route = json!({"name": "early", "hosts": ["b.test"]});
+    console.node.admin().post("/routes", &route).expecting(201);
+    let saved = console.post(
+        "/cluster/role",
+        "name=b&tags=b&write=true&hosts=b.test&paths=&upstreams=b-*",
+    );
+    let page = saved.expecting(200).text();
+    for part in ["owns host b.test, upstream b-*", "routes/early"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    let page = console.post("/cluster/role", "name=a&tags=a&hosts=*.test").text();
+    assert!(page.contains("belongs to the role"), "{page}");
+}
+
+#[test]
 fn a_tried_request_shows_which_plugin_responded() {
     let console = Console::start(&[]);
     let admin = console.node.admin();

@@ -48,7 +48,11 @@ async fn act(request: &PageRequest, action: &str) -> PageResult {
         }
         ("role", _) => {
             let path = format!("/troop/admin-roles/{}", escape(typed("name").unwrap_or_default()));
-            send(Method::PUT, &path, access::rights(&request.form)).await
+            let saved = send(Method::PUT, &path, access::rights(&request.form)).await;
+            if let Some(conflicts) = saved.as_ref().ok().and_then(access::conflicts) {
+                return Ok(page(request, Some(conflicts), None).await?.into());
+            }
+            saved
         }
         ("remove-role", _) => {
             let path = format!("/troop/admin-roles/{}", escape(typed("name").unwrap_or_default()));

@@ -49,6 +49,23 @@ pub(super) fn new_token(token: &Value) -> Markup {
     }
 }
 
+/// What a role can own: the member, the word for one, the label in the form, and an example.
+const OWNED: [(&str, &str, &str, &str); 3] = [
+    (
+        "hosts",
+        "host",
+        "Owns these hosts",
+        "shop.example, *.shop.example",
+    ),
+    (
+        "paths",
+        "path",
+        "Owns these path prefixes",
+        "/shop, api.example/shop",
+    ),
+    ("upstreams", "upstream", "Owns these upstreams", "shop-*"),
+];
+
 /// What a role may do, in words.
 fn may(role: &Value) -> String {
     if role["name"] == "admin" {
@@ -76,7 +93,14 @@ fn may(role: &Value) -> String {
     } else {
         ""
     };
-    format!("{verb} {what}{secrets}")
+    let owned = OWNED.iter().flat_map(|(list, kind, ..)| {
+        rows(role, list)
+            .iter()
+            .map(move |name| format!("{kind} {}", text(name)))
+    });
+    let owned = owned.collect::<Vec<_>>().join(", ");
+    let owns = if owned.is_empty() { "" } else { "; owns " };
+    format!("{verb} {what}{secrets}{owns}{owned}")
 }
 
 /// `typed` is the form if it was refused.
@@ -101,6 +125,11 @@ pub(super) fn roles(roles: &Value, typed: &Form) -> Markup {
                 input #role-tags name="tags" value=[typed.get("tags")] placeholder="all" autocomplete="off";
                 label for="role-services" { "Only these services and what belongs to them" }
                 input #role-services name="services" value=[typed.get("services")] placeholder="all" autocomplete="off";
+                @for (member, _, label, example) in OWNED {
+                    label for={ "role-" (member) } { (label) }
+                    input id={ "role-" (member) } name=(member) value=[typed.get(member)] placeholder=(example) autocomplete="off";
+                }
+                p.hint { "Other roles are refused where a role owns something." }
                 p.hint { "Separate several with commas. A role that has this name already gets these rights instead of its own." }
                 label.inline { input type="checkbox" name="write" value="true" checked[typed.get("write").is_some()]; "May change them" }
                 " "
@@ -118,13 +147,27 @@ pub(super) fn rights(form: &Form) -> Value {
         let typed = form.get(name).unwrap_or_default().split(',').map(str::trim);
         typed.filter(|name| !name.is_empty()).collect()
     };
-    json!({
+    let mut rights = json!({
         // A lone comma must not give access to everything.
         "all": form.get("tags").is_none() && form.get("services").is_none(),
         "tags": names("tags"),
         "services": names("services"),
         "write": form.get("write").is_some(),
         "secrets": form.get("secrets").is_some(),
+    });
+    for (member, ..) in OWNED {
+        if form.get(member).is_some() {
+            rights[member] = json!(names(member));
+        }
+    }
+    rights
+}
+
+/// The entities of others that still get what a role owns, from the response that set the role.
+pub(super) fn conflicts(role: &Value) -> Option<Markup> {
+    let names: Vec<String> = rows(role, "conflicts").iter().map(text).collect();
+    (!names.is_empty()).then(|| html! {
+        p.warn role="status" { "The role is saved. These entities are not of it and still get or use what it owns: " (names.join(", ")) }
     })
 }
 
@@ -162,5 +205,12 @@ mod tests {
         assert_eq!(rights(&Form::parse(b"tags=%2C"))["all"], false);
         assert_eq!(may(&some), "sees tag a, tag b, service c");
         assert_eq!(may(&all), "changes everything");
+        let owner = rights(&Form::parse(
+            b"tags=a&hosts=a.test%2C+b.test&paths=&upstreams=a-*",
+        ));
+        assert_eq!(
+            may(&owner),
+            "sees tag a; owns host a.test, host b.test, upstream a-*"
+        );
     }
 }
