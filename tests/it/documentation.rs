@@ -103,6 +103,7 @@ pages! {
     operate_members_works: "docs/src/operate/members.md",
     operate_metrics_works: "docs/src/operate/metrics.md",
     operate_node_certificates_works: "docs/src/operate/node-certificates.md",
+    operate_ownership_works: "docs/src/operate/ownership.md",
     operate_rbac_works: "docs/src/operate/rbac.md",
     operate_restart_works: "docs/src/operate/restart.md",
     operate_restore_works: "docs/src/operate/restore.md",
