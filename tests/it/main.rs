@@ -62,6 +62,7 @@ mod recovery;
 mod recovery_guide;
 mod releases;
 mod replaced_trust;
+mod roles;
 mod rolling_restart;
 mod router_flavors;
 mod routing;
