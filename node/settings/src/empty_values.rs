@@ -5,7 +5,7 @@
 
 use crate::table::Setting;
 
-/// Never empty. Kong has none of them, so no file that was written for Kong leaves one empty to mean unset.
+/// Never an empty variable or flag. Kong has none of them, so nothing that was written for Kong leaves one empty.
 const REQUIRED_IF_NAMED: [&str; 8] = [
     "admin_auth",
     "admin_ssl_client_ca",

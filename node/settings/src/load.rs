@@ -303,6 +303,14 @@ impl Layers {
             let needs_value =
                 setting.is_required_if_named() || (setting.is_protection() && self.replaced.contains(&index));
             let origin = match written {
+                // Files of earlier releases unset a setting so, and the line is there for everybody to see.
+                Some((value, origin @ SettingOrigin::File { .. })) if value.is_empty() && needs_value => {
+                    self.warnings.push(format!(
+                        "{} ({origin}) is empty, so the default applies; give it a value, or write NONE",
+                        setting.name
+                    ));
+                    SettingOrigin::Default
+                }
                 Some((value, origin)) if value.is_empty() && needs_value => {
                     self.empty(setting, origin, "the value")
                 }

@@ -20,7 +20,8 @@ Settings of one process. A setting can be given in five places; later ones take 
 5. a flag of `troop start`: the name with dashes (`--proxy-listen`).
 
 An empty value, or `NONE`, selects the default. For secrets and protections, an empty file, vault reference or `TROOP_*_FILE` variable
-stops the start, and so does an empty `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`, `tracing_ca_cert`, `lua_plugin_upload` or key for backups.
+stops the start, and so does an empty variable or flag for `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`, `tracing_ca_cert`, `lua_plugin_upload` or a key for backups.
+An empty line for one of these in the settings file gives a warning.
 `TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`, and so on for every variable.
 `{vault://env/NAME}` as a value stands for the environment variable `NAME`.
 

@@ -22,7 +22,7 @@ fn a_file_or_a_vault_that_is_named_for_a_secret_has_a_value() {
 }
 
 #[test]
-fn keys_and_secrets_of_troop_are_never_empty() {
+fn keys_and_secrets_of_troop_are_never_empty_unnoticed() {
     for name in [
         "encryption_key",
         "cluster_secret",
@@ -32,7 +32,15 @@ fn keys_and_secrets_of_troop_are_never_empty() {
     ] {
         let variable = format!("TROOP_{}", name.to_uppercase());
         refused("", &[(&variable, " ")], &[], &[name, "is empty"]);
-        refused(&format!("{name} ="), &[], &[], &[name, "is empty"]);
+        let warnings = load_from(&format!("{name} ="), &[], &[])
+            .expect("a line that unsets")
+            .warnings;
+        assert!(
+            warnings
+                .iter()
+                .any(|line| line.contains(name) && line.contains("is empty")),
+            "{warnings:?}"
+        );
         refused("", &[], &[(name, "")], &[name, "is empty"]);
         for unset in ["NONE", " # default"] {
             load_from(&format!("{name} = {unset}"), &[], &[]).expect("unset on purpose");
