@@ -145,6 +145,8 @@ install_venv() { # DIRECTORY ARGUMENTS OF PIP INSTALL...
 install_tool() { # NAME VERSION
     "$cache/tools/bin/$1" --version 2>/dev/null | grep -qF "$2" && return
     say "installing $1 $2 into $cache/tools; this takes some minutes"
-    CARGO_TARGET_DIR=$cache/tools/target cargo install --quiet --locked --root "$cache/tools" "$1@$2" >&2 || return
+    # They run for seconds, so the time to compile them counts most.
+    CARGO_TARGET_DIR=$cache/tools/target CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
+        cargo install --quiet --locked --root "$cache/tools" "$1@$2" >&2 || return
     rm -rf "$cache/tools/target"
 }
