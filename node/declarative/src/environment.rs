@@ -5,11 +5,12 @@
 //! placeholder, `"${{ env "DECK_KEY" }}"`. Line breaks are kept there and in blocks of text.
 //!
 //! Pipelines make an empty variable of a secret that they lack, and YAML makes null of that: no password, or a
-//! generated key. So an empty variable may be a part of a word, but a whole value only where it is no secret.
+//! generated key. So an empty variable cannot be the value of a field or header that is named like a secret.
 
 use crate::path::Position;
 use std::cell::RefCell;
 use thiserror::Error;
+use troop_schema::names_a_secret;
 
 const OPEN: &str = "${{";
 const CLOSE: &str = "}}";
@@ -17,20 +18,6 @@ const CLOSE: &str = "}}";
 const PREFIX: &str = "DECK_";
 /// More than any text is indented; a bound for what a wrong number can ask for.
 const INDENT_MAX: usize = 1_000;
-
-/// Fields that files leave empty in some environments, and that protect nothing.
-const MAY_BE_EMPTY: [&str; 10] = [
-    "custom_id",
-    "description",
-    "host_header",
-    "instance_name",
-    "message",
-    "name",
-    "path",
-    "prefix",
-    "realm",
-    "tags",
-];
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{position}: {kind}")]
@@ -130,21 +117,15 @@ fn replace(
 fn may_be_empty(before: &str, after: &str) -> bool {
     let line = before[before.rfind('\n').map_or(0, |end| end + 1)..].trim_start();
     let is_in_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '-' | '_' | '.' | '/');
-    // The last word before the placeholder, if a colon follows it.
-    let field = line
-        .trim_end_matches([' ', '"', '\'', '['])
-        .strip_suffix(':')
-        .map(|start| {
-            let start = start.trim_end_matches(['"', '\'']);
-            start
-                .rsplit(|letter| !is_in_word(letter))
-                .next()
-                .unwrap_or_default()
-        });
+    // The name of the field, or of the header in `Authorization: Bearer …`.
+    let name = line.rsplit_once(':').and_then(|(start, _)| {
+        let start = start.trim_end_matches(['"', '\'', '\\']);
+        start.rsplit(|letter| !is_in_word(letter)).next()
+    });
     line.starts_with('#')
         || line.ends_with(is_in_word)
         || after.starts_with(is_in_word)
-        || field.is_some_and(|field| MAY_BE_EMPTY.contains(&field))
+        || !name.is_some_and(names_a_secret)
 }
 
 /// A value in the form that its place in the file needs.
@@ -359,6 +340,7 @@ mod tests {
             check(text, Err(&format!("line 1, column {column}: {reason}")));
         }
         check("host: api${{ env `DECK_EMPTY` }}.test", Ok("host: api.test"));
+        check("anonymous: ${{ env `DECK_EMPTY` }}", Ok("anonymous: "));
         check("- path: ${{ env `DECK_EMPTY` }}", Ok("- path: "));
         check("# key: ${{ env `DECK_EMPTY` }}", Ok("# key: "));
     }

@@ -48,7 +48,7 @@ pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};
 pub use function::Function;
-pub use masking::{MASK, Masking};
+pub use masking::{MASK, Masking, names_a_secret};
 pub use plugin::PluginSchema;
 pub use record::{Record, tidy};
 pub use registry::{Registry, RegistryError};

@@ -6,6 +6,8 @@
 
 mod texts;
 
+pub use texts::names_a_secret;
+
 use crate::{
     entity::Entity,
     field::{Field, Kind},

@@ -95,7 +95,7 @@ fn url_without_credentials(text: &str) -> Option<String> {
 }
 
 /// Whether a field or a header has the name of a secret.
-pub(super) fn names_a_secret(name: &str) -> bool {
+pub fn names_a_secret(name: &str) -> bool {
     let is_in = |list: &[&str], word: &str| list.iter().any(|listed| listed.eq_ignore_ascii_case(word));
     let Some(last) = words(name).filter(|word| !is_in(&FORMAT_ENDINGS, word)).last() else {
         return false;
