@@ -5,6 +5,7 @@ mod dead_leader;
 pub mod forward;
 pub(crate) mod leader;
 mod read_index;
+mod turns;
 
 use crate::{
     disk::{DiskError, Layout, LogStore, StateDb, log::LogReader},
@@ -86,6 +87,7 @@ pub struct RaftStore {
     own_reason: Arc<OnceLock<String>>,
     leader_contact: LeaderContact,
     read_index_rounds: ReadIndexRounds,
+    turns: turns::Turns,
     feed: Arc<LogFeed>,
     holds: Arc<LogHolds>,
 }
@@ -137,6 +139,7 @@ impl RaftStore {
             own_reason,
             leader_contact: LeaderContact::new(),
             read_index_rounds: ReadIndexRounds::default(),
+            turns: turns::Turns::default(),
             feed,
             holds,
         });

@@ -3,7 +3,7 @@
 use serde_json::json;
 use std::{
     net::SocketAddr,
-    sync::Barrier,
+    sync::{Barrier, Mutex},
     thread,
     time::{Duration, Instant},
 };
@@ -146,4 +146,35 @@ fn add_tag(cluster: &Cluster, writer: usize) -> usize {
     });
     assert_eq!(done, Ok(()), "writer {writer}");
     attempts
+}
+
+#[test]
+fn clients_that_patch_one_entity_through_all_nodes_each_get_their_turn() {
+    const CLIENTS: usize = 30;
+    const CHANGES: usize = 10;
+    with_cluster(3, |cluster| {
+        let service = json!({"name": "shared", "host": "a.test"});
+        let admins: Vec<Admin> = (1..=3).map(|n| cluster.node(n).admin()).collect();
+        admins[0].post("/services?wait=all", &service).expecting(201);
+        let (barrier, order) = (Barrier::new(CLIENTS), Mutex::new(Vec::new()));
+        thread::scope(|scope| {
+            for client in 0..CLIENTS {
+                let (admin, barrier, order) = (admins[client % 3], &barrier, &order);
+                scope.spawn(move || {
+                    barrier.wait();
+                    for change in 0..CHANGES {
+                        let body = json!({"port": 1 + client * CHANGES + change});
+                        admin.patch("/services/shared", &body).expecting(200);
+                        order.lock().expect("no client has failed").push(client);
+                    }
+                });
+            }
+        });
+        let order = order.into_inner().expect("no client has failed");
+        let first_half = &order[..order.len() / 2];
+        let passed_over: Vec<usize> = (0..CLIENTS)
+            .filter(|client| !first_half.contains(client))
+            .collect();
+        assert!(passed_over.is_empty(), "{passed_over:?} in {order:?}");
+    });
 }

@@ -11,6 +11,7 @@ use crate::{
     request_ids::RequestIds,
     search::SearchIndex,
     staging::Staging,
+    write_queues::WriteQueues,
 };
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock};
@@ -43,6 +44,7 @@ pub(crate) struct ApiContext {
     pub(crate) node_info: Arc<dyn NodeInfo>,
     pub(crate) options: Options,
     pub(crate) request_ids: Arc<RequestIds>,
+    pub(crate) write_queues: Arc<WriteQueues>,
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) search: Arc<SearchIndex>,
@@ -70,6 +72,7 @@ impl ApiContext {
             request_ids: Arc::new(RequestIds::random()),
             event_streams: Arc::new(Semaphore::new(parts.options.event_streams_max)),
             options: parts.options,
+            write_queues: Arc::default(),
             change_sets: Arc::default(),
             search: Arc::default(),
             document_turn: Arc::new(Semaphore::new(1)),

@@ -48,6 +48,7 @@ mod status_api;
 mod traced;
 mod web_pages;
 mod write;
+mod write_queues;
 
 pub use access::{AdminToken, BUILT_IN_ROLES, Caller, Rights, Role, TokenUses};
 pub use admin::Admin;

@@ -97,9 +97,21 @@ impl ApiContext {
             // That there was nothing to delete is stored with the key, so it must be true.
             self.store.linearize(within).await.map_err(no_change)?;
         }
+        let prepare_now = || self.prepare(|view, context| prepare_once(request, view, context, &prepare));
+        let first = prepare_now();
+        let turn = match &first {
+            (_, Ok(Some(KeyedWrite::New(prepared)))) if !prepared.id.is_nil() => {
+                Some(self.write_queues.enter(prepared.id, within).await)
+            }
+            _ => None,
+        };
+        let mut first = Some(first);
+        if turn.as_ref().is_some_and(|turn| turn.has_waited) {
+            first = None;
+            self.store.linearize(within).await.map_err(no_change)?;
+        }
         let attempt = || {
-            let (revision, prepared) =
-                self.prepare(|view, context| prepare_once(request, view, context, &prepare));
+            let (revision, prepared) = first.take().unwrap_or_else(prepare_now);
             ready(match prepared {
                 Ok(Some(KeyedWrite::New(prepared))) => {
                     Prepared::Write(self.txn(request, prepared.clone()), (Some(prepared), revision))
@@ -115,6 +127,9 @@ impl ApiContext {
         let written: Result<_, ApiError> =
             troop_store::write(&*self.whole_store, within, attempts, attempt).await;
         let ((prepared, seen), applied) = written?;
+        if let Some(turn) = turn {
+            turn.finish();
+        }
         let revision = applied.unwrap_or(seen);
         let served = match prepared {
             Some(_) => self.served(request, revision).await?,

@@ -4,13 +4,14 @@
 //! Entries in the log are applied by every node, and one that cannot be decoded stops all of them. So the
 //! leader decodes each transaction before it appends it.
 
-use super::{DiskSpace, RaftStore};
+use super::{DiskSpace, RaftStore, turns::Update};
 use crate::types::{ApplyResponse, Packed, Types, Vote};
 use bytes::Bytes;
 use openraft::{
     LinearizerOption,
     error::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError},
 };
+use tokio::time::Instant;
 use troop_store::{ChangeNote, Op, Outcome, Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
 
 /// Result of a write on this node.
@@ -33,9 +34,23 @@ impl RaftStore {
         if status.leader != Some(self.node_id()) {
             return LocalWrite::NotLeader(status.leader, "this node is not the leader".into());
         }
-        if let Err(reason) = decode_txn(&packed).and_then(|txn| self.check_disk_space(&txn)) {
-            return LocalWrite::Refused(reason);
+        let checked = decode_txn(&packed).and_then(|txn| self.check_disk_space(&txn).map(|()| txn));
+        let update = match checked.map(|txn| Update::of(&txn)) {
+            Ok(update) => update,
+            Err(reason) => return LocalWrite::Refused(reason),
+        };
+        let Some(update) = update else {
+            return self.append_and_apply(packed).await;
+        };
+        self.turns.wait(&update).await;
+        let written = self.append_and_apply(packed).await;
+        if let LocalWrite::Done(outcome) = &written {
+            self.turns.record(&update, outcome, Instant::now());
         }
+        written
+    }
+
+    async fn append_and_apply(&self, packed: Bytes) -> LocalWrite {
         match self.raft.client_write(Packed(packed)).await {
             Ok(response) => match response.data {
                 ApplyResponse(Some(outcome)) => LocalWrite::Done(outcome),
