@@ -6,6 +6,7 @@
 
 use crate::{
     deadline::{DEADLINE, eventually},
+    link::Link,
     node::Node,
     permits::ProcessPermits,
 };
@@ -136,6 +137,29 @@ impl Cluster {
         self.nodes.push(node);
         self.is_member.push(true);
         n
+    }
+
+    /// Restarts member `n` so that the others reach it through a link.
+    #[track_caller]
+    pub fn put_behind_link(&mut self, n: usize) -> Link {
+        let node = self.node_mut(n);
+        let (id, link) = (node.id(), Link::to(node.addresses().peer));
+        let address = link.address().to_string();
+        node.stop();
+        node.set("advertise", &address);
+        node.start();
+        node.wait_healthy();
+        for here in self.numbers() {
+            eventually(DEADLINE, "the address of the link is known", || {
+                let member = self.node(here).member(id)?;
+                if member["address"] == address {
+                    Ok(())
+                } else {
+                    Err(member.to_string())
+                }
+            });
+        }
+        link
     }
 
     pub fn node(&self, n: usize) -> &Node {

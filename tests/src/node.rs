@@ -168,12 +168,17 @@ impl Node {
 
     /// Starts the process without waiting for it to be ready.
     pub fn start(&mut self) {
+        self.start_with_env(&[]);
+    }
+
+    /// The same with environment variables, for this run only.
+    pub fn start_with_env(&mut self, variables: &[(&str, &str)]) {
         assert!(self.process.is_none(), "{} runs already", self.name);
         self.runs += 1;
         let mut command = self.command();
         let output =
             |name: String| Stdio::from(File::create(self.home.path().join(name)).expect("a file for output"));
-        command.stdin(Stdio::null());
+        command.envs(variables.iter().copied()).stdin(Stdio::null());
         command.stdout(output(format!("run-{}.out", self.runs)));
         command.stderr(output(format!("run-{}.err", self.runs)));
         self.process = Some(command.spawn().expect("the program can be started"));
@@ -259,11 +264,16 @@ impl Node {
         command
     }
 
+    /// The id of its process.
+    pub fn pid(&self) -> u32 {
+        self.process.as_ref().expect("it runs").id()
+    }
+
     /// Processor time that the process has used.
     pub fn cpu_time(&self) -> Duration {
         /// `USER_HZ` is 100 on Linux.
         const TICK: Duration = Duration::from_millis(10);
-        let id = self.process.as_ref().expect("it runs").id();
+        let id = self.pid();
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).expect("a process has a line");
         // The name in parentheses may contain anything. User and system time are the 12th and 13th field
         // after it.
