@@ -20,6 +20,7 @@ provide() { # NAME
         OpenLDAP) PATH=$PATH:/usr/sbin && need_command slapd slapd ;;
         Chromium) need_command chromedriver chromium chromium-driver ;;
         decK) need_command deck deck ;;
+        faketime) need_command faketime faketime ;;
         pebble) need_command pebble pebble ;;
         Postgres) compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || need_packages postgresql ;;
         MinIO) install_minio ;;

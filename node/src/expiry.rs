@@ -1,7 +1,8 @@
 //! Deletes expired records, abandoned chunks of staged change sets, and stored responses for retries. Expired
 //! records are hidden from readers already; this deletes them, with a delete event.
 //!
-//! Only the leader does it, so that nodes do not compete. A failed attempt is repeated.
+//! Only the leader does it, so that nodes do not compete, and only for what has expired by the clocks of a majority.
+//! A failed attempt is repeated.
 
 use std::{sync::Arc, time::Duration};
 use troop_admin::stale_rows;
@@ -34,8 +35,12 @@ pub async fn remove_expired(cluster: Arc<Cluster>, store: Arc<dyn Store>, catalo
         if raft.leader != Some(cluster.node_id()) || !raft.quorum {
             continue;
         }
-        let now_ms = writer::now_ms();
-        let removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        let mut now_ms = writer::now_ms();
+        let mut removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        if matches!(removal, Ok(Some(_))) {
+            now_ms = cluster.agreed_time_ms().await;
+            removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        }
         let write = match removal {
             Ok(Some(write)) => write,
             Ok(None) => continue,

@@ -81,3 +81,4 @@ mod unknown_outcomes;
 mod unreachable_members;
 mod upgrades;
 mod voters;
+mod wrong_clocks;

@@ -1,7 +1,26 @@
 //! Finds members whose clock differs from that of the others. Certificates, tokens and expiry dates mean the same only
-//! if the clocks agree.
+//! if the clocks agree. What is deleted for its age must be that old by the clocks of a majority.
 
-use crate::{admit::CLOCK_SKEW_MAX_MS, members::MemberStatus};
+use crate::{admit::CLOCK_SKEW_MAX_MS, cluster::Cluster, members::MemberStatus, writer::now_ms};
+use futures_util::future::join_all;
+
+impl Cluster {
+    /// The latest time that has passed on this node and on a majority of the voters, in milliseconds since 1970. Zero
+    /// if no majority responds. It calls all voters, so ask only when something has expired by this node's clock.
+    pub async fn agreed_time_ms(&self) -> u64 {
+        let voters = self.store.members().into_iter().filter(|member| member.voter);
+        let clocks = voters.map(|voter| async move {
+            let report = self.report_of(&voter).await;
+            report.map_or(0, |report| report.clock_ms)
+        });
+        passed_for_majority(join_all(clocks).await).min(now_ms())
+    }
+}
+
+fn passed_for_majority(mut clocks_ms: Vec<u64>) -> u64 {
+    clocks_ms.sort_unstable_by(|one, other| other.cmp(one));
+    clocks_ms.get(clocks_ms.len() / 2).copied().unwrap_or_default()
+}
 
 /// A sentence for each member whose clock is further from the middle one than that of a joining node may be.
 pub fn warnings(members: &[MemberStatus]) -> Vec<String> {
@@ -52,6 +71,21 @@ mod tests {
                 clock_ms: clock_s * 1_000,
                 ..wire::NodeReport::default()
             }),
+        }
+    }
+
+    #[test]
+    fn a_time_has_passed_when_more_than_half_of_the_clocks_say_so() {
+        for (clocks, passed) in [
+            (vec![], 0),
+            (vec![7], 7),
+            (vec![900, 7], 7),
+            (vec![900, 7, 8], 8),
+            (vec![900, 7, 0], 7),
+            (vec![900, 0, 0], 0),
+            (vec![900, 900, 7, 8], 8),
+        ] {
+            assert_eq!(passed_for_majority(clocks.clone()), passed, "{clocks:?}");
         }
     }
 

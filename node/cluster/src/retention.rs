@@ -68,7 +68,12 @@ pub async fn run(cluster: Arc<Cluster>, retention: Retention) {
             tracing::warn!(%error, "cannot read the history to limit its size");
             false
         });
-        remove(&cluster, retention.events, counted.floor(retention, now_ms())).await;
+        let mut floor = counted.floor(retention, now_ms());
+        // At the time zero, nothing is too old.
+        if floor != counted.floor(retention, 0) {
+            floor = counted.floor(retention, cluster.agreed_time_ms().await);
+        }
+        remove(&cluster, retention.events, floor).await;
     }
 }
 

@@ -64,7 +64,7 @@ impl Cluster {
             uses,
         };
         let row = token.to_row(options);
-        let mut ops = self.delete_unusable(now)?;
+        let mut ops = self.delete_unusable(now).await?;
         ops.push(Op::Put {
             key: member_records::token_key(&token.id()),
             value: Bytes::from(row.to_bytes()),
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// Ops that delete unusable tokens, for the next write. Fails when there are too many usable ones.
-    fn delete_unusable(&self, now: u64) -> Result<Vec<Op>, TokensError> {
+    async fn delete_unusable(&self, now: u64) -> Result<Vec<Op>, TokensError> {
         let all = read(&*self.store, |view| member_records::tokens(view))?;
         let usable = all.iter().filter(|(_, row)| is_usable(row, now)).count();
         if usable >= TOKENS_MAX {
@@ -113,7 +113,13 @@ impl Cluster {
                 "there are {TOKENS_MAX} tokens already: revoke some first"
             )));
         }
-        let unusable = all.iter().filter(|(_, row)| !is_usable(row, now));
+        let has_expired = |row: &TokenRow| row.uses_left() > 0 && !is_usable(row, now);
+        let passed = if all.iter().any(|(_, row)| has_expired(row)) {
+            self.agreed_time_ms().await
+        } else {
+            now
+        };
+        let unusable = all.iter().filter(|(_, row)| !is_usable(row, passed));
         Ok(unusable
             .map(|(id, _)| Op::Delete {
                 key: member_records::token_key(id),

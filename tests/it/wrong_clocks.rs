@@ -1,0 +1,66 @@
+//! A node whose clock is wrong destroys nothing.
+
+use serde_json::json;
+use std::{env::consts::ARCH, path::Path};
+use troop_tests::{
+    cluster::{token, with_cluster_and},
+    deadline::{DEADLINE, eventually},
+    node::Node,
+};
+
+fn start_a_day_ahead(node: &mut Node) {
+    let library = format!("/usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
+    assert!(Path::new(&library).exists(), "{library} is missing");
+    node.start_with_env(&[
+        ("LD_PRELOAD", &library),
+        ("FAKETIME", "+1d"),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ]);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
+    with_cluster_and(3, &[("history_max_age", "1h")], |cluster| {
+        let leader = cluster.leader();
+        let wrong = cluster.others(leader)[0];
+        let admin = cluster.node(leader).admin();
+        admin
+            .post("/consumers", &json!({"username": "ann"}))
+            .expecting(201);
+        let key = json!({"key": "for-an-hour", "ttl": 3_600});
+        let created = admin.post("/consumers/ann/key-auth?wait=all", &key);
+        let revision = created.expecting(201).revision();
+        token(cluster.node(leader), &json!({"ttl_seconds": 3_600}));
+
+        cluster.node_mut(wrong).stop();
+        start_a_day_ahead(cluster.node_mut(wrong));
+        cluster.node_mut(wrong).wait_healthy();
+        let id = cluster.node(wrong).id();
+        admin.post("/troop/leader", &json!({ "id": id })).expecting(200);
+        let warnings = admin.status().expect("a status")["warnings"].to_string();
+        assert!(warnings.contains("s ahead of"), "{warnings}");
+        // With a new token, those that have expired are deleted.
+        token(cluster.node(wrong), &json!({}));
+
+        // What has expired for the majority is still deleted. Twice, so that the leader has had time for all its work.
+        for name in ["short-1", "short-2"] {
+            let key = json!({"key": name, "ttl": 2});
+            let created = admin.post("/consumers/ann/key-auth?wait=all", &key);
+            let created = created.expecting(201).revision();
+            eventually(DEADLINE, "the expired key is deleted", || {
+                let digest = admin.digest()?;
+                if digest["revision"].as_u64() > Some(created) {
+                    Ok(())
+                } else {
+                    Err(digest.to_string())
+                }
+            });
+        }
+        let key = admin.get("/consumers/ann/key-auth/for-an-hour").status;
+        let history = admin.get(&format!("/troop/history/{revision}")).status;
+        let tokens = admin.get("/troop/tokens").expecting(200).json();
+        let tokens = tokens["tokens"].as_array().map(Vec::len);
+        assert_eq!((key, history, tokens), (200, 200, Some(2)));
+    });
+}
