@@ -40,6 +40,7 @@ const LOST: &str = "this node created a new, empty cluster, but nodes of another
 pub struct AdminCluster {
     pub(crate) cluster: Arc<Cluster>,
     served: watch::Receiver<Revision>,
+    staleness_max: Option<Duration>,
     shutdown: Shutdown,
     backups: OnceLock<Arc<NodeBackups>>,
     pub(crate) encryption: OnceLock<Arc<NodeEncryption>>,
@@ -48,10 +49,16 @@ pub struct AdminCluster {
 
 impl AdminCluster {
     /// `served` is the revision that this node's data plane serves; `stop` uses `shutdown`.
-    pub fn new(cluster: Arc<Cluster>, served: watch::Receiver<Revision>, shutdown: Shutdown) -> Arc<Self> {
+    pub fn new(
+        cluster: Arc<Cluster>,
+        served: watch::Receiver<Revision>,
+        staleness_max: Option<Duration>,
+        shutdown: Shutdown,
+    ) -> Arc<Self> {
         Arc::new(AdminCluster {
             cluster,
             served,
+            staleness_max,
             shutdown,
             backups: OnceLock::new(),
             encryption: OnceLock::new(),
@@ -356,7 +363,7 @@ impl ClusterControl for AdminCluster {
             } else if self.cluster.seems_lost() {
                 Err(LOST.to_owned())
             } else {
-                Ok(())
+                self.cluster.check_freshness(self.staleness_max)
             },
             writable,
             live: stopped.map_or(Ok(()), Err),

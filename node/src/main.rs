@@ -14,6 +14,7 @@ mod api_tls;
 mod authority_files;
 mod backups;
 mod certificate_expiry;
+mod cluster_tasks;
 mod counter_sync;
 mod declarative_config;
 mod durable_file;

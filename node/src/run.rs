@@ -14,7 +14,7 @@ use crate::{
     api_servers::{Api, ApiServers, HeldSockets, apis, traced},
     api_tls::ApiTls,
     backups::NodeBackups,
-    counter_sync,
+    cluster_tasks, counter_sync,
     declarative_config::DeclarativeConfig,
     encryption::NodeEncryption,
     error_pages, expiry, flavor_check, kong_configuration, kong_database, kong_listeners, listeners,
@@ -24,10 +24,10 @@ use crate::{
     node_queries::NodeQueries,
     open_files, part_options, plugins,
     request_logs::{RequestLogs, make_log_directories},
-    stop::{Background, DrainTimes, STOP_TIMEOUT, end, stop},
+    stop::{DrainTimes, STOP_TIMEOUT, end, stop},
 };
 use anyhow::{Context, Result, anyhow};
-use std::{net::TcpListener, process::ExitCode, sync::Arc, time::Duration};
+use std::{process::ExitCode, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use troop_admin::Service;
 use troop_backup::Target;
@@ -38,7 +38,7 @@ use troop_cluster::{
     cluster_secret::ClusterSecret,
     connect::PeerConnector,
     data_dir::{DataDir, DataDirError},
-    maintenance, port, retention,
+    retention,
     token::JoinToken,
 };
 use troop_gateway::{ErrorPages, Gateway};
@@ -240,7 +240,7 @@ async fn run_parts(
         join_options.cluster_secret,
         raft.handle().clone(),
     );
-    let background = start_cluster(&cluster, bound.peer, settings, &shutdown, tasks, raft)?;
+    let background = cluster_tasks::start(&cluster, bound.peer, settings, &shutdown, tasks, raft)?;
     let tasks = &background.tasks;
     let (encryption, records) = NodeEncryption::start(settings, &cluster, &store, (tasks, &shutdown));
     let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
@@ -303,7 +303,8 @@ async fn run_parts(
     let retaining = retention::run(Arc::clone(&cluster), part_options::retention(settings));
     tasks.spawn("history retention", shutdown.clone().run_until_stopped(retaining));
 
-    let admin_cluster = AdminCluster::new(Arc::clone(&cluster), served, shutdown.clone());
+    let staleness_max = settings.ready_max_staleness.get();
+    let admin_cluster = AdminCluster::new(Arc::clone(&cluster), served, staleness_max, shutdown.clone());
     let backups = NodeBackups::new(Arc::clone(&store), settings, backup_target, (tasks, &shutdown));
     admin_cluster.set_backups(Arc::clone(&backups));
     admin_cluster.set_encryption(Arc::clone(&encryption));
@@ -342,6 +343,7 @@ async fn run_parts(
     }));
     let checking = flavor_check::watch(Arc::clone(&cluster), settings.router_flavor, shutdown.clone());
     tasks.spawn("flavor check", checking);
+    cluster.wait_ready_if_only_voter(staleness_max).await;
     let mut api_servers = ApiServers::new();
     let (admin, status_api) = apis(
         api_options,
@@ -431,37 +433,6 @@ async fn open_store(
     let opening = RaftStore::open(options, cluster_id, connector.clone());
     let store = raft.spawn(opening).await.context("opening the store")??;
     Ok((store, connector))
-}
-
-fn start_cluster(
-    cluster: &Arc<Cluster>,
-    peer: TcpListener,
-    settings: &Settings,
-    shutdown: &Shutdown,
-    tasks: TaskSet,
-    raft: &Runtime,
-) -> Result<Background> {
-    let _on_raft = raft.enter();
-    let peer = tokio::net::TcpListener::from_std(peer).context("peer_listen")?;
-    let address = peer.local_addr().context("peer_listen")?;
-    let stopping = shutdown.clone();
-    let serving = port::serve(cluster, peer, async move { stopping.stopping().await })?;
-    let peer_port = TaskSet::new();
-    peer_port.spawn_on("peer port", raft.handle(), serving);
-    tracing::info!(%address, protocols = "grpc with tls, to other nodes", "the peer port listens");
-    let certifying = Arc::clone(cluster).keep_certificate();
-    tasks.spawn_on(
-        "certificate",
-        raft.handle(),
-        shutdown.clone().run_until_stopped(certifying),
-    );
-    let maintaining = maintenance::run(Arc::clone(cluster), settings.dead_node_timeout.get());
-    tasks.spawn_on(
-        "maintenance",
-        raft.handle(),
-        shutdown.clone().run_until_stopped(maintaining),
-    );
-    Ok(Background { peer_port, tasks })
 }
 
 async fn wait_for_exit(cluster: &Cluster, shutdown: &Shutdown) -> ExitReason {

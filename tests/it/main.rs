@@ -58,6 +58,7 @@ mod plugin_records;
 mod plugins;
 mod printed_text;
 mod proxying;
+mod readiness;
 mod recovery;
 mod recovery_guide;
 mod releases;

@@ -18,6 +18,12 @@ impl Cluster {
     /// # Errors
     /// The store has stopped. Only a restart of the node starts it again.
     pub async fn catch_up(&self) -> Result<(), ReadError> {
+        self.wait_for_configuration().await?;
+        self.set_caught_up();
+        Ok(())
+    }
+
+    async fn wait_for_configuration(&self) -> Result<(), ReadError> {
         if !self.is_edge() {
             return until_confirmed(async || self.store.linearize(TRY).await).await;
         }

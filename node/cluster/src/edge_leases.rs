@@ -27,6 +27,10 @@ pub(crate) struct Edges {
     path: Mutex<Vec<u64>>,
     /// The last entry that the first source of an edge had applied when the edge began to follow it.
     first_index: OnceLock<u64>,
+    /// When the last status of a source with a quorum arrived, and the last entry that the source had applied.
+    confirmed_index: Mutex<Option<(Instant, u64)>>,
+    /// A snapshot is being received; no status arrives meanwhile.
+    fetching: Mutex<bool>,
     /// The cluster has lost changes that this edge has.
     diverged: Mutex<bool>,
 }
@@ -46,6 +50,8 @@ impl Default for Edges {
             awaited: watch::Sender::new(0),
             path: Mutex::default(),
             first_index: OnceLock::new(),
+            confirmed_index: Mutex::default(),
+            fetching: Mutex::default(),
             diverged: Mutex::default(),
         }
     }
@@ -132,6 +138,22 @@ impl Edges {
 
     pub(crate) fn first_index(&self) -> Option<u64> {
         self.first_index.get().copied()
+    }
+
+    pub(crate) fn confirm_index(&self, index: u64) {
+        *locked(&self.confirmed_index) = Some((Instant::now(), index));
+    }
+
+    pub(crate) fn confirmed_index(&self) -> Option<(Instant, u64)> {
+        *locked(&self.confirmed_index)
+    }
+
+    pub(crate) fn set_fetching(&self, fetching: bool) {
+        *locked(&self.fetching) = fetching;
+    }
+
+    pub(crate) fn is_fetching(&self) -> bool {
+        *locked(&self.fetching)
     }
 
     pub(crate) fn set_diverged(&self) {

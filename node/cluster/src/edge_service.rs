@@ -213,7 +213,8 @@ impl Following {
                     }
                     return Ok(Some(follow_reply::Part::Status(wire::SourceStatus {
                         path: cluster.source_path(),
-                        has_quorum: raft.quorum,
+                        // The edge takes the index for that of the cluster.
+                        has_quorum: raft.quorum && cluster.has_started(),
                         applied_index: raft.applied_index,
                     })));
                 }

@@ -288,10 +288,13 @@ impl Cluster {
         let installing = async {
             let parts = client.fetch(wire::Empty {}).await;
             let parts = parts.map_err(|status| self.lost_by(&status))?.into_inner();
+            self.edges.set_fetching(true);
             let installed = self.store.install_newer(parts).await;
             installed.map_err(|error| self.lost_by_error(&error))
         };
-        match tokio::time::timeout(SNAPSHOT_TIMEOUT, installing).await {
+        let installed = tokio::time::timeout(SNAPSHOT_TIMEOUT, installing).await;
+        self.edges.set_fetching(false);
+        match installed {
             Ok(installed) => Ok(installed?),
             Err(_) => Err(Lost::Failed(format!("no snapshot within {SNAPSHOT_TIMEOUT:?}"))),
         }
@@ -309,6 +312,7 @@ impl Cluster {
         }
         if status.has_quorum {
             self.store.record_leader_contact();
+            self.edges.confirm_index(status.applied_index);
         }
         let has_path = !status.path.is_empty();
         self.edges.set_path(status.path.clone());

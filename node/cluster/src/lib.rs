@@ -8,7 +8,7 @@
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
-//! | [`bootstrap`], `start_files`, `register`, `catch_up`, [`recover`] | creating, joining and recovering a cluster |
+//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`] | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`divergence`], [`clocks`] | the running cluster |
 //! | [`voters`], `dead_nodes`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
@@ -38,6 +38,8 @@ mod empty_node;
 pub mod feature_levels;
 pub mod fingerprint;
 mod follow;
+mod freshness;
+mod freshness_marks;
 pub mod identity;
 pub mod leadership;
 pub mod listen;

@@ -27,6 +27,7 @@ use crate::real_ip::RealIpHeader;
 use crate::secret::Secret;
 use crate::section::Section;
 use crate::share::Share;
+use crate::staleness_limit::StalenessLimit;
 use crate::stream_listen::StreamListen;
 use crate::tls::{CipherSuite, Protocols};
 use crate::tracing::Instrumentations;
@@ -236,6 +237,8 @@ settings! {
         /// would tolerate fewer failures without it. 0 removes none. Must be the same on every node; see [Dead
         /// nodes](../operate/members.md#remove-dead-nodes-automatically).
         dead_node_timeout: DeadNodeTimeout = "0";
+        /// `/status/ready` answers 503 while the node may lack changes that are older than this. 0 is no limit.
+        ready_max_staleness: StalenessLimit = "0";
         /// How long a stopping node waits for open requests. Requests still open after that are cut off.
         drain_timeout: Duration = "30s";
         /// How long a stopping node still accepts new connections while `/status/ready` answers 503, so that

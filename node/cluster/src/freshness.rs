@@ -1,0 +1,138 @@
+//! Whether the configuration of this node is recent enough to be ready for clients. After a start, the node must serve
+//! what the cluster had then, unless it finds no cluster. Later changes do not matter, so writes never end readiness.
+//!
+//! With a staleness limit, it must also serve all that the cluster had that long ago, and is never ready alone.
+
+use crate::cluster::Cluster;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+use troop_store::{ReadError, Store};
+
+/// A node that hears of no leader for this long has nobody to catch up with. Longer than an election.
+const ALONE_AFTER: Duration = Duration::from_secs(5);
+/// For one question to the leader.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause between two looks at this node's own state.
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
+/// Pause between two confirmations: a fifth of the shortest limit.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Why the configuration that this node serves is too old for clients.
+    ///
+    /// # Errors
+    /// The reason, for operators.
+    pub fn check_freshness(&self, staleness_max: Option<Duration>) -> Result<(), String> {
+        let served = self.served().map(|served| *served.borrow());
+        let needed = self.freshness.caught_up.get();
+        if needed.is_none_or(|needed| served < Some(*needed)) {
+            return Err("this node has started and is catching up with the cluster".to_owned());
+        }
+        let Some(limit) = staleness_max else {
+            return Ok(());
+        };
+        match self.freshness.confirmed_at().map(|at| at.elapsed()) {
+            Some(age) if age <= limit => Ok(()),
+            Some(age) => Err(format!(
+                "the cluster last confirmed the configuration of this node {} s ago, and ready_max_staleness is {} s",
+                age.as_secs(),
+                limit.as_secs()
+            )),
+            None => Err(
+                "the cluster has not confirmed the configuration of this node since its start, and ready_max_staleness is set"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    /// Finds out what [`Cluster::check_freshness`] needs. With a limit, it runs until the store stops.
+    pub async fn watch_freshness(&self, staleness_max: Option<Duration>) {
+        tokio::select! {
+            _ = self.apply_latest() => {}
+            () = self.until_alone() => tracing::warn!("no leader was found after the start; the stored configuration may be outdated"),
+        }
+        self.set_caught_up();
+        while staleness_max.is_some()
+            && let Some(at) = self.apply_latest().await
+        {
+            let revision = *self.store.applied().borrow();
+            while !self.serves(revision, CONFIRM_INTERVAL).await {
+                sleep(LOOK_PAUSE).await;
+            }
+            *self.freshness.confirmed_at() = Some(at);
+            sleep(CONFIRM_INTERVAL).await;
+        }
+    }
+
+    /// The only voter needs nobody but its own log, so whoever can reach its APIs may expect it to be ready.
+    pub async fn wait_ready_if_only_voter(&self, staleness_max: Option<Duration>) {
+        let members = self.store.members();
+        if self.is_edge()
+            || members
+                .iter()
+                .any(|member| member.voter && member.id != self.node_id())
+        {
+            return;
+        }
+        let ready = async {
+            while self.check_freshness(staleness_max).is_err() {
+                sleep(LOOK_PAUSE).await;
+            }
+        };
+        // After that, the APIs say why it is not.
+        let _ = timeout(ALONE_AFTER, ready).await;
+    }
+
+    /// Whether this node has applied what the cluster had at its start, or has given up.
+    pub(crate) fn has_started(&self) -> bool {
+        self.freshness.caught_up.get().is_some()
+    }
+
+    pub(crate) fn set_caught_up(&self) {
+        self.freshness
+            .caught_up
+            .get_or_init(|| *self.store.applied().borrow());
+    }
+
+    /// Waits until this node has applied all that the cluster had at some recent time, and returns that time. None if
+    /// the store has stopped.
+    async fn apply_latest(&self) -> Option<Instant> {
+        let mut latest = None;
+        loop {
+            if latest.is_none() {
+                latest = self.latest_index().await;
+            }
+            let status = self.store.status();
+            match latest {
+                _ if status.stopped.is_some() => return None,
+                Some((at, index)) if status.applied_index >= index => return Some(at),
+                _ => sleep(LOOK_PAUSE).await,
+            }
+        }
+    }
+
+    /// A time, and a log index up to which this node has all that the cluster had then.
+    async fn latest_index(&self) -> Option<(Instant, u64)> {
+        // An edge may not reach the leader.
+        if self.is_edge() {
+            return self.edges.confirmed_index();
+        }
+        let at = Instant::now();
+        match self.store.linearize(READ_TIMEOUT).await {
+            Ok(revision) | Err(ReadError::Behind { wanted: revision, .. }) => Some((at, revision.get())),
+            Err(ReadError::Unavailable(_) | ReadError::Stopped(_)) => None,
+        }
+    }
+
+    /// Completes when there has been neither a leader nor progress for [`ALONE_AFTER`].
+    async fn until_alone(&self) {
+        let (mut heard_at, mut applied) = (Instant::now(), 0);
+        while heard_at.elapsed() < ALONE_AFTER {
+            sleep(LOOK_PAUSE).await;
+            let status = self.store.status();
+            if status.quorum || status.applied_index > applied || self.edges.is_fetching() {
+                (heard_at, applied) = (Instant::now(), status.applied_index);
+            }
+        }
+    }
+}
