@@ -22,6 +22,7 @@ mod console_in_a_browser;
 mod containers;
 mod crashes_under_load;
 mod credentials;
+mod cut_links;
 mod damaged_files;
 mod dead_nodes;
 mod debian_package;

@@ -10,6 +10,7 @@ use crate::{
     freshness_marks::Freshness,
     listen::ConnectionOrigin,
     process::{Duplicate, Process},
+    silent_members::SilentMembers,
     writer::{Writer, now_ms},
 };
 use bytes::Bytes;
@@ -80,6 +81,7 @@ pub struct Cluster {
     pub(crate) runtime: Handle,
     pub(crate) duplicate: Mutex<Option<Duplicate>>,
     pub(crate) edges: Edges,
+    pub(crate) silent_members: SilentMembers,
     pub(crate) freshness: Freshness,
     foreign_connection: Mutex<Option<Instant>>,
     served: OnceLock<watch::Receiver<Revision>>,
@@ -117,6 +119,7 @@ impl Cluster {
             runtime,
             duplicate: Mutex::default(),
             edges: Edges::default(),
+            silent_members: SilentMembers::default(),
             freshness: Freshness::default(),
             foreign_connection: Mutex::default(),
             served: OnceLock::new(),

@@ -165,7 +165,7 @@ impl Edges {
     }
 }
 
-/// One report for each edge. One that has just moved to another node may still be known at two.
+/// One report for each edge, ordered by id. One that has just moved to another node may still be known at two.
 pub(crate) fn merged(reports: impl Iterator<Item = wire::EdgeReport>) -> Vec<wire::EdgeReport> {
     let mut latest: BTreeMap<u64, wire::EdgeReport> = BTreeMap::new();
     for report in reports {

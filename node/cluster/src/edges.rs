@@ -9,6 +9,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, edges_client::EdgesClient};
 use troop_raft_store::{Connector, MemberInfo, TrafficClass, network::CallMetadata};
@@ -16,6 +17,9 @@ use troop_store::{Revision, feature_level::KNOWN_LEVEL, read};
 
 /// Edges between an edge and the member that its entries come from. Each one adds its own delay.
 pub const RELAYS_MAX: usize = 3;
+
+/// Pause before the members are asked again for edges that change their source.
+const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) type EdgesPeer = EdgesClient<InterceptedService<Channel, CallMetadata>>;
 
@@ -28,6 +32,14 @@ pub struct EdgeStatus {
     pub report: Option<wire::EdgeReport>,
 }
 
+/// What the members know of the edges.
+#[derive(Default)]
+struct EdgeReports {
+    live: Vec<wire::EdgeReport>,
+    /// The ids of all others, if a member has just fallen silent: they may have followed it.
+    moving: Vec<u64>,
+}
+
 impl Cluster {
     /// Whether this node follows the log without being a member.
     pub fn is_edge(&self) -> bool {
@@ -36,7 +48,7 @@ impl Cluster {
 
     /// All edges of the cluster. With `alone` no other node is called.
     pub async fn edges(&self, alone: bool) -> Vec<EdgeStatus> {
-        let mut reports = self.edge_reports(0, Duration::ZERO, alone).await;
+        let mut reports = self.edge_reports(0, Duration::ZERO, alone).await.live;
         let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
         let admitted = admitted.into_iter().filter(|node| node.row.role == Role::Edge);
         admitted
@@ -56,12 +68,14 @@ impl Cluster {
     pub async fn served_by(&self, revision: Revision, scope: WaitScope, limit: Duration) -> ServedBy {
         let edges = async {
             match scope {
-                WaitScope::All => self.edge_reports(revision.get(), limit, false).await,
-                WaitScope::Majority => Vec::new(),
+                WaitScope::All => self.edges_serving(revision.get(), limit).await,
+                WaitScope::Majority => EdgeReports::default(),
             }
         };
         let (mut out, edges) = tokio::join!(self.members_serving(revision, scope, limit), edges);
-        for edge in edges {
+        out.complete &= edges.moving.is_empty();
+        out.behind.extend(edges.moving);
+        for edge in edges.live {
             if edge.served_revision >= revision.get() {
                 out.by.push(edge.node_id);
             } else {
@@ -72,28 +86,47 @@ impl Cluster {
         out
     }
 
+    /// Like [`Cluster::edge_reports`], and also waits for edges that change their source.
+    async fn edges_serving(&self, revision: u64, limit: Duration) -> EdgeReports {
+        let until = Instant::now() + limit;
+        loop {
+            let left = until.saturating_duration_since(Instant::now());
+            let reports = self.edge_reports(revision, left, false).await;
+            if reports.moving.is_empty() || Instant::now() + MOVE_PAUSE >= until {
+                return reports;
+            }
+            sleep(MOVE_PAUSE).await;
+        }
+    }
+
     /// Reports of the live edges, once they serve `revision` or the time is over.
-    async fn edge_reports(&self, revision: u64, limit: Duration, alone: bool) -> Vec<wire::EdgeReport> {
+    async fn edge_reports(&self, revision: u64, limit: Duration, alone: bool) -> EdgeReports {
         let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
-        if !admitted.iter().any(|node| node.row.role == Role::Edge) {
-            return Vec::new();
+        let edges = admitted.iter().filter(|node| node.row.role == Role::Edge);
+        let mut moving: Vec<u64> = edges.map(|node| node.id).collect();
+        if moving.is_empty() {
+            return EdgeReports::default();
         }
         let ask = |member: MemberInfo| async move {
-            if alone || member.id == self.node_id() {
-                return Vec::new();
-            }
             let request = wire::WaitServedRequest {
                 revision,
                 timeout_ms: limit.as_millis() as u64,
             };
             let mut client = self.edges_client(member.id, &member.address);
             let reply = within(limit + REPORT_TIMEOUT, client.wait_edges(request)).await;
-            reply.map(|reply| reply.edges).unwrap_or_default()
+            (member.id, reply.ok().map(|reply| reply.edges))
         };
-        let others = join_all(self.store.members().into_iter().map(ask));
+        let mut members = self.store.members();
+        members.retain(|member| !alone && member.id != self.node_id());
+        let others = join_all(members.into_iter().map(ask));
         let (own, others) = tokio::join!(self.edges.wait_served(revision, limit), others);
+        let replies = others.iter().map(|(id, edges)| (*id, edges.is_some()));
+        let may_move = self.silent_members.record(replies, Instant::now());
+        let others = others.into_iter().filter_map(|(_, edges)| edges).flatten();
         let me = self.is_edge().then(|| self.edge_report());
-        merged(me.into_iter().chain(own).chain(others.into_iter().flatten()))
+        let live = merged(me.into_iter().chain(own).chain(others));
+        moving.retain(|id| may_move && live.binary_search_by_key(id, |edge| edge.node_id).is_err());
+        EdgeReports { live, moving }
     }
 
     /// The edges below this node, for a caller that waits for them.

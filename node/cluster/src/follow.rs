@@ -2,7 +2,7 @@
 //! one is lost. First come edges named in `join`, then members that do not lead, then the leader. If it can reach none
 //! of them at their own addresses, it follows one at its address in `join`.
 //!
-//! Without any source an edge serves from its disk and goes on looking, also at the addresses in `join`.
+//! A source without a quorum is left for one that has it. Without any source an edge serves from its disk and goes on looking, also at the addresses in `join`.
 
 use crate::{
     announce,
@@ -12,10 +12,10 @@ use crate::{
     source::{News, Source},
     start_anew,
 };
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{convert::Infallible, time::Duration};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -43,6 +43,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const STEADY: Duration = Duration::from_secs(2);
 /// A source that is an edge may be without a source of its own for this long.
 const PATHLESS_MAX: Duration = Duration::from_secs(5);
+/// A source may be without a quorum for this long before others are asked, as during an election. It takes 1.4 s to
+/// notice, and [`crate::edge_service::STATUS_INTERVAL`] to tell.
+const QUORUMLESS_MAX: Duration = Duration::from_millis(500);
 
 /// The nodes that answered at the addresses in `join`.
 #[derive(Default)]
@@ -57,6 +60,8 @@ struct AtJoin {
 enum Lost {
     /// Connect again at once: a snapshot has replaced the state, or this node has a new authority.
     Replaced,
+    /// It has no quorum, and this node has.
+    Outdated(Seed),
     Failed(String),
 }
 
@@ -77,16 +82,25 @@ impl Cluster {
             let mut was_steady = false;
             for source in same_again.take().into_iter().chain(self.sources(&joined, &seeds)) {
                 let started = Instant::now();
-                let lost = self.follow_one(&source).await;
+                let others = || self.sources(&joined, &seeds);
+                let lost = self.follow_one(&source, others).await;
                 let was_followed = !self.edges.path().is_empty();
                 self.edges.set_path(Vec::new());
                 if self.has_departed() || self.store.status().stopped.is_some() {
                     return;
                 }
-                was_steady = was_followed && started.elapsed() >= STEADY || matches!(lost, Lost::Replaced);
+                was_steady = was_followed && started.elapsed() >= STEADY || !matches!(lost, Lost::Failed(_));
                 match lost {
                     // Another one may have purged the log after its snapshot.
                     Lost::Replaced => same_again = Some(source),
+                    Lost::Outdated(better) => {
+                        tracing::info!(
+                            left = source.id,
+                            next = better.id,
+                            "the source has no quorum; following another"
+                        );
+                        same_again = Some(better);
+                    }
                     Lost::Failed(reason) => {
                         let reason = format!("node {} at {}: {reason}", source.id, source.address);
                         if was_steady || reason != logged {
@@ -179,14 +193,57 @@ impl Cluster {
         known.all(|known| known != address)
     }
 
-    async fn follow_one(&self, source: &Seed) -> Lost {
-        match self.try_follow(source).await {
+    async fn follow_one(&self, source: &Seed, others: impl Fn() -> Vec<Seed>) -> Lost {
+        let (has_quorum, watched) = watch::channel(true);
+        let followed = tokio::select! {
+            followed = self.try_follow(source, &has_quorum) => followed,
+            better = self.find_better(source, watched, others) => Err(Lost::Outdated(better)),
+        };
+        match followed {
             Ok(never) => match never {},
             Err(lost) => lost,
         }
     }
 
-    async fn try_follow(&self, source: &Seed) -> Result<Infallible, Lost> {
+    /// Completes when the source has no quorum and another node has. If none has, the source is as good as any.
+    async fn find_better(
+        &self,
+        source: &Seed,
+        mut has_quorum: watch::Receiver<bool>,
+        others: impl Fn() -> Vec<Seed>,
+    ) -> Seed {
+        loop {
+            // The sender lives longer than this future.
+            let _ = has_quorum.wait_for(|has| !has).await;
+            let searching = async {
+                sleep(QUORUMLESS_MAX).await;
+                let others = others()
+                    .into_iter()
+                    .filter(|other| other.address != source.address);
+                let mut searches: FuturesUnordered<_> =
+                    others.map(|other| self.until_quorum_at(other)).collect();
+                searches.next().await
+            };
+            let is_back = async { has_quorum.wait_for(|has| *has).await.is_ok() };
+            tokio::select! {
+                Some(better) = searching => return better,
+                _ = is_back => {}
+            }
+        }
+    }
+
+    async fn until_quorum_at(&self, node: Seed) -> Seed {
+        let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
+        loop {
+            let reply = self.announce_at(&node.address, true).await;
+            if reply.is_some_and(|reply| reply.has_quorum) {
+                return node;
+            }
+            sleep(backoff.next_delay(rand::random())).await;
+        }
+    }
+
+    async fn try_follow(&self, source: &Seed, has_quorum: &watch::Sender<bool>) -> Result<Infallible, Lost> {
         let authority = self.identity.load().ca_fingerprint();
         let (node_id, mut client) = self.open(&source.address).await?;
         let (reports, requests) = mpsc::channel(REPORTS_AHEAD);
@@ -214,6 +271,7 @@ impl Cluster {
                             appended.map_err(|error| self.lost_by_error(&error))?;
                         }
                         News::Status(status) => {
+                            has_quorum.send_replace(status.has_quorum);
                             if self.take_status(&status)? {
                                 had_path_at = Instant::now();
                             } else if had_path_at.elapsed() > PATHLESS_MAX {
@@ -229,6 +287,8 @@ impl Cluster {
                             self.edges.await_revision(revision);
                         }
                         News::Purged => {
+                            // A snapshot is not given up halfway.
+                            has_quorum.send_replace(true);
                             self.fetch(&mut client).await?;
                             return Err(Lost::Replaced);
                         }

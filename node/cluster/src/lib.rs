@@ -11,7 +11,7 @@
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`] | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`divergence`], [`clocks`] | the running cluster |
 //! | [`voters`], `dead_nodes`, [`feature_levels`] | who votes, who is removed, what all nodes know |
-//! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
+//! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `silent_members`, `start_anew` | nodes that follow the log without being members |
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
 pub mod admit;
@@ -57,6 +57,7 @@ pub mod require_member;
 pub mod retention;
 pub mod secret;
 pub mod service;
+mod silent_members;
 mod source;
 mod start_anew;
 mod start_files;

@@ -1,0 +1,55 @@
+//! Some nodes cannot reach a member, and others can.
+
+use serde_json::json;
+use std::time::Instant;
+use troop_tests::{
+    cluster::{Cluster, with_cluster},
+    deadline::{DEADLINE, eventually},
+    link::Link,
+    origin::Origin,
+};
+
+/// The number of the member that an edge has begun to follow last.
+fn source_of(cluster: &Cluster, edge: usize) -> usize {
+    let id: u64 = eventually(DEADLINE, "the edge follows a member", || {
+        let log = cluster.node(edge).log();
+        let line = log.lines().rfind(|line| line.contains("following the cluster"));
+        let id = line.and_then(|line| line.split_once("source=")?.1.split(' ').next()?.parse().ok());
+        id.ok_or(log)
+    });
+    let source = (1..=3).find(|n| cluster.node(*n).id() == id);
+    source.expect("one of the members")
+}
+
+fn links(cluster: &mut Cluster) -> [Link; 3] {
+    [1, 2, 3].map(|n| cluster.put_behind_link(n))
+}
+
+#[test]
+fn an_edge_leaves_a_member_that_is_cut_off_and_the_wait_for_all_nodes_includes_it() {
+    let origin = Origin::start("origin");
+    with_cluster(3, |cluster| {
+        let links = links(cluster);
+        let edge = cluster.join("edge");
+        cluster.node(1).admin().publish("old", origin.address(), "/old");
+        let source = source_of(cluster, edge);
+        let others: Vec<usize> = (1..=3).filter(|n| *n != source).collect();
+        let pids: Vec<u32> = others.iter().map(|n| cluster.node(*n).pid()).collect();
+        // A leader opens its connections itself, so it would not notice the cut.
+        let leader = json!({"id": cluster.node(others[0]).id()});
+        cluster
+            .node(others[0])
+            .admin()
+            .post("/troop/leader", &leader)
+            .expecting(200);
+        links[source - 1].cut_from(&pids);
+        let cut_at = Instant::now();
+        let deleted = cluster.node(others[0]).admin().delete("/routes/old?wait=all");
+        println!("the wait ended {:?} after the cut", cut_at.elapsed());
+        let deleted = deleted.expecting(204);
+        assert_eq!(deleted.required_header("X-Troop-Wait"), "complete");
+        cluster.node(edge).fetch("/old").expecting(404);
+        cluster.node(source).fetch("/old").expecting(200);
+        links[source - 1].cut_from(&[]);
+    });
+}
