@@ -3,6 +3,7 @@
 use troop_tests::{
     cluster::{Cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
+    origin::Origin,
 };
 
 /// A voter that does not lead.
@@ -52,5 +53,34 @@ fn a_dead_voter_is_replaced_by_a_waiting_learner_and_the_last_three_voters_stay(
         assert_eq!(member["role"], "voter");
         cluster.node_mut(away).start();
         cluster.node_mut(away).wait_healthy();
+    });
+}
+
+#[test]
+fn an_edge_that_was_cut_off_for_too_long_serves_and_is_listed_again() {
+    let origin = Origin::start("origin");
+    with_cluster_and(1, &[("dead_node_timeout", "10s")], |cluster| {
+        let [edge, unwanted] = ["edge"; 2].map(|role| cluster.join(role));
+        let ids = [edge, unwanted].map(|n| cluster.node(n).id());
+        // Twice: the record of an edge that has returned is another one.
+        for (name, away) in [("first", vec![edge]), ("second", vec![edge, unwanted])] {
+            away.iter().for_each(|n| cluster.node(*n).pause());
+            for id in &ids[..away.len()] {
+                cluster.wait_removed(1, *id);
+            }
+            cluster.node(edge).resume();
+            eventually(DEADLINE, "the edge is listed again", || {
+                assert!(cluster.node_mut(edge).is_running(), "the edge has ended");
+                cluster.node(1).member(ids[0])
+            });
+            let path = format!("/{name}");
+            cluster.node(1).admin().publish(name, origin.address(), &path);
+            cluster.node(edge).fetch(&path).expecting(200);
+        }
+        // An operator can still keep one out.
+        let path = format!("/troop/nodes/{}", ids[1]);
+        cluster.node(1).admin().delete(&path).expecting(204);
+        cluster.node(unwanted).resume();
+        cluster.wait_left(unwanted);
     });
 }

@@ -1,5 +1,6 @@
 //! Removes members and edges that have not responded for `dead_node_timeout`, if that is set, and edges that are gone
-//! if new nodes need room. Only a leader with a quorum counts, so the time starts again with each leader.
+//! if new nodes need room. Only a leader with a quorum counts, so the time starts again with each leader. An edge
+//! that is removed in this way may return, see [`crate::absent_edges`].
 //!
 //! A dead voter goes when a waiting learner can take its place, or with as many others as leave an odd number of
 //! voters. So the last three voters stay, and the cluster never tolerates less than before.
@@ -14,6 +15,7 @@ use futures_util::future::join_all;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     time::Duration,
 };
 use tokio::time::Instant;
@@ -87,7 +89,12 @@ impl DeadNodes {
         let has_vote = |id: &u64| members.iter().any(|member| member.id == *id && member.voter);
         let (voters, others): (Vec<u64>, Vec<u64>) = dead.map(|(id, _)| *id).partition(has_vote);
         for id in others {
-            report(&BTreeSet::from([id]), cluster.remove_as_leader(id).await);
+            let ids = BTreeSet::from([id]);
+            if edges.iter().any(|edge| edge.id == id) {
+                report(&ids, cluster.set_absent(id).await);
+            } else {
+                report(&ids, cluster.remove_as_leader(id).await);
+            }
         }
         // One at a time first: each may be replaced by a learner.
         for count in 1..=voters.len() {
@@ -113,7 +120,7 @@ impl DeadNodes {
     }
 
     async fn make_room(&mut self, cluster: &Cluster, node_id: u64) {
-        match cluster.remove_as_leader(node_id).await {
+        match cluster.set_absent(node_id).await {
             Ok(()) => {
                 self.failed.remove(&node_id);
                 tracing::warn!(
@@ -134,7 +141,7 @@ impl DeadNodes {
     }
 }
 
-fn report(node_ids: &BTreeSet<u64>, removed: Result<(), MemberChangeError>) {
+fn report(node_ids: &BTreeSet<u64>, removed: Result<(), impl Display>) {
     match removed {
         Ok(()) => tracing::warn!(
             ?node_ids,

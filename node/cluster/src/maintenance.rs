@@ -3,6 +3,7 @@
 //! A node without a leader checks whether it was removed.
 
 use crate::{
+    absent_edges,
     cluster::Cluster,
     dead_nodes::DeadNodes,
     member_records::{self, Admitted},
@@ -50,6 +51,7 @@ pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     // Beside each other: without a quorum, a check of the other nodes takes long.
     tokio::join!(
         state_log::run(&cluster),
+        absent_edges::run(&cluster),
         maintain(Arc::clone(&cluster), dead_node_timeout)
     );
 }

@@ -21,6 +21,7 @@ pub const MEMBER_RECORDS_MAX: usize = 4_096;
 
 const NODES: &str = "node";
 const REMOVED: &str = "removed";
+const ABSENT: &str = "absent";
 const TOKENS: &str = "token";
 pub(crate) const AUTHORITY: &str = "authority";
 
@@ -41,7 +42,8 @@ pub enum MemberRecordsError {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    /// The first node's id. The id of any other node is the revision that created its row.
+    /// The id of the first node, and of an edge that was absent. That of any other node is the revision that created its
+    /// row.
     pub(crate) founder: Option<u64>,
     pub name: String,
     /// The role it was admitted with.
@@ -91,6 +93,16 @@ pub fn first_node_key() -> Key {
     node_key(&[0; 16])
 }
 
+/// Where the row of an edge is while it is absent.
+pub(crate) fn absent_key(id: u64) -> Key {
+    Key::system(ABSENT, &id.to_be_bytes())
+}
+
+/// The key of its row after that.
+pub(crate) fn returned_key(id: u64) -> Key {
+    node_key(&u128::from(id).to_be_bytes())
+}
+
 pub fn tombstone_key(id: u64) -> Key {
     Key::system(REMOVED, &id.to_be_bytes())
 }
@@ -117,7 +129,7 @@ pub fn is_of_this_cluster(key: &Key) -> bool {
     let system = Key::space(Space::System);
     let rest = key.strip_prefix(&system).unwrap_or_default();
     let table = rest.split(|byte| *byte == 0).next().unwrap_or_default();
-    [NODES, REMOVED, TOKENS, AUTHORITY]
+    [NODES, REMOVED, ABSENT, TOKENS, AUTHORITY]
         .iter()
         .any(|own| own.as_bytes() == table)
 }

@@ -6,7 +6,7 @@ use crate::{
     writer::now_ms,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use thiserror::Error;
 use tokio::time::Instant;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
@@ -297,7 +297,9 @@ impl Cluster {
             .iter()
             .find(|member| member.id == id)
             .map(|member| member.address.clone());
-        if row.is_none() && address.is_none() {
+        let absent = read(&*self.store, |view| view.get(&member_records::absent_key(id)))
+            .map_err(|e| MemberChangeError::Unavailable(e.to_string()))?;
+        if row.is_none() && address.is_none() && absent.is_none() {
             return Err(MemberChangeError::Unknown(id));
         }
         self.leaves_a_quorum(&members, id).await?;
@@ -353,7 +355,10 @@ impl Cluster {
     async fn write_tombstone(&self, id: u64, row: Option<troop_store::Key>) -> Result<(), MemberChangeError> {
         let tombstone = member_records::tombstone_key(id);
         let mut ops = vec![member_records::tombstone(id, now_ms())];
-        ops.extend(row.map(|key| Op::Delete { key }));
+        // An edge may become absent, or return, at this moment.
+        let mut rows = BTreeSet::from([member_records::absent_key(id), member_records::returned_key(id)]);
+        rows.extend(row);
+        ops.extend(rows.into_iter().map(|key| Op::Delete { key }));
         match self.writer.write(vec![Guard::Absent(tombstone)], ops).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Unknown { reason, .. }) => Err(MemberChangeError::Unconfirmed(reason)),
