@@ -3,7 +3,7 @@
 use serde_json::json;
 use std::time::Instant;
 use troop_tests::{
-    cluster::{Cluster, with_cluster},
+    cluster::{Cluster, with_cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
     link::Link,
     origin::Origin,
@@ -51,5 +51,29 @@ fn an_edge_leaves_a_member_that_is_cut_off_and_the_wait_for_all_nodes_includes_i
         cluster.node(edge).fetch("/old").expecting(404);
         cluster.node(source).fetch("/old").expecting(200);
         links[source - 1].cut_from(&[]);
+    });
+}
+
+#[test]
+fn a_member_that_only_the_leader_cannot_reach_is_not_removed_as_dead() {
+    with_cluster_and(3, &[("dead_node_timeout", "10s")], |cluster| {
+        let links = links(cluster);
+        let [cut, dead] = ["learner"; 2].map(|role| cluster.join(role));
+        let link = cluster.put_behind_link(cut);
+        let [cut_id, dead_id] = [cut, dead].map(|n| cluster.node(n).id());
+        let leader = cluster.leader();
+        link.cut_from(&[cluster.node(leader).pid()]);
+        links[leader - 1].cut_from(&[cluster.node(cut).pid()]);
+        // It is silent for less time, so the other one could have been removed before.
+        eventually(DEADLINE, "the member has lost the leader", || {
+            let status = cluster.node(cut).admin().status()?;
+            status["leader"].is_null().then_some(()).ok_or(status.to_string())
+        });
+        cluster.exclude(dead);
+        cluster.node_mut(dead).kill();
+        cluster.wait_removed(leader, dead_id);
+        cluster.node(leader).member(cut_id).expect("it is still a member");
+        link.cut_from(&[]);
+        links[leader - 1].cut_from(&[]);
     });
 }

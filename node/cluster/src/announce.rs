@@ -141,6 +141,7 @@ impl Cluster {
             self.handle_duplicate(request.process, &request.address);
         } else if !request.only_asks {
             self.store.set_member_address(node_id, &request.address);
+            self.callers.record(node_id);
         }
         let me = wire::Member {
             node_id: self.node_id(),

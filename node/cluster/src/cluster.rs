@@ -1,6 +1,7 @@
 //! This node as a member of its cluster: the handle shared by the program and the services of the peer port.
 
 use crate::{
+    callers::Callers,
     cluster_secret::ClusterSecret,
     connect::PeerConnector,
     current_identity::CurrentIdentity,
@@ -80,6 +81,7 @@ pub struct Cluster {
     pub(crate) process: Process,
     pub(crate) runtime: Handle,
     pub(crate) duplicate: Mutex<Option<Duplicate>>,
+    pub(crate) callers: Callers,
     pub(crate) edges: Edges,
     pub(crate) silent_members: SilentMembers,
     pub(crate) freshness: Freshness,
@@ -118,6 +120,7 @@ impl Cluster {
             process: Process::new(),
             runtime,
             duplicate: Mutex::default(),
+            callers: Callers::default(),
             edges: Edges::default(),
             silent_members: SilentMembers::default(),
             freshness: Freshness::default(),

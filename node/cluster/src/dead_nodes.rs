@@ -6,6 +6,7 @@
 //! voters. So the last three voters stay, and the cluster never tolerates less than before.
 
 use crate::{
+    callers::CALLERS,
     cluster::Cluster,
     member_records::{self, MEMBER_RECORDS_MAX},
     members::MemberChangeError,
@@ -76,8 +77,17 @@ impl DeadNodes {
         if self.checks.is_none() && !knows_all_edges {
             return;
         }
+        // The link from this node may be all that has failed.
+        let heard = if knows_all_edges {
+            BTreeSet::new()
+        } else {
+            heard_by_any_member(cluster).await
+        };
+        let members_run = members_respond
+            .into_iter()
+            .map(|(id, responds)| (id, responds || heard.contains(&id)));
         let edges_respond = edges.iter().map(|edge| (edge.id, edge.report.is_some()));
-        self.count(members_respond.into_iter().chain(edges_respond));
+        self.count(members_run.chain(edges_respond));
         if nodes > FULL_FROM
             && knows_all_edges
             && let Some(id) = self.longest_gone(edges.iter().map(|edge| edge.id))
@@ -139,6 +149,13 @@ impl DeadNodes {
             .map(|(id, _)| (id, self.failed.get(&id).copied().unwrap_or_default() + 1))
             .collect();
     }
+}
+
+/// The nodes that any member has heard from lately. Members of older versions name none.
+async fn heard_by_any_member(cluster: &Cluster) -> BTreeSet<u64> {
+    let replies = cluster.query_all(CALLERS, b"").await.into_iter();
+    let lists = replies.filter_map(|reply| serde_json::from_slice::<Vec<u64>>(&reply.payload?).ok());
+    lists.flatten().collect()
 }
 
 fn report(node_ids: &BTreeSet<u64>, removed: Result<(), impl Display>) {

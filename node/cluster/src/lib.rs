@@ -10,7 +10,7 @@
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`] | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`divergence`], [`clocks`] | the running cluster |
-//! | [`voters`], `dead_nodes`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
+//! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `silent_members`, `start_anew` | nodes that follow the log without being members |
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
@@ -20,6 +20,7 @@ mod announce;
 pub mod authority;
 pub mod authority_records;
 pub mod bootstrap;
+mod callers;
 mod catch_up;
 pub mod certificates;
 pub mod clocks;

@@ -5,6 +5,7 @@
 //! subject.
 
 use crate::{
+    callers::CALLERS,
     cluster::{Cluster, within},
     members::REPORT_TIMEOUT,
 };
@@ -76,6 +77,9 @@ impl Cluster {
 
     /// This node's own reply.
     pub(crate) fn handle_query(&self, subject: &str, payload: &[u8]) -> Result<Bytes, Status> {
+        if subject == CALLERS {
+            return Ok(self.callers.to_reply().into());
+        }
         let query_handler = self.query_handler();
         let reply = query_handler.and_then(|query_handler| query_handler.handle(subject, payload));
         reply
