@@ -68,6 +68,7 @@ mod roles;
 mod rolling_restart;
 mod router_flavors;
 mod routing;
+mod several_nodes;
 mod shutdown;
 mod skipped_input;
 mod startup_errors;

@@ -1,6 +1,7 @@
 //! Requests to a node's Admin API, with JSON responses. Errors name the node.
 
 use std::io::{self, ErrorKind, Write};
+use std::time::Duration;
 
 use rustls::AlertDescription;
 use serde_json::Value;
@@ -20,6 +21,8 @@ const OTHER_SERVER: &str =
     ". If this is a Kong or another port of the node, name troop's Admin API with --admin";
 /// Only troop has these paths. Whatever may be missing below them has a message of its own.
 const OWN_PATHS: &str = "/troop/";
+/// For one of several nodes to say whether it is healthy, which needs no other node.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Every node answers it, also without a token.
 pub(crate) const HEALTH: Request<'static> = Request {
     method: "GET",
@@ -28,6 +31,20 @@ pub(crate) const HEALTH: Request<'static> = Request {
 };
 
 impl Target {
+    /// The position of the first healthy node, or else of the first that responds.
+    pub(crate) fn choose(&self) -> usize {
+        let mut responding = None;
+        for (at, mut target) in self.each().enumerate() {
+            target.timeout = target.timeout.min(PROBE_TIMEOUT);
+            match target.ask(HEALTH) {
+                Ok(response) if response.status == 200 => return at,
+                Ok(_) => responding = responding.or(Some(at)),
+                Err(_) => {}
+            }
+        }
+        responding.unwrap_or_default()
+    }
+
     pub(crate) fn warn_without_quorum(
         &self,
         has_quorum: &Value,
@@ -37,7 +54,7 @@ impl Target {
             writeln!(
                 errors,
                 "troop: no quorum; this is the state of the node at {} alone",
-                self.admin
+                self.admin()
             )?;
         }
         Ok(())
@@ -77,10 +94,10 @@ impl Target {
 
     /// The response, whatever its status.
     pub(crate) fn ask(&self, request: Request<'_>) -> Result<Response, CommandError> {
-        ask(&self.admin, &self.tls_args, request, self.timeout).map_err(|error| match error {
+        ask(self.admin(), &self.tls_args, request, self.timeout).map_err(|error| match error {
             NoResponse::Connection(source) => self.no_response(source),
             NoResponse::Lost(source) => CommandError::Unknown {
-                address: self.admin.clone(),
+                address: self.admin().clone(),
                 source: self.with_limit(source),
             },
             NoResponse::Invalid(reason) => self.unexpected(reason),
@@ -89,7 +106,7 @@ impl Target {
 
     /// The body of a large response, while it arrives.
     pub(crate) fn download(&self, path: &str) -> Result<Body, CommandError> {
-        match download(&self.admin, &self.tls_args, path, self.timeout) {
+        match download(self.admin(), &self.tls_args, path, self.timeout) {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(response)) => Err(self.error_of(&response)),
             Err(NoResponse::Connection(source) | NoResponse::Lost(source)) => Err(self.no_response(source)),
@@ -103,7 +120,7 @@ impl Target {
         if let Some(file) = cause.and_then(|cause| cause.downcast_ref::<UnusableFile>()) {
             return CommandError::Usage(file.to_string());
         }
-        let address = self.admin.clone();
+        let address = self.admin().clone();
         match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
             Some(error) => CommandError::NoTls {
                 address,
@@ -119,7 +136,7 @@ impl Target {
     /// The response ended while it was read piece by piece.
     pub(crate) fn cut_off(&self, source: io::Error) -> CommandError {
         CommandError::CutOff {
-            address: self.admin.clone(),
+            address: self.admin().clone(),
             source: self.with_limit(source),
         }
     }
@@ -152,7 +169,7 @@ impl Target {
         }
         if response.status == 504 && request.changes() {
             return Err(CommandError::NotConfirmed {
-                address: self.admin.clone(),
+                address: self.admin().clone(),
                 message: message_of(&response.body),
             });
         }
@@ -178,7 +195,7 @@ impl Target {
 
     fn refused(&self, status: u16, message: String) -> CommandError {
         CommandError::Refused {
-            address: self.admin.to_string(),
+            address: self.admin().to_string(),
             status,
             message,
         }
@@ -195,7 +212,7 @@ impl Target {
 
     pub(crate) fn unexpected(&self, reason: &str) -> CommandError {
         CommandError::Unexpected {
-            address: self.admin.to_string(),
+            address: self.admin().to_string(),
             reason: reason.to_owned(),
         }
     }

@@ -1,24 +1,28 @@
 //! The arguments of every command that talks to a node, and how it prints.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
 use crate::connect::{AdminAddress, TlsArgs};
+use crate::error::CommandError;
 
 pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:8001";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// Admin API of the node: HOST:PORT, https://HOST:PORT, or unix:/PATH.
+    /// Admin API of the node: HOST:PORT, https://HOST:PORT, or unix:/PATH. Of several, separated by commas, the first
+    /// healthy one is used.
     #[arg(
-        long,
+        long = "admin",
+        id = "admin",
         value_name = "ADDRESS",
         env = "TROOP_ADMIN",
         default_value = DEFAULT_ADMIN
     )]
-    #[arg(value_parser = AdminAddress::parse)]
-    pub(crate) admin: AdminAddress,
+    #[arg(value_parser = Addresses::parse)]
+    pub(crate) addresses: Addresses,
     #[command(flatten)]
     pub(crate) tls_args: TlsArgs,
     /// Output format.
@@ -27,6 +31,61 @@ pub(crate) struct Target {
     /// How long to wait for the node.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = troop_stdx::parse_duration)]
     pub(crate) timeout: Duration,
+}
+
+/// One or more. A command stays with one node, which may hold a part of its work, such as staged changes.
+#[derive(Debug, Clone)]
+pub(crate) struct Addresses {
+    all: Vec<AdminAddress>,
+    chosen: OnceLock<usize>,
+}
+
+impl Addresses {
+    fn parse(text: &str) -> Result<Self, String> {
+        let parts: Result<Vec<_>, _> = text
+            .split(',')
+            .map(|part| AdminAddress::parse(part.trim()))
+            .collect();
+        match (parts, AdminAddress::parse(text)) {
+            (Ok(all), _) => Ok(Addresses::of(all)),
+            // The path of a socket may have a comma.
+            (Err(_), Ok(socket @ AdminAddress::Unix(_))) => Ok(Addresses::of(vec![socket])),
+            (Err(reason), _) => Err(reason),
+        }
+    }
+
+    fn of(all: Vec<AdminAddress>) -> Self {
+        Addresses {
+            all,
+            chosen: OnceLock::new(),
+        }
+    }
+}
+
+impl Target {
+    /// The node that gets the requests. Of several: the first healthy one, or else the first that responds.
+    pub(crate) fn admin(&self) -> &AdminAddress {
+        let Addresses { all, chosen } = &self.addresses;
+        &all[*chosen.get_or_init(|| if all.len() > 1 { self.choose() } else { 0 })]
+    }
+
+    /// One target for each address.
+    pub(crate) fn each(&self) -> impl Iterator<Item = Target> {
+        self.addresses.all.iter().map(|address| Target {
+            addresses: Addresses::of(vec![address.clone()]),
+            ..self.clone()
+        })
+    }
+
+    /// For a command whose result depends on the node.
+    pub(crate) fn require_one(&self, command: &str) -> Result<(), CommandError> {
+        if self.addresses.all.len() == 1 {
+            return Ok(());
+        }
+        Err(CommandError::Usage(format!(
+            "`troop {command}` is about one node: name one address in --admin"
+        )))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -38,4 +97,17 @@ pub(crate) enum Output {
     Json,
     /// The same as YAML.
     Yaml,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_separate_addresses_unless_they_belong_to_a_path() {
+        let count = |text| Addresses::parse(text).ok().map(|addresses| addresses.all.len());
+        assert_eq!(count("a:1, https://b:2,unix:/c"), Some(3));
+        assert_eq!(count("unix:/a,b/admin.sock"), Some(1));
+        assert_eq!(count("a:1,"), None);
+    }
 }

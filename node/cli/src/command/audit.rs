@@ -19,6 +19,7 @@ pub(super) fn run(command: AuditCommand, output: &mut dyn Write) -> Result<(), C
                 let text = "the audit log is lines of JSON, each with a hash: leave out --output yaml";
                 return Err(CommandError::Usage(text.to_owned()));
             }
+            target.require_one("audit export")?;
             let mut log = BufReader::new(target.download(&format!("/troop/audit?after={after}"))?);
             // The error of `io::copy` would not tell whether the node or the output failed.
             loop {
@@ -34,8 +35,9 @@ pub(super) fn run(command: AuditCommand, output: &mut dyn Write) -> Result<(), C
         AuditCommand::Verify { files, target } => {
             let mut log = Verified::default();
             if files.is_empty() {
+                target.require_one("audit verify")?;
                 let lines = BufReader::new(target.download("/troop/audit")?);
-                let name = format!("the log of {}", target.admin);
+                let name = format!("the log of {}", target.admin());
                 log.check(&name, lines, |error| target.cut_off(error))?;
             }
             for path in &files {

@@ -1,5 +1,5 @@
 //! `troop health`: the health of a node as an exit code. A node without a quorum still serves its clients, so
-//! supervisors check `live` only.
+//! supervisors check `live` only. Of several nodes, each must pass.
 
 use std::io::Write;
 
@@ -24,28 +24,45 @@ pub(super) fn run(
     target: &Target,
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let response = target.ask(HEALTH)?;
-    let document = target.read(&response.body)?;
+    let checked: Result<Vec<_>, _> = target.each().map(|node| check_node(check, &node)).collect();
+    match checked {
+        Ok(found) => {
+            let (mut healthy, found) = (json!({"healthy": true}), found.concat());
+            if !found.is_empty() {
+                healthy["warnings"] = found.into();
+            }
+            let text = |healthy: &Value| format!("healthy\n{}", warnings(healthy));
+            print(target.output, &healthy, text, output)
+        }
+        Err(error) => {
+            if let CommandError::Unhealthy { reason, .. } = &error {
+                let unhealthy = json!({"healthy": false, "reason": reason});
+                print(target.output, &unhealthy, |_| String::new(), output)?;
+            }
+            Err(error)
+        }
+    }
+}
+
+/// Returns the warnings of a node that passes the check.
+fn check_node(check: Option<HealthCheck>, node: &Target) -> Result<Vec<Value>, CommandError> {
+    let response = node.ask(HEALTH)?;
+    let document = node.read(&response.body)?;
     if response.status != 200 && document.get("healthy").is_none() {
         // It says nothing about the node: the token is wrong, or it is the port of the proxy or of a Kong.
-        return Err(target.error_of(&response));
+        return Err(node.error_of(&response));
     }
-    let Some(code) = code_of(check, response.status, &document) else {
-        let mut healthy = json!({"healthy": true});
-        if let Some(warnings) = document.get("warnings") {
-            healthy["warnings"] = warnings.clone();
-        }
-        let text = |healthy: &Value| format!("healthy\n{}", warnings(healthy));
-        return print(target.output, &healthy, text, output);
-    };
-    let reason = document["reason"].as_str().unwrap_or("no reason given");
-    let unhealthy = json!({"healthy": false, "reason": reason});
-    print(target.output, &unhealthy, |_| String::new(), output)?;
-    Err(CommandError::Unhealthy {
-        address: target.admin.clone(),
-        reason: reason.to_owned(),
-        code,
-    })
+    match code_of(check, response.status, &document) {
+        None => Ok(document["warnings"].as_array().cloned().unwrap_or_default()),
+        Some(code) => Err(CommandError::Unhealthy {
+            address: node.admin().clone(),
+            reason: document["reason"]
+                .as_str()
+                .unwrap_or("no reason given")
+                .to_owned(),
+            code,
+        }),
+    }
 }
 
 /// `None` when the check passes.

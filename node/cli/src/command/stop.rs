@@ -15,13 +15,14 @@ use crate::error::CommandError;
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) fn run(target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
+    target.require_one("stop")?;
     let deadline = Instant::now() + target.timeout;
     target.post("/troop/stop", &json!({}))?;
     let still_running = |_| CommandError::StillRunning {
-        address: target.admin.clone(),
+        address: target.admin().clone(),
         waited: target.timeout,
     };
-    while is_closed_by_a_listener(&target.admin, deadline).map_err(still_running)? {
+    while is_closed_by_a_listener(target.admin(), deadline).map_err(still_running)? {
         std::thread::sleep(PAUSE);
     }
     print(

@@ -107,7 +107,7 @@ impl KongApi {
 
     pub(super) fn target(target: &Target) -> Self {
         KongApi {
-            name: target.admin.to_string(),
+            name: target.admin().to_string(),
             transport: Transport::Target(target.clone()),
             end: None,
         }

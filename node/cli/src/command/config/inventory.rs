@@ -32,7 +32,7 @@ impl Inventory {
         read(&text, tables).map_err(|reason| {
             CommandError::Document(format!(
                 "cannot read the configuration of {}: {reason}",
-                target.admin
+                target.admin()
             ))
         })
     }

@@ -32,7 +32,7 @@ pub(super) fn run(args: &AddArgs, output: &mut dyn Write) -> Result<(), CommandE
         "service": made["results"][0]["body"],
         "route": made["results"][1]["body"],
         "revision": made["revision"],
-        "curl": curl(&proxies, &target.admin, &args.paths, &args.hosts),
+        "curl": curl(&proxies, target.admin(), &args.paths, &args.hosts),
     });
     print(target.output, &document, text, output)
 }
