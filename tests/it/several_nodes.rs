@@ -34,3 +34,17 @@ fn a_command_uses_the_first_address_at_which_a_node_works() {
         assert!(stop.stderr.contains("one address"), "{stop:?}");
     });
 }
+
+#[test]
+fn health_can_wait_until_all_nodes_have_started() {
+    with_cluster(3, |cluster| {
+        let all = all_addresses(cluster);
+        let wait = |timeout| program::run(&["health", "--wait", "--timeout", timeout, "--admin", &all]);
+        cluster.kill_all();
+        wait("300ms").expecting(3);
+        for n in cluster.numbers() {
+            cluster.node_mut(n).start();
+        }
+        assert_eq!(wait("120s").expecting(0).stdout, "healthy\n");
+    });
+}

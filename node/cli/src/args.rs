@@ -95,6 +95,9 @@ pub(crate) enum Command {
         /// Check only this, and exit with 0 if it holds.
         #[arg(value_enum)]
         check: Option<HealthCheck>,
+        /// Repeat the check until it passes, for as long as --timeout says. The node may still be starting.
+        #[arg(long)]
+        wait: bool,
         #[command(flatten)]
         target: Target,
     },

@@ -56,7 +56,7 @@ pub(crate) fn run(
             interval,
             target,
         } => top::run(once, interval, &target, output),
-        Command::Health { check, target } => health::run(check, &target, output),
+        Command::Health { check, wait, target } => health::run(check, wait, &target, output),
         Command::Version { output: format } => version::run(format, output),
         Command::Token(command) => token::run(command, output),
         Command::AdminToken(command) => access::tokens(command, output, errors),

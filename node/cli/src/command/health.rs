@@ -2,6 +2,8 @@
 //! supervisors check `live` only. Of several nodes, each must pass.
 
 use std::io::Write;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -12,6 +14,11 @@ use crate::columns::print;
 use crate::error::CommandError;
 use crate::exit;
 
+/// Pause between two checks of a wait.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The last check of a wait has this long, so that the error is the node's reason and not a timeout.
+const RESPONSE_TIME_MIN: Duration = Duration::from_secs(2);
+
 /// The checks, the most severe first: field of the response, and exit code.
 const CHECKS: [(HealthCheck, &str, u8); 3] = [
     (HealthCheck::Live, "live", exit::NOT_LIVE),
@@ -21,10 +28,27 @@ const CHECKS: [(HealthCheck, &str, u8); 3] = [
 
 pub(super) fn run(
     check: Option<HealthCheck>,
+    wait: bool,
     target: &Target,
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let checked: Result<Vec<_>, _> = target.each().map(|node| check_node(check, &node)).collect();
+    let until = Instant::now() + target.timeout;
+    let left = || until.saturating_duration_since(Instant::now());
+    let check_in_time = |mut node: Target| {
+        node.timeout = node.timeout.min(left().max(RESPONSE_TIME_MIN));
+        check_node(check, &node)
+    };
+    let checked = loop {
+        let checked: Result<Vec<_>, _> = target.each().map(check_in_time).collect();
+        match checked {
+            Err(CommandError::Unhealthy { .. } | CommandError::Unreachable { .. })
+                if wait && !left().is_zero() =>
+            {
+                thread::sleep(PAUSE);
+            }
+            checked => break checked,
+        }
+    };
     match checked {
         Ok(found) => {
             let (mut healthy, found) = (json!({"healthy": true}), found.concat());
