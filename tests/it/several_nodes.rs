@@ -48,3 +48,21 @@ fn health_can_wait_until_all_nodes_have_started() {
         assert_eq!(wait("120s").expecting(0).stdout, "healthy\n");
     });
 }
+
+#[test]
+fn nodes_can_be_named_by_name() {
+    with_cluster(3, |cluster| {
+        let leader = cluster.leader();
+        let next = cluster.others(leader)[0];
+        let (name, id) = (format!("node-{next}"), cluster.node(next).id());
+        let moved = cluster.node(1).run_command(&["node", "transfer-leader", &name]);
+        assert_eq!(moved.expecting(0).stdout, format!("node {id} leads\n"));
+        let edge = cluster.join("edge");
+        let name = format!("node-{edge}");
+        cluster
+            .node(next)
+            .run_command(&["node", "remove", &name])
+            .expecting(0);
+        cluster.wait_left(edge);
+    });
+}

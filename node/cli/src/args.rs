@@ -13,7 +13,8 @@ use troop_settings::{Secret, Settings};
 use crate::access_args::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
 use crate::connect::{Source, secret};
 use crate::history_args::{HistoryArgs, RollbackArgs};
-use crate::member_args::{CertCommand, EncryptionCommand, VoterCommand, node_id};
+use crate::member_args::{CertCommand, EncryptionCommand, VoterCommand};
+use crate::node_name::NodeName;
 use crate::route_args::RouteCommand;
 use crate::snapshot_args::SnapshotCommand;
 use crate::start::StartArgs;
@@ -225,9 +226,8 @@ pub(crate) enum NodeCommand {
     },
     /// Transfer leadership to another node, for instance before maintenance of the leader.
     TransferLeader {
-        /// Its id, as `node list` prints it; default: the most up-to-date voter.
-        #[arg(value_parser = node_id)]
-        id: Option<u64>,
+        /// Its id or name, as `node list` prints it; default: the most up-to-date voter.
+        id: Option<NodeName>,
         #[command(flatten)]
         target: Target,
     },
@@ -235,9 +235,8 @@ pub(crate) enum NodeCommand {
     Voters(VoterCommand),
     /// Remove a member or an edge permanently. It may be the leader, or the node that gets the command.
     Remove {
-        /// Its id, as `node list` prints it.
-        #[arg(value_parser = node_id)]
-        id: u64,
+        /// Its id or name, as `node list` prints it.
+        id: NodeName,
         #[command(flatten)]
         target: Target,
     },

@@ -21,6 +21,7 @@ mod import;
 mod kong;
 mod listeners;
 mod member_args;
+mod node_name;
 mod progress;
 mod route_args;
 mod snapshot_args;

@@ -2,41 +2,34 @@
 
 use clap::Subcommand;
 
+use crate::node_name::NodeName;
 use crate::target_args::Target;
-
-/// Two nodes may have the same name, so a name is refused.
-pub(crate) fn node_id(text: &str) -> Result<u64, String> {
-    text.parse()
-        .map_err(|_| "a node is named by its id, the number that `troop node list` prints first".to_owned())
-}
 
 /// Variants of `troop node`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VoterCommand {
     /// Give learners a vote. The number of voters must stay odd, so name two, or one that others wait for.
     Promote {
-        /// Their ids, as `node list` prints them.
-        #[arg(required = true, value_parser = node_id)]
-        ids: Vec<u64>,
+        /// Their ids or names, as `node list` prints them.
+        #[arg(required = true)]
+        ids: Vec<NodeName>,
         #[command(flatten)]
         target: Target,
     },
     /// Make voters learners. They continue to proxy.
     Demote {
-        /// Their ids, as `node list` prints them.
-        #[arg(required = true, value_parser = node_id)]
-        ids: Vec<u64>,
+        /// Their ids or names, as `node list` prints them.
+        #[arg(required = true)]
+        ids: Vec<NodeName>,
         #[command(flatten)]
         target: Target,
     },
     /// Give the vote of a member to a learner, and remove that member permanently, in one step.
     Replace {
-        /// Id of the member that leaves.
-        #[arg(value_parser = node_id)]
-        old: u64,
-        /// Id of the learner that takes its place.
-        #[arg(value_parser = node_id)]
-        new: u64,
+        /// Id or name of the member that leaves.
+        old: NodeName,
+        /// Id or name of the learner that takes its place.
+        new: NodeName,
         #[command(flatten)]
         target: Target,
     },
@@ -48,9 +41,8 @@ pub(crate) enum CertCommand {
     List(Target),
     /// Give the nodes new certificates. They also do this by themselves, long before one expires.
     Renew {
-        /// Id of a node; default: all nodes.
-        #[arg(value_parser = node_id)]
-        id: Option<u64>,
+        /// Id or name of a node; default: all nodes.
+        id: Option<NodeName>,
         #[command(flatten)]
         target: Target,
     },

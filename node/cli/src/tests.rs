@@ -391,15 +391,18 @@ fn wrong_arguments_are_exit_code_2() {
 }
 
 #[test]
-fn the_name_of_a_node_in_place_of_its_id_is_exit_code_2() {
+fn a_name_that_no_node_or_several_have_is_exit_code_2() {
     for args in [
         &["node", "remove", "blue"][..],
         &["node", "transfer-leader", "blue"],
-        &["node", "promote", "blue"],
+        &["node", "promote", "red"],
         &["node", "replace", "1", "blue"],
         &["cert", "renew", "blue"],
     ] {
-        let result = run_command(args);
+        let list = r#"{"nodes":[{"id":1,"name":"blue"},{"id":2,"name":"blue"}]}"#;
+        let (address, node) = node(vec![(200, list)]);
+        let result = run_command(&[args, &["--admin", &address]].concat());
+        node.join().unwrap();
         assert_eq!(result.code, exit::USAGE, "{args:?}");
         assert!(result.errors.contains("troop node list"), "{}", result.errors);
     }

@@ -27,6 +27,7 @@ pub(super) fn run(command: CertCommand, output: &mut dyn Write) -> Result<(), Co
             (target, listed)
         }
         CertCommand::Renew { id, target } => {
+            let id = id.map(|node| node.to_id(&target)).transpose()?;
             let body = id.map_or(json!({}), |id| json!({ "id": id }));
             let renewed = target.post("/troop/certificates/renew", &body)?;
             (target, renewed)

@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 
 use super::status::scoped;
 use super::token::rows;
-use crate::args::NodeCommand;
+use crate::args::{NodeCommand, Target};
 use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 use crate::member_args::VoterCommand;
+use crate::node_name::NodeName;
 
 const NODES: [Column; 7] = [
     ("ID", "id"),
@@ -33,6 +34,7 @@ pub(super) fn run(
             print(target.output, &nodes, list, output)
         }
         NodeCommand::TransferLeader { id, target } => {
+            let id = id.map(|node| node.to_id(&target)).transpose()?;
             let body = id.map_or(json!({}), |id| json!({ "id": id }));
             print(
                 target.output,
@@ -43,6 +45,7 @@ pub(super) fn run(
         }
         NodeCommand::Voters(command) => change_voters(command, output),
         NodeCommand::Remove { id, target } => {
+            let id = id.to_id(&target)?;
             target.delete(&format!("/troop/nodes/{id}"))?;
             print(
                 target.output,
@@ -56,15 +59,20 @@ pub(super) fn run(
 
 fn change_voters(command: VoterCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     let (change, target) = match command {
-        VoterCommand::Promote { ids, target } => (json!({ "promote": ids }), target),
-        VoterCommand::Demote { ids, target } => (json!({ "demote": ids }), target),
+        VoterCommand::Promote { ids, target } => (json!({ "promote": to_ids(&ids, &target)? }), target),
+        VoterCommand::Demote { ids, target } => (json!({ "demote": to_ids(&ids, &target)? }), target),
         VoterCommand::Replace { old, new, target } => {
+            let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
             let change = json!({"promote": [new], "demote": [old], "remove": true});
             (change, target)
         }
     };
     let changed = target.post("/troop/voters", &change)?;
     print(target.output, &changed, voters, output)
+}
+
+fn to_ids(nodes: &[NodeName], target: &Target) -> Result<Vec<u64>, CommandError> {
+    nodes.iter().map(|node| node.to_id(target)).collect()
 }
 
 fn voters(document: &Value) -> String {
