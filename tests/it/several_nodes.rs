@@ -1,6 +1,8 @@
 //! Commands that are given several nodes, or the name of one.
 
 use serde_json::{Value, json};
+use std::fs;
+use tempfile::TempDir;
 use troop_tests::{
     cluster::{Cluster, with_cluster},
     program,
@@ -64,5 +66,32 @@ fn nodes_can_be_named_by_name() {
             .run_command(&["node", "remove", &name])
             .expecting(0);
         cluster.wait_left(edge);
+    });
+}
+
+#[test]
+fn the_audit_logs_of_all_nodes_are_collected_and_a_missing_one_is_named() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let directory = dir.path().to_str().expect("a plain path");
+    with_cluster(2, |cluster| {
+        for n in [1, 2] {
+            let service = json!({"host": "a.test"});
+            cluster
+                .node(n)
+                .admin()
+                .put(&format!("/services/at-{n}"), &service)
+                .expecting(200);
+        }
+        let export =
+            |admin: &str| program::run(&["audit", "export", "--directory", directory, "--admin", admin]);
+        let partly = export(&cluster.node(1).addresses().admin.to_string()).expecting(1);
+        assert!(partly.stderr.contains("the log of node-2"), "{partly:?}");
+        export(&all_addresses(cluster)).expecting(0);
+        for n in [1, 2] {
+            let file = format!("{directory}/node-{}.jsonl", cluster.node(n).id());
+            let lines = fs::read_to_string(&file).expect("a file for each node");
+            assert!(lines.contains(&format!("/services/at-{n}")), "{lines}");
+            program::run(&["audit", "verify", &file]).expecting(0);
+        }
     });
 }

@@ -91,6 +91,9 @@ pub(crate) enum AuditCommand {
         /// Only lines after this number.
         #[arg(long, value_name = "NUMBER", default_value_t)]
         after: u64,
+        /// Write the log of each node in --admin to `node-ID.jsonl` there. Exit code 1 if the cluster has other nodes.
+        #[arg(long, value_name = "DIRECTORY", conflicts_with = "after")]
+        directory: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
     },

@@ -124,7 +124,9 @@ fn begin_with(
     };
     let output: &mut dyn Write = match &command {
         // Its lines are hashed, and those of older versions are not escaped.
-        Command::Audit(AuditCommand::Export { .. }) => output.exact_unless(std::io::stdout().is_terminal()),
+        Command::Audit(AuditCommand::Export { directory: None, .. }) => {
+            output.exact_unless(std::io::stdout().is_terminal())
+        }
         _ => output,
     };
     match command::run(command, tables, output, errors) {

@@ -1,36 +1,36 @@
 //! `troop audit export | verify`: the audit log of a node. Its lines are chained by hashes, so a missing or changed
 //! one is found, also in a copy.
 
-use std::fs::File;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 use serde_json::{Value, json};
 use troop_telemetry::AuditChain;
 
+use super::status::scoped;
+use super::token::rows;
 use crate::access_args::AuditCommand;
-use crate::columns::print;
+use crate::columns::{cell, print};
 use crate::error::CommandError;
-use crate::target_args::Output;
+use crate::target_args::{Output, Target};
 
 pub(super) fn run(command: AuditCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     match command {
-        AuditCommand::Export { after, target } => {
+        AuditCommand::Export {
+            directory: Some(directory),
+            target,
+            ..
+        } => collect(&target, &directory, output),
+        AuditCommand::Export { after, target, .. } => {
             if target.output == Output::Yaml {
                 let text = "the audit log is lines of JSON, each with a hash: leave out --output yaml";
                 return Err(CommandError::Usage(text.to_owned()));
             }
             target.require_one("audit export")?;
-            let mut log = BufReader::new(target.download(&format!("/troop/audit?after={after}"))?);
-            // The error of `io::copy` would not tell whether the node or the output failed.
-            loop {
-                let part = log.fill_buf().map_err(|error| target.cut_off(error))?;
-                if part.is_empty() {
-                    return Ok(output.flush()?);
-                }
-                output.write_all(part)?;
-                let written = part.len();
-                log.consume(written);
-            }
+            export(&target, after, output)
         }
         AuditCommand::Verify { files, target } => {
             let mut log = Verified::default();
@@ -49,6 +49,78 @@ pub(super) fn run(command: AuditCommand, output: &mut dyn Write) -> Result<(), C
             print(target.output, &log.document(), text, output)
         }
     }
+}
+
+fn export(node: &Target, after: u64, output: &mut dyn Write) -> Result<(), CommandError> {
+    let mut log = BufReader::new(node.download(&format!("/troop/audit?after={after}"))?);
+    // The error of `io::copy` would not tell whether the node or the output failed.
+    loop {
+        let part = log.fill_buf().map_err(|error| node.cut_off(error))?;
+        if part.is_empty() {
+            return Ok(output.flush()?);
+        }
+        output.write_all(part)?;
+        let written = part.len();
+        log.consume(written);
+    }
+}
+
+/// Each node has a chain of its own, so each gets a file. One that fails does not keep the others from being saved.
+fn collect(target: &Target, directory: &Path, output: &mut dyn Write) -> Result<(), CommandError> {
+    let name = directory.display().to_string();
+    fs::create_dir_all(directory).map_err(|error| failed(&name, &error.to_string()))?;
+    let (mut files, mut members, mut problems) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    for node in target.each() {
+        match save(&node, directory, &mut members) {
+            Ok((id, file)) => drop(files.insert(id, file)),
+            Err(error) => problems.push(error.to_string()),
+        }
+    }
+    let lines = |_: &Value| files.values().map(|file| format!("{file}\n")).collect::<String>();
+    print(
+        target.output,
+        &json!({ "files": files.values().collect::<Vec<_>>() }),
+        lines,
+        output,
+    )?;
+    let missing = members.iter().filter(|(id, _)| !files.contains_key(*id));
+    problems.extend(missing.map(|(id, name)| format!("the log of {name} (id {id}) is missing")));
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(failed(&name, &problems.join("; ")))
+}
+
+/// Returns the id of the node and its file. Adds the nodes that it knows to `members`.
+fn save(
+    node: &Target,
+    directory: &Path,
+    members: &mut BTreeMap<u64, String>,
+) -> Result<(u64, String), CommandError> {
+    let status = node.get(&scoped("/troop/status", true))?;
+    let known = rows(&status, "members").iter();
+    members.extend(known.filter_map(|member| Some((member["id"].as_u64()?, cell(member.get("name"))))));
+    let id = status["id"]
+        .as_u64()
+        .ok_or_else(|| node.unexpected("its status has no id"))?;
+    let path = directory.join(format!("node-{id}.jsonl"));
+    let name = path.display().to_string();
+    let unwritable = |error: io::Error| failed(&name, &error.to_string());
+    // An earlier export stays until this one is complete.
+    let part = path.with_extension("part");
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&part);
+    if let Err(error) = export(node, 0, &mut file.map_err(unwritable)?) {
+        // The first error counts.
+        let _ = fs::remove_file(&part);
+        return Err(error);
+    }
+    fs::rename(&part, &path).map_err(unwritable)?;
+    Ok((id, name))
 }
 
 /// What was checked so far.
