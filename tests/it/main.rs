@@ -16,6 +16,7 @@ mod cluster_rate_limits;
 mod cluster_secret;
 mod command_line;
 mod concurrent_writes;
+mod confirmations;
 mod consistency;
 mod console;
 mod console_in_a_browser;

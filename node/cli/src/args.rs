@@ -237,6 +237,9 @@ pub(crate) enum NodeCommand {
     Remove {
         /// Its id or name, as `node list` prints it.
         id: NodeName,
+        /// Do not ask first. Only a terminal is asked.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -302,6 +305,9 @@ pub(crate) enum ConfigCommand {
         /// Show what would change, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
+        #[arg(long)]
+        yes: bool,
         /// Delete nothing: keep entities that the file does not have.
         #[arg(long)]
         keep_others: bool,

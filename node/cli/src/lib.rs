@@ -9,6 +9,7 @@ mod args;
 mod client;
 mod columns;
 mod command;
+mod confirm;
 mod connect;
 mod daemon;
 mod download;
@@ -76,6 +77,7 @@ pub enum Begin {
 /// Reads the arguments (program name first) and runs every command that needs no store.
 pub fn begin(args: impl IntoIterator<Item = OsString>, tables: Tables<'_>) -> Begin {
     columns::fit_to_terminal();
+    confirm::detect_terminal();
     let mut output = std::io::stdout().lock();
     let mut errors = std::io::stderr().lock();
     begin_with(args, tables, &mut output, &mut errors)

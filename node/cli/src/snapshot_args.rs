@@ -54,6 +54,9 @@ pub(crate) enum SnapshotCommand {
         /// Show what would change, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]

@@ -95,6 +95,7 @@ pub(super) fn run(
         ConfigCommand::Apply {
             file,
             dry_run,
+            yes,
             keep_others,
             skip_consumers,
             comment,
@@ -103,6 +104,7 @@ pub(super) fn run(
             let texts = Texts::read(&file, errors)?;
             let mode = ApplyMode {
                 dry_run,
+                yes,
                 comment: comment.as_deref(),
             };
             let mut has_warned = false;
@@ -258,6 +260,7 @@ fn compare(
         revision,
         registry: Arc::new(registry),
         changes,
+        records: records.len(),
     };
     Ok((difference, warnings))
 }

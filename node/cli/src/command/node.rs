@@ -8,6 +8,7 @@ use super::status::scoped;
 use super::token::rows;
 use crate::args::{NodeCommand, Target};
 use crate::columns::{Column, print, render};
+use crate::confirm::confirm;
 use crate::error::CommandError;
 use crate::member_args::VoterCommand;
 use crate::node_name::NodeName;
@@ -44,8 +45,14 @@ pub(super) fn run(
             )
         }
         NodeCommand::Voters(command) => change_voters(command, output),
-        NodeCommand::Remove { id, target } => {
+        NodeCommand::Remove { id, yes, target } => {
             let id = id.to_id(&target)?;
+            if !yes {
+                confirm(
+                    &format!("Remove node {id} for good? It stops, and cannot start again with its data."),
+                    errors,
+                )?;
+            }
             target.delete(&format!("/troop/nodes/{id}"))?;
             print(
                 target.output,

@@ -14,6 +14,7 @@ use troop_backup::{SnapshotReader, verify};
 
 use crate::args::{Output, Tables, Target};
 use crate::columns::{cell, print};
+use crate::command::config::apply::ApplyMode;
 use crate::command::status::scoped;
 use crate::error::CommandError;
 use crate::exit;
@@ -35,11 +36,16 @@ pub(super) fn run(
         SnapshotCommand::Apply {
             file,
             dry_run,
+            yes,
             key,
             target,
         } => changes::apply(
             &SnapshotRecords::read(&file, &key)?,
-            dry_run,
+            ApplyMode {
+                dry_run,
+                yes,
+                comment: None,
+            },
             tables,
             &target,
             output,

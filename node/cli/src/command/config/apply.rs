@@ -11,6 +11,7 @@ use troop_schema::Registry;
 use super::send::send;
 use crate::args::{Output, Target};
 use crate::columns::print;
+use crate::confirm::confirm;
 use crate::error::CommandError;
 
 /// How often the records are compared, at most, when others change the configuration at the same time.
@@ -21,12 +22,16 @@ pub(crate) struct Difference {
     pub(crate) revision: u64,
     pub(crate) registry: Arc<Registry>,
     pub(crate) changes: ChangeSet,
+    /// The number of those records.
+    pub(crate) records: usize,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct ApplyMode<'a> {
     /// Only show the changes.
     pub(crate) dry_run: bool,
+    /// Do not ask before most records are deleted.
+    pub(crate) yes: bool,
     /// Why it is done, for the history.
     pub(crate) comment: Option<&'a str>,
 }
@@ -39,19 +44,28 @@ pub(crate) fn apply(
     errors: &mut dyn Write,
     mut compare: impl FnMut(&mut dyn Write) -> Result<Difference, CommandError>,
 ) -> Result<(), CommandError> {
-    let mut attempts = 0;
+    let (mut attempts, mut confirmed) = (0, 0_usize);
     loop {
         attempts += 1;
         let Difference {
             revision,
             registry,
             changes,
+            records,
         } = compare(errors)?;
         if mode.dry_run {
             return show(&changes, &registry, target.output, output);
         }
         if changes.is_empty() {
             return report(&changes, revision, target.output, output);
+        }
+        let (_, _, deleted) = changes.counts();
+        if !mode.yes && deleted > confirmed.max(records / 2) {
+            confirm(
+                &format!("This deletes {deleted} of the {records} entities of the cluster. Go on?"),
+                errors,
+            )?;
+            confirmed = deleted;
         }
         match send(target, revision, &changes, mode.comment) {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}

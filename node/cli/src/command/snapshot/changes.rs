@@ -15,16 +15,12 @@ use super::records::SnapshotRecords;
 
 pub(super) fn apply(
     wanted: &SnapshotRecords,
-    dry_run: bool,
+    mode: ApplyMode<'_>,
     tables: Tables<'_>,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
-    let mode = ApplyMode {
-        dry_run,
-        comment: None,
-    };
     apply_changes(mode, target, output, errors, |_| {
         let Inventory {
             revision,
@@ -42,6 +38,7 @@ pub(super) fn apply(
             revision,
             registry,
             changes,
+            records: records.len(),
         })
     })?;
     Ok(exit::OK)
