@@ -362,6 +362,8 @@ impl ClusterControl for AdminCluster {
                 Err("this node is draining".to_owned())
             } else if self.cluster.seems_lost() {
                 Err(LOST.to_owned())
+            } else if let Some(advice) = self.cluster.restored_twice() {
+                Err(advice)
             } else {
                 self.cluster.check_freshness(self.staleness_max)
             },

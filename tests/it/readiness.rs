@@ -9,6 +9,7 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
+    permits::ProcessPermits,
     response::Response,
 };
 
@@ -136,5 +137,44 @@ fn a_node_that_reaches_nobody_is_ready_unless_that_exceeds_its_staleness_limit()
         wait_readiness(cluster.node(unlimited), 200);
         // It cannot know for how long it was down.
         readiness(cluster.node(member)).expecting(503);
+    });
+}
+
+#[test]
+fn of_three_nodes_with_the_same_restored_snapshot_one_is_ready_and_the_others_say_what_to_do() {
+    const SNAPSHOT: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../node/backup/golden/format-1.snapshot"
+    );
+    let _permits = ProcessPermits::take(3);
+    let settings = [("cluster_secret", "0123456789abcdef0123456789abcdef")];
+    let mut nodes = ["a", "b", "c"].map(|name| Node::new(name, &settings));
+    // By another name than they advertise, so that each has to recognize itself.
+    let join = nodes
+        .each_ref()
+        .map(|node| format!("localhost:{}", node.addresses().peer.port()));
+    for node in &mut nodes {
+        node.set_join_addresses(&join.join(","));
+        node.run_with_settings("snapshot restore", &[SNAPSHOT])
+            .expecting(0);
+        node.start();
+        node.wait_answering();
+    }
+    for node in &nodes[1..] {
+        let said = wait_readiness(node, 503);
+        assert!(said.contains("Restore on one node only"), "{said}");
+    }
+    readiness(&nodes[0]).expecting(200);
+
+    for node in &mut nodes[1..] {
+        node.kill();
+        std::fs::remove_dir_all(node.data_dir()).expect("its data directory");
+    }
+    nodes[1..].iter_mut().for_each(Node::start);
+    nodes.iter_mut().for_each(Node::wait_healthy);
+    eventually(DEADLINE, "one cluster without a warning", || {
+        let status = nodes[0].admin().status()?;
+        let is_one = status["members"][2].is_object() && !status["warnings"].to_string().contains("restored");
+        is_one.then_some(()).ok_or(status.to_string())
     });
 }

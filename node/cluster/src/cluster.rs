@@ -10,6 +10,7 @@ use crate::{
     fingerprint::Fingerprint,
     freshness_marks::Freshness,
     listen::ConnectionOrigin,
+    other_cluster::OtherCluster,
     process::{Duplicate, Process},
     silent_members::SilentMembers,
     writer::{Writer, now_ms},
@@ -85,6 +86,7 @@ pub struct Cluster {
     pub(crate) edges: Edges,
     pub(crate) silent_members: SilentMembers,
     pub(crate) freshness: Freshness,
+    pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
     foreign_connection: Mutex<Option<Instant>>,
     served: OnceLock<watch::Receiver<Revision>>,
     encryption_keys: OnceLock<Vec<String>>,
@@ -124,6 +126,7 @@ impl Cluster {
             edges: Edges::default(),
             silent_members: SilentMembers::default(),
             freshness: Freshness::default(),
+            other_cluster: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
             served: OnceLock::new(),
             encryption_keys: OnceLock::new(),
@@ -334,11 +337,13 @@ impl Cluster {
         let expiring = (left_ms < EXPIRY_WARNING_MS).then(|| {
             "the certificate of this node expires soon and was not renewed: the log has the reason".to_owned()
         });
+        let other_cluster = self.other_cluster.borrow().as_ref().map(OtherCluster::advice);
         let others = self.query_handler().map(|handler| handler.warnings());
         disk.into_iter()
             .chain(copy)
             .chain(diverged)
             .chain(expiring)
+            .chain(other_cluster)
             .chain(others.into_iter().flatten())
             .collect()
     }

@@ -23,7 +23,7 @@ use tokio::{net::TcpStream, runtime::Handle};
 use troop_proto::peer::{admit_client::AdmitClient, probe_reply};
 
 /// For a connection, and for a reply: what a busy machine needs.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// For looking up a name. The system asks the next name server after five seconds, twice if both are down.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Addresses called per name. A cluster has at most 7 voters and a few learners.
@@ -148,7 +148,7 @@ impl Discovery<'_> {
     }
 }
 
-async fn addresses_of(name: &str) -> Result<BTreeSet<SocketAddr>, String> {
+pub(crate) async fn addresses_of(name: &str) -> Result<BTreeSet<SocketAddr>, String> {
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name)).await;
     let found = found.map_err(|_| format!("the name was not resolved within {LOOKUP_TIMEOUT:?}"))?;
     let found: BTreeSet<_> = found.map_err(|error| error.to_string())?.collect();

@@ -8,7 +8,7 @@
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
-//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`] | creating, joining and recovering a cluster |
+//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `restored_twice` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`divergence`], [`clocks`] | the running cluster |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `silent_members`, `start_anew` | nodes that follow the log without being members |
@@ -48,6 +48,7 @@ pub mod listen;
 pub mod maintenance;
 pub mod member_records;
 pub mod members;
+mod other_cluster;
 pub mod peer;
 mod peer_names;
 pub mod port;
@@ -56,6 +57,7 @@ pub mod query;
 pub mod recover;
 mod register;
 pub mod require_member;
+mod restored_twice;
 pub mod retention;
 pub mod secret;
 pub mod service;

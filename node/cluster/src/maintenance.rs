@@ -7,7 +7,7 @@ use crate::{
     cluster::Cluster,
     dead_nodes::DeadNodes,
     member_records::{self, Admitted},
-    state_log,
+    restored_twice, state_log,
     token::Role,
     voters::{CAUGHT_UP_ENTRIES, VOTERS_MAX, VoterChange},
     writer::now_ms,
@@ -52,6 +52,7 @@ pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     tokio::join!(
         state_log::run(&cluster),
         absent_edges::run(&cluster),
+        restored_twice::run(&cluster),
         maintain(Arc::clone(&cluster), dead_node_timeout)
     );
 }
