@@ -117,6 +117,7 @@ impl AdminCluster {
             warnings: warnings_of(&cluster_status, &edges)
                 .into_iter()
                 .chain(certificates)
+                .chain(silent_voters(&cluster_status).filter(|_| !alone))
                 .collect(),
             members: members_of(&cluster_status, &edges, flavors),
         }
@@ -135,6 +136,27 @@ fn warnings_of(cluster_status: &members::ClusterStatus, edges: &[EdgeStatus]) ->
         warnings.extend(own_warnings.map(|warning| format!("{}: {warning}", edge.name)));
     }
     warnings
+}
+
+/// Names the voters that do not respond, and says what that means.
+fn silent_voters(cluster_status: &members::ClusterStatus) -> Option<String> {
+    let voters = cluster_status.members.iter().filter(|member| member.member.voter);
+    let (silent, responding): (Vec<_>, Vec<_>) = voters.partition(|member| member.report.is_none());
+    // An edge may not reach the members at their own addresses.
+    if silent.is_empty() || cluster_status.raft.role == "edge" {
+        return None;
+    }
+    let majority = (silent.len() + responding.len()) / 2 + 1;
+    let consequence = match responding.len().checked_sub(majority) {
+        None => "Those that respond are no majority".to_owned(),
+        Some(0) => "If one more fails, the configuration cannot be changed".to_owned(),
+        Some(more) => format!("The cluster tolerates the failure of {more} more"),
+    };
+    let names: Vec<&str> = silent.iter().map(|member| member.name.as_str()).collect();
+    Some(format!(
+        "voters that do not respond: {}. {consequence}. Start them, or replace them (`troop node replace`)",
+        names.join(", ")
+    ))
 }
 
 fn role_of(cluster_status: &members::ClusterStatus) -> NodeRole {

@@ -84,3 +84,17 @@ fn an_edge_that_was_cut_off_for_too_long_serves_and_is_listed_again() {
         cluster.wait_left(unwanted);
     });
 }
+
+#[test]
+fn the_status_names_a_dead_voter_and_what_the_cluster_still_tolerates() {
+    with_cluster_and(3, &[], |cluster| {
+        cluster.node_mut(3).kill();
+        let said = cluster.node(1).run_command(&["status"]).expecting(0).stdout;
+        let warning = said
+            .lines()
+            .find(|line| line.starts_with("warning: voters that do not respond"));
+        assert!(warning.is_some_and(|line| line.contains("node-3. ")), "{said}");
+        let alone = cluster.node(1).run_command(&["status", "--local"]).expecting(0);
+        assert!(!alone.stdout.contains("do not respond"), "{alone:?}");
+    });
+}
