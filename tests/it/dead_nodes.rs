@@ -98,3 +98,17 @@ fn the_status_names_a_dead_voter_and_what_the_cluster_still_tolerates() {
         assert!(!alone.stdout.contains("do not respond"), "{alone:?}");
     });
 }
+
+#[test]
+fn an_edge_without_any_member_says_how_to_save_the_configuration() {
+    with_cluster_and(1, &[], |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node_mut(1).kill();
+        let said = eventually(DEADLINE, "the edge tells of the outage", || {
+            let log = cluster.node(edge).log();
+            let line = log.lines().find(|line| line.contains("no leader with a quorum"));
+            line.map(str::to_owned).ok_or(log)
+        });
+        assert!(said.contains("troop snapshot salvage"), "{said}");
+    });
+}

@@ -31,6 +31,9 @@ pub(crate) async fn run(cluster: &Cluster) {
                 Some(News::Leader(node_id)) => {
                     tracing::info!(node_id, term = status.term, "the cluster has a leader");
                 }
+                Some(News::Outage) if cluster.is_edge() => tracing::warn!(
+                    "no leader with a quorum: the configuration cannot be changed, and the proxy serves the last one. If all members are lost for good, stop one edge and save its state with `troop snapshot salvage`"
+                ),
                 Some(News::Outage) => tracing::warn!(
                     "no leader with a quorum: the configuration cannot be changed, and the proxy serves the last one"
                 ),
