@@ -1,8 +1,11 @@
-//! Backups by schedule, and snapshots for the Admin API. The leader makes the backups. Each one is read back
+//! Backups by schedule, and snapshots for the Admin API. [`backup_duty`] says who makes them. Each is read back
 //! and verified before older ones are removed. The last one is a row of the cluster, so that every node knows it
 //! and the next leader continues the schedule.
 
-use crate::snapshot_response::{PIECE_TIMEOUT, pass_on};
+use crate::{
+    backup_duty,
+    snapshot_response::{PIECE_TIMEOUT, pass_on},
+};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{
     io,
@@ -24,6 +27,7 @@ use troop_backup::{
     pipe::{self, Piece},
 };
 use troop_cluster::{
+    cluster::Cluster,
     member_records,
     writer::{Writer, now_ms},
 };
@@ -105,9 +109,9 @@ impl NodeBackups {
         })
     }
 
-    /// Makes backups while this node leads, until Raft stops. Also records those that could not be recorded when they
+    /// Makes backups while that is the duty of this node, until Raft stops. Also records those that could not be recorded when they
     /// were made.
-    pub async fn keep_schedule(self: Arc<Self>) {
+    pub async fn keep_schedule(self: Arc<Self>, cluster: Arc<Cluster>) {
         if self.target.is_none() {
             return;
         }
@@ -121,11 +125,15 @@ impl NodeBackups {
                 continue;
             }
             self.record_again().await;
-            if !self.schedule.is_zero() && raft.role == "leader" && self.is_due() {
+            if self.has_schedule() && self.is_due() && backup_duty::is_own(&cluster).await {
                 // The failure is kept for the status.
                 let _ = self.make_one().await;
             }
         }
+    }
+
+    pub fn has_schedule(&self) -> bool {
+        self.target.is_some() && !self.schedule.is_zero()
     }
 
     fn is_due(&self) -> bool {

@@ -12,6 +12,7 @@ mod admin_node;
 mod api_servers;
 mod api_tls;
 mod authority_files;
+mod backup_duty;
 mod backups;
 mod certificate_expiry;
 mod cluster_tasks;

@@ -1,6 +1,9 @@
 //! Answers queries of other nodes.
 
-use crate::{admin_node::AdminNode, backups::NodeBackups, encryption::NodeEncryption, flavor_check::FLAVOR};
+use crate::{
+    admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, backups::NodeBackups, encryption::NodeEncryption,
+    flavor_check::FLAVOR,
+};
 use std::{sync::Arc, time::SystemTime};
 use troop_admin::NodeInfo;
 use troop_cluster::cluster::QueryHandler;
@@ -37,6 +40,7 @@ impl QueryHandler for NodeQueries {
             }
             TRAFFIC => serde_json::to_vec(&self.node_info.traffic()).ok(),
             FLAVOR => Some(self.flavor.as_str().into()),
+            SCHEDULES_BACKUPS => Some(vec![self.backups.has_schedule().into()]),
             COUNTS => self.cluster_counters.receive(payload, now_s()),
             EDGE_COUNTS => self.cluster_counters.receive_from_edge(payload, now_s()),
             _ => None,

@@ -309,7 +309,7 @@ async fn run_parts(
     admin_cluster.set_backups(Arc::clone(&backups));
     admin_cluster.set_encryption(Arc::clone(&encryption));
     admin_cluster.set_certificates(Arc::clone(&certificates));
-    let keeping = Arc::clone(&backups).keep_schedule();
+    let keeping = Arc::clone(&backups).keep_schedule(Arc::clone(&cluster));
     tasks.spawn("backups", shutdown.clone().run_until_stopped(keeping));
     let log_level = LogLevel::new(log_level_handle, effective(loaded, "log_level"));
     tasks.spawn(

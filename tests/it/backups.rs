@@ -464,3 +464,19 @@ fn the_key_and_the_server_of_the_settings_do_not_mix_with_those_of_a_shell() {
     let refused = list("", &[("AWS_METADATA_ENDPOINT", nobody)]).expecting(1);
     assert!(refused.stderr.contains("set backup_s3_access_key"), "{refused:?}");
 }
+
+#[test]
+fn a_follower_makes_the_backups_if_the_leader_has_no_place_for_them() {
+    let dir = TempDir::new().expect("a temporary directory");
+    with_cluster(2, |cluster| {
+        let node = cluster.node_mut(2);
+        node.stop();
+        node.set("backup_target", text(dir.path()));
+        node.start();
+        node.wait_healthy();
+        eventually(DEADLINE, "a backup is made", || {
+            let log = cluster.node(2).log();
+            log.contains("backup made and verified").then_some(()).ok_or(log)
+        });
+    });
+}
