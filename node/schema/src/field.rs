@@ -9,7 +9,7 @@ use crate::{
     deprecation::Deprecation,
     field_errors::FieldError,
     function::Function,
-    masking::Masking,
+    masking_rule::Masking,
     record::Record,
     rule::{Custom, Pattern, Rule},
 };

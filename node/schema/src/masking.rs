@@ -12,6 +12,7 @@ use crate::{
     entity::Entity,
     field::{Field, Kind},
     layers::Layers,
+    masking_rule::Masking,
     record::Record,
     registry::Registry,
     rule::Rule,
@@ -21,22 +22,6 @@ use serde_json::Value;
 
 /// What is shown in place of a secret. Null stays null, so that "none" and "hidden" can be distinguished.
 pub const MASK: &str = "******";
-
-/// What is hidden of the texts in a field. The elements of a list or map follow it, unless they have their own.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Masking {
-    /// All if the field is referenceable or named like a secret; else the credentials in a URL.
-    #[default]
-    Derived,
-    /// The field is no secret, although it is referenceable or named like one.
-    Never,
-    Whole,
-    /// The value of `name:value`.
-    AfterName,
-    /// As [`Masking::AfterName`], for fields of a body: hiding one behind asterisks is a use of transformers, so
-    /// they are accepted as a value unless they would replace another one.
-    AfterNameInBody,
-}
 
 impl Field {
     /// Kong's `encrypted`: the whole value is hidden, whatever its type.

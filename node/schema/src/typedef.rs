@@ -16,7 +16,7 @@ pub use words::check_tag;
 
 use crate::{
     field::{Auto, Field, OnDelete},
-    masking::Masking,
+    masking_rule::Masking,
     rule::Rule,
 };
 use serde_json::Value;

@@ -8,7 +8,7 @@ use crate::{
     entity::Entity,
     field::{Auto, Field},
     field_errors::FieldError,
-    masking::Masking,
+    masking_rule::Masking,
     pki::PublicKey,
     rule::{Custom, Rule},
     typedef,

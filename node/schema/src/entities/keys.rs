@@ -6,7 +6,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shape},
     field_errors::FieldError,
-    masking::Masking,
+    masking_rule::Masking,
     pki::{PublicKey, jwk},
     record::Record,
     typedef,

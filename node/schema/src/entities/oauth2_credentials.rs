@@ -7,7 +7,7 @@ use crate::{
     entity::Entity,
     field::{Auto, Field},
     field_errors::FieldError,
-    masking::Masking,
+    masking_rule::Masking,
     password,
     record::Record,
     transform::{Hash, Transform},

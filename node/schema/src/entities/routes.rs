@@ -10,7 +10,7 @@ use crate::{
     check::{Branch, Check, Match},
     entity::Entity,
     field::{Field, Shape},
-    masking::Masking,
+    masking_rule::Masking,
     record::Record,
     rule::Rule,
     typedef,

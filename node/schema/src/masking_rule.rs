@@ -1,0 +1,17 @@
+//! How much of a field is masked.
+
+/// What is hidden of the texts in a field. The elements of a list or map follow it, unless they have their own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Masking {
+    /// All if the field is referenceable or named like a secret; else the credentials in a URL.
+    #[default]
+    Derived,
+    /// The field is no secret, although it is referenceable or named like one.
+    Never,
+    Whole,
+    /// The value of `name:value`.
+    AfterName,
+    /// As [`Masking::AfterName`], for fields of a body: hiding one behind asterisks is a use of transformers, so
+    /// they are accepted as a value unless they would replace another one.
+    AfterNameInBody,
+}
