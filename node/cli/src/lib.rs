@@ -30,6 +30,7 @@ mod start;
 mod start_document;
 mod starter;
 mod target_args;
+mod tell_ready;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal, Write};
