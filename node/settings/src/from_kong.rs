@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::error::{SettingError, SettingOrigin};
-use crate::load::Sources;
 use crate::log_format;
 use crate::nginx::{self, Inspector};
+use crate::sources::Sources;
 
 /// Values by Kong's name in the settings file.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@
 mod harmless;
 mod syntax;
 
-use crate::load::Sources;
+use crate::sources::Sources;
 use harmless::{Context, is_harmless};
 use syntax::Directive;
 

@@ -1,6 +1,6 @@
 //! Vault references as values of settings.
 
-use super::{Sources, trimmed};
+use crate::sources::{Sources, trimmed};
 use crate::value::items;
 
 /// How vault references such as `{vault://env/NAME}` begin.
