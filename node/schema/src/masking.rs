@@ -12,16 +12,13 @@ use crate::{
     entity::Entity,
     field::{Field, Kind},
     layers::Layers,
-    masking_rule::Masking,
+    masking_rule::{MASK, Masking},
     record::Record,
     registry::Registry,
     rule::Rule,
     vault_reference::is_vault_reference,
 };
 use serde_json::Value;
-
-/// What is shown in place of a secret. Null stays null, so that "none" and "hidden" can be distinguished.
-pub const MASK: &str = "******";
 
 impl Field {
     /// Kong's `encrypted`: the whole value is hidden, whatever its type.

@@ -1,4 +1,7 @@
-//! How much of a field is masked.
+//! How much of a field is masked, and with what.
+
+/// What is shown in place of a secret. Null stays null, so that "none" and "hidden" can be distinguished.
+pub const MASK: &str = "******";
 
 /// What is hidden of the texts in a field. The elements of a list or map follow it, unless they have their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

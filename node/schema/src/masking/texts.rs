@@ -1,6 +1,6 @@
 //! What a name or a text tells about secrets where the schema says nothing.
 
-use super::{MASK, Masking};
+use crate::masking_rule::{MASK, Masking};
 
 /// Anywhere in a name.
 const SECRET_WORDS: [&str; 7] = [
