@@ -3,25 +3,16 @@
 //! A reach may be too wide but never too narrow: a condition that cannot be analyzed counts as true. So "they have
 //! nothing in common" is a proof, and its opposite is none. It holds in every router flavor.
 
+mod area;
 mod expression;
 mod name_pattern;
 mod path_pattern;
 
-pub use self::{name_pattern::NamePattern, path_pattern::PathPattern};
+pub use self::{area::Area, name_pattern::NamePattern, path_pattern::PathPattern};
 
+use self::area::limited;
 use crate::{host::split_host, stream::Protocols};
 use troop_expression::{Expression, Subsystem};
-
-/// Combinations of a host and a path in one route. Each is compared by itself; a route with more counts as one for
-/// any traffic.
-const AREAS_MAX: usize = 4_096;
-
-/// Requests for some hosts and paths. The default is all requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Area {
-    pub host: NamePattern,
-    pub path: PathPattern,
-}
 
 #[derive(Clone, Debug, Default)]
 pub struct Reach {
@@ -29,13 +20,6 @@ pub struct Reach {
     pub requests: Vec<Area>,
     /// The server names whose TLS connections it can get as a whole.
     pub connections: Vec<NamePattern>,
-}
-
-impl Area {
-    /// False only if no request is in both.
-    pub fn overlaps(&self, other: &Area) -> bool {
-        self.host.overlaps(&other.host) && self.path.overlaps(&other.path)
-    }
 }
 
 impl Reach {
@@ -99,18 +83,9 @@ fn or_any<T: Default>(values: impl Iterator<Item = T>) -> Vec<T> {
     values
 }
 
-fn limited(areas: impl Iterator<Item = Area>) -> Vec<Area> {
-    let areas: Vec<Area> = areas.take(AREAS_MAX + 1).collect();
-    if areas.len() <= AREAS_MAX {
-        areas
-    } else {
-        vec![Area::default()]
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{area::AREAS_MAX, *};
 
     #[test]
     fn a_route_with_too_many_combinations_counts_as_one_for_any_traffic() {

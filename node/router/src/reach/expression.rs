@@ -1,7 +1,11 @@
 //! The alternatives of an expression: `a || b` has those of both, `a && b` each pair that does not contradict itself.
 //! A negation, and a comparison that names no host or path, is true for any traffic.
 
-use super::{AREAS_MAX, Area, NamePattern, PathPattern, limited};
+use super::{
+    area::{AREAS_MAX, Area, limited},
+    name_pattern::NamePattern,
+    path_pattern::PathPattern,
+};
 use crate::host::HostPattern;
 use troop_expression::{
     Subsystem,
