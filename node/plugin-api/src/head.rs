@@ -1,7 +1,5 @@
 //! A read-only view of a message head, independent of the codec that parsed it.
 
-use crate::edit::Edits;
-
 /// The head of a request or response as it was received.
 ///
 /// Header names are in lower case. Values are raw bytes, since HTTP does not guarantee text.
@@ -20,54 +18,6 @@ pub trait Head {
 
     /// Calls `visit` with the name and value of each header, in order.
     fn each(&self, visit: &mut dyn FnMut(&str, &[u8]));
-}
-
-/// The head of a request as earlier handlers left it. Its target is the one that was received.
-#[derive(Clone, Copy)]
-pub struct EditedHead<'a> {
-    head: &'a dyn Head,
-    headers: &'a Edits,
-    method: Option<&'a str>,
-}
-
-impl<'a> EditedHead<'a> {
-    /// `head` with these changes to its headers.
-    pub fn new(head: &'a dyn Head, headers: &'a Edits) -> Self {
-        EditedHead {
-            head,
-            headers,
-            method: None,
-        }
-    }
-
-    /// Sets the method.
-    #[must_use]
-    pub fn with_method(mut self, method: &'a str) -> Self {
-        self.method = Some(method);
-        self
-    }
-}
-
-impl Head for EditedHead<'_> {
-    fn method(&self) -> &str {
-        self.method.unwrap_or_else(|| self.head.method())
-    }
-
-    fn target(&self) -> &str {
-        self.head.target()
-    }
-
-    fn first(&self, name: &str) -> Option<&[u8]> {
-        self.headers.first(self.head, name)
-    }
-
-    fn each_of(&self, name: &str, visit: &mut dyn FnMut(&[u8])) {
-        self.headers.each_of(self.head, name, visit);
-    }
-
-    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
-        self.headers.each(self.head, visit);
-    }
 }
 
 /// Whether a service may take two header names for the same. Many ignore which mark stands between the words: for CGI

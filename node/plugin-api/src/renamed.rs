@@ -4,12 +4,20 @@
 #![allow(deprecated, missing_docs, non_upper_case_globals)]
 
 use crate::{
-    AccessResult, Action, Attempt, BodySource, Edit, Head, LookupFuture, PluginError, Request, RequestEdits,
-    RequestInfo, Response, ResponseEdits, SessionRecord, Source, lookup::LookupResult,
+    action::{Action, PluginError},
+    edit::Edit,
+    exchange::RequestInfo,
+    handler::AccessResult,
+    head::Head,
+    log::{Attempt, Source},
+    lookup::{LookupFuture, LookupResult},
+    request::{BodySource, Request, RequestEdits},
+    response::{Response, ResponseEdits},
+    session::SessionRecord,
 };
 use http::HeaderName;
 
-pub use crate::BackgroundTasks as Backstage;
+pub use crate::plugin::BackgroundTasks as Backstage;
 pub use troop_stdx::ClientAddr as Remote;
 
 #[deprecated = "use `LookupResult`"]
@@ -33,18 +41,18 @@ pub type Wishes = RequestEdits;
 
 #[deprecated = "use `plugin::BackgroundTasks`"]
 pub mod backstage {
-    pub use super::Backstage;
+    pub use crate::renamed::Backstage;
 }
 
 #[deprecated = "use `request`"]
 pub mod body {
-    pub use crate::{BodyError, BodySource};
+    pub use crate::request::{BodyError, BodySource};
 }
 
 #[deprecated = "use `action`"]
 pub mod verdict {
-    pub use super::{Failure, Verdict};
-    pub use crate::{Reply, ReplyBody};
+    pub use crate::action::{Reply, ReplyBody};
+    pub use crate::renamed::{Failure, Verdict};
 }
 
 impl AccessResult<'_> {

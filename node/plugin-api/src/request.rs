@@ -2,7 +2,8 @@
 
 use crate::{
     edit::Edits,
-    head::{EditedHead, Head, is_same_field},
+    edited_head::EditedHead,
+    head::{Head, is_same_field},
 };
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;

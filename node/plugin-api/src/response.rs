@@ -1,12 +1,8 @@
 //! The response head as the handlers of `header_filter` see it.
 
 use crate::{
-    action::Reply,
-    edit::Edits,
-    exchange::RequestInfo,
-    head::{EditedHead, Head},
-    identity::Identity,
-    log::Source,
+    action::Reply, edit::Edits, edited_head::EditedHead, exchange::RequestInfo, head::Head,
+    identity::Identity, log::Source,
 };
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};

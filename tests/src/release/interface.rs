@@ -171,7 +171,7 @@ fn add_plugin_api(root: &Path, lines: &mut Interface) {
                 .strip_prefix("pub use crate::")
                 .and_then(|rest| rest.split_once(" as "))
             {
-                aliases.push((name_in(alias), name_in(item)));
+                aliases.push((name_in(alias), name_in(item.rsplit("::").next().unwrap_or(item))));
             } else if let Some(item) = line.strip_prefix("pub ").filter(|item| !item.starts_with("use ")) {
                 lines.insert(format!("plugin-api {}", name_in(item)));
                 all_public = item.starts_with("enum ") || item.starts_with("trait ");

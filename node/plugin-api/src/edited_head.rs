@@ -1,0 +1,51 @@
+//! A message head together with the changes that handlers have made to it.
+
+use crate::{edit::Edits, head::Head};
+
+/// The head of a request as earlier handlers left it. Its target is the one that was received.
+#[derive(Clone, Copy)]
+pub struct EditedHead<'a> {
+    head: &'a dyn Head,
+    headers: &'a Edits,
+    method: Option<&'a str>,
+}
+
+impl<'a> EditedHead<'a> {
+    /// `head` with these changes to its headers.
+    pub fn new(head: &'a dyn Head, headers: &'a Edits) -> Self {
+        EditedHead {
+            head,
+            headers,
+            method: None,
+        }
+    }
+
+    /// Sets the method.
+    #[must_use]
+    pub fn with_method(mut self, method: &'a str) -> Self {
+        self.method = Some(method);
+        self
+    }
+}
+
+impl Head for EditedHead<'_> {
+    fn method(&self) -> &str {
+        self.method.unwrap_or_else(|| self.head.method())
+    }
+
+    fn target(&self) -> &str {
+        self.head.target()
+    }
+
+    fn first(&self, name: &str) -> Option<&[u8]> {
+        self.headers.first(self.head, name)
+    }
+
+    fn each_of(&self, name: &str, visit: &mut dyn FnMut(&[u8])) {
+        self.headers.each_of(self.head, name, visit);
+    }
+
+    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
+        self.headers.each(self.head, visit);
+    }
+}
