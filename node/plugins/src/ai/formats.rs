@@ -85,8 +85,23 @@ impl Format {
             }
             Format::Inputs => Ok(llama2::request(&request, route_type)),
         }?;
-        safety::forward(self, route_type, &request, &mut translated)?;
+        safety::forward(self.protections(route_type), &request, &mut translated)?;
         Ok(translated)
+    }
+
+    /// The protections that the provider knows: the name in a request, and the provider's.
+    fn protections(self, route_type: RouteType) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Format::Bedrock => &[("guardrailConfig", "guardrailConfig")],
+            Format::Cohere if route_type == RouteType::Chat => &[("safety_mode", "safety_mode")],
+            Format::Gemini => &[
+                ("modelArmorConfig", "modelArmorConfig"),
+                ("model_armor_config", "modelArmorConfig"),
+                ("safetySettings", "safetySettings"),
+                ("safety_settings", "safetySettings"),
+            ],
+            _ => &[],
+        }
     }
 
     /// What a response says; `None` if it has no content in this format.

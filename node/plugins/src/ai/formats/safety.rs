@@ -1,8 +1,7 @@
 //! Members of a request that ask the provider for a protection. A translation knows few members and leaves out the
 //! rest, so these are forwarded if the provider has them, and refused by name otherwise.
 
-use super::Format;
-use crate::ai::{message::folded, options::RouteType};
+use crate::ai::message::folded;
 use serde_json::Value;
 
 /// Parts of the names of such members, as [`folded`] writes them.
@@ -30,34 +29,14 @@ const DATA: [&str; 9] = [
     "tools",
 ];
 
-/// The members that the provider knows: the name in a request, and the provider's.
-fn known(format: Format, route_type: RouteType) -> &'static [(&'static str, &'static str)] {
-    match format {
-        Format::Bedrock => &[("guardrailConfig", "guardrailConfig")],
-        Format::Cohere if route_type == RouteType::Chat => &[("safety_mode", "safety_mode")],
-        Format::Gemini => &[
-            ("modelArmorConfig", "modelArmorConfig"),
-            ("model_armor_config", "modelArmorConfig"),
-            ("safetySettings", "safetySettings"),
-            ("safety_settings", "safetySettings"),
-        ],
-        _ => &[],
-    }
-}
-
-/// Copies the protections of `request` into its translation.
+/// Copies the protections of `request` into its translation. `known` has the names of those that the provider knows.
 ///
 /// # Errors
 /// The member that the provider would not get.
-pub(super) fn forward(
-    format: Format,
-    route_type: RouteType,
-    request: &Value,
-    translated: &mut Value,
-) -> Result<(), String> {
+pub(super) fn forward(known: &[(&str, &str)], request: &Value, translated: &mut Value) -> Result<(), String> {
     let members = request.as_object().into_iter().flatten();
     for (name, value) in members.filter(|(_, value)| !value.is_null()) {
-        match known(format, route_type).iter().find(|(own, _)| own == name) {
+        match known.iter().find(|(own, _)| own == name) {
             Some((_, theirs)) if translated.get(theirs).is_some() => {
                 return Err(format!("{theirs} is given twice, also as {name}"));
             }
