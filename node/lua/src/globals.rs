@@ -8,7 +8,7 @@ pub(crate) fn install(lua: &Lua, runtime: &Arc<Runtime>) -> Result<()> {
     let ngx = lua.create_table()?;
     lua.globals().raw_set("ngx", &ngx)?;
     modules::ngx::add_to(lua, &ngx)?;
-    nginx::add_to(lua, &ngx, runtime)?;
+    nginx::add_to(lua, &ngx, runtime, lua.create_function(pdk::set_identity)?)?;
     let kong = pdk::new(lua, runtime)?;
     // Only the parts of the PDK need these.
     ngx.raw_remove("stop")?;

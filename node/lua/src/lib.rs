@@ -42,6 +42,7 @@ mod records;
 mod runtime;
 mod sandbox;
 mod scripts;
+mod shown;
 mod signal;
 mod stage;
 mod state;

@@ -11,14 +11,14 @@ use crate::{
     context::context_table,
     kept::Kept,
     modules::bounded_text::BoundedText,
-    pdk::set_identity,
     phase::Phase,
     runtime::Runtime,
     stage::{self, within},
 };
-use mlua::{Error, Lua, Result, Table, Value};
+use mlua::{Error, Function, Lua, Result, Table, Value};
 
-pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime) -> Result<()> {
+/// `set_identity` is called when a script assigns the consumer or credential in `ngx.ctx`.
+pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime, set_identity: Function) -> Result<()> {
     request::add_to(lua, ngx)?;
     let native = lua.create_table()?;
     response::add_to(lua, &native)?;
@@ -34,7 +34,7 @@ pub(crate) fn add_to(lua: &Lua, ngx: &Table, runtime: &Runtime) -> Result<()> {
         state.shown.reset_context();
         Ok(())
     };
-    native.raw_set("set_identity", lua.create_function(set_identity)?)?;
+    native.raw_set("set_identity", set_identity)?;
     native.raw_set("set_context", lua.create_function(set_context)?)?;
     native.raw_set("argument", lua.create_function(argument)?)?;
     let limit = runtime.options.limits.response_body_bytes;

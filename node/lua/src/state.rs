@@ -2,9 +2,9 @@
 //! scripts, and copies of what a later phase cannot see. Everything is made at its first use.
 
 use crate::{
-    context::Shown,
     facts::{Facts, ResponseCopy},
     kept::Kept,
+    shown::Shown,
 };
 use bytes::Bytes;
 use http::HeaderValue;

@@ -1,7 +1,7 @@
 //! Vault references in the records that scripts read. A script that got the text of a reference would take it
 //! for the secret, so it gets the value or an error.
 
-use crate::{database::DatabaseError, runtime::Options};
+use crate::database::DatabaseError;
 use serde_json::Value;
 use std::env;
 use troop_catalog::Catalog;
@@ -18,8 +18,8 @@ pub(crate) struct References {
 }
 
 impl References {
-    pub fn new(options: &Options) -> Self {
-        let setting = |name: &str| options.configuration.get(name);
+    pub fn new(settings: &Record) -> Self {
+        let setting = |name: &str| settings.get(name);
         References {
             env_prefix: setting("vault_env_prefix")
                 .and_then(Value::as_str)

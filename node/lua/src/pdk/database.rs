@@ -141,7 +141,7 @@ async fn run(lua: Lua, runtime: Weak<Runtime>, args: CallArgs) -> Result<(Value,
     let key = record_key(&key)?;
     let serves_admin_api: bool = lua.named_registry_value(SERVES_ADMIN_API)?;
     let references = runtime.upgrade().filter(|_| !serves_admin_api);
-    let references = references.map(|runtime| References::new(&runtime.options));
+    let references = references.map(|runtime| References::new(&runtime.options.configuration));
     let database = runtime
         .upgrade()
         .and_then(|runtime| runtime.database.get().cloned());
