@@ -14,6 +14,7 @@ mod protected_plugins;
 mod role;
 mod token;
 mod visible;
+mod writes;
 
 pub(crate) use approval::Approval;
 pub use caller::Caller;

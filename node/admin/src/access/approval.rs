@@ -10,10 +10,10 @@ use crate::{
         protected_plugins::ProtectedPlugins,
         role::{EntityRights, Role},
         visible::{Parent, includes, is_parent, reference, stored},
+        writes::{Write, refused, write},
     },
     error::ApiError,
 };
-use http::StatusCode;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use troop_catalog::Catalog;
@@ -29,9 +29,6 @@ pub(crate) struct Approval {
     awaited: HashSet<Key>,
     ownership: Ownership,
 }
-
-/// A record that is written; `None` if it is deleted.
-pub(super) type Write = (Key, Option<Record>);
 
 struct Check<'a> {
     role: &'a Role,
@@ -93,19 +90,6 @@ impl Approval {
             return Ok(());
         }
         Err(refused(role, "write an entity whose parent does not exist"))
-    }
-}
-
-/// The record that an op writes. Other rows follow from records.
-pub(super) fn write(op: &Op) -> Option<Write> {
-    match op {
-        Op::Put { key, value } if key.as_record().is_some() => {
-            // What is no JSON object belongs to no entity, and is refused as such.
-            let record = serde_json::from_slice(value).unwrap_or_default();
-            Some((key.clone(), Some(record)))
-        }
-        Op::Delete { key } if key.as_record().is_some() => Some((key.clone(), None)),
-        _ => None,
     }
 }
 
@@ -297,13 +281,6 @@ impl Check<'_> {
     fn refused(&self, what: &str) -> ApiError {
         refused(self.role, what)
     }
-}
-
-pub(super) fn refused(role: &Role, what: &str) -> ApiError {
-    ApiError::other(
-        StatusCode::FORBIDDEN,
-        format!("the role '{}' may not {what}", role.name),
-    )
 }
 
 /// The Lua in the configuration of a plugin: scripts for fields of log records, and templates.

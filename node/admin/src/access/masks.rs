@@ -3,8 +3,8 @@
 
 use crate::{
     access::{
-        approval::write,
         visible::{masked, stored},
+        writes::write,
     },
     error::ApiError,
 };

@@ -6,10 +6,10 @@
 
 use crate::{
     access::{
-        approval::{Write, refused},
         claims::{Claim, Use},
         role::{EntityRights, Role, roles},
         visible::{Parent, includes, reference, stored},
+        writes::{Write, refused},
     },
     error::ApiError,
     request_ids::now_ms,
