@@ -6,9 +6,9 @@ pub(super) mod apply;
 mod file;
 mod folder;
 pub(super) mod inventory;
+mod messages;
 mod send;
 
-use std::fmt::Display;
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -23,6 +23,7 @@ use troop_stdx::escaped_lines;
 use self::apply::{ApplyMode, Difference, apply, show};
 use self::file::Texts;
 use self::inventory::Inventory;
+use self::messages::{unusable, warn};
 use crate::args::{ConfigCommand, KnownPlugins, Output, Tables, Target, TextFormat};
 use crate::columns::print;
 use crate::error::CommandError;
@@ -206,20 +207,6 @@ fn write_text(text: &str, file: Option<&Path>, output: &mut dyn Write) -> Result
         Some(path) => write_private(path, text).map_err(|error| unusable(path, &error.to_string())),
         None => Ok(output.write_all(text.as_bytes())?),
     }
-}
-
-fn unusable(path: &Path, reason: &str) -> CommandError {
-    CommandError::File {
-        path: path.display().to_string(),
-        reason: reason.to_owned(),
-    }
-}
-
-fn warn(warnings: &[impl Display], errors: &mut dyn Write) -> Result<(), CommandError> {
-    for warning in warnings {
-        writeln!(errors, "troop: warning: {warning}")?;
-    }
-    Ok(())
 }
 
 /// What the files would change, and warnings about them. They are validated for the `router_flavor` of the node, which

@@ -13,7 +13,7 @@ use troop_declarative::{
 use troop_schema::{Registry, WriteContext};
 
 use super::folder::Found;
-use super::{unusable, warn};
+use super::messages::{unusable, warn};
 use crate::args::DocumentArgs;
 use crate::error::CommandError;
 

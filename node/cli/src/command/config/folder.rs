@@ -8,7 +8,7 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::unusable;
+use super::messages::unusable;
 use crate::error::CommandError;
 
 /// Files in one folder. A folder with more is probably the wrong one.
