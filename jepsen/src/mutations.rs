@@ -113,7 +113,7 @@ pub const BUGS: [Bug; 14] = [
         faults: &["none"],
         frequent_snapshots: false,
         edits: &[Edit {
-            file: "node/catalog/src/unique.rs",
+            file: "node/config/catalog/src/unique.rs",
             good: "                None => prepared.guards.push(Guard::Absent(key)),\n",
             bad: "                None => {}\n",
         }],
@@ -171,7 +171,7 @@ pub const BUGS: [Bug; 14] = [
         faults: &["none"],
         frequent_snapshots: false,
         edits: &[Edit {
-            file: "node/admin/src/history/rollback.rs",
+            file: "node/control/admin/src/history/rollback.rs",
             good: "            if later.is_none() && planned.contains(&(schema.as_str(), id)) {\n",
             bad: "            if later.is_none() && planned.contains(&(schema.as_str(), id)) && id.is_nil() {\n",
         }],
@@ -195,7 +195,7 @@ pub const BUGS: [Bug; 14] = [
         faults: &["removed-returns"],
         frequent_snapshots: false,
         edits: &[Edit {
-            file: "node/cluster/src/require_member.rs",
+            file: "node/cluster/members/src/require_member.rs",
             good: "            Ok(false) => Ok(AuthenticatedPeer {\n",
             bad: "            Ok(_) => Ok(AuthenticatedPeer {\n",
         }],

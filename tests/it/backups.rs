@@ -20,7 +20,7 @@ use troop_tests::{
 /// A small one of a cluster with the default `router_flavor`.
 const SNAPSHOT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../node/backup/golden/format-1.snapshot"
+    "/../node/cluster/backup/golden/format-1.snapshot"
 );
 
 fn text(path: &Path) -> &str {

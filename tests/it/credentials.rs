@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use troop_tests::{cluster::with_cluster, node::Node};
 
-const CERT: &str = include_str!("../../node/schema/tests/pem/ec.crt");
-const KEY: &str = include_str!("../../node/schema/tests/pem/ec.key");
+const CERT: &str = include_str!("../../node/config/schema/tests/pem/ec.crt");
+const KEY: &str = include_str!("../../node/config/schema/tests/pem/ec.key");
 
 /// The credentials of a consumer: where one is created, its body, and where all are listed.
 fn kinds() -> Vec<(&'static str, Value, &'static str)> {

@@ -144,7 +144,7 @@ fn a_node_that_reaches_nobody_is_ready_unless_that_exceeds_its_staleness_limit()
 fn of_three_nodes_with_the_same_restored_snapshot_one_is_ready_and_the_others_say_what_to_do() {
     const SNAPSHOT: &str = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../node/backup/golden/format-1.snapshot"
+        "/../node/cluster/backup/golden/format-1.snapshot"
     );
     let _permits = ProcessPermits::take(3);
     let settings = [("cluster_secret", "0123456789abcdef0123456789abcdef")];

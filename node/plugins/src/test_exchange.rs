@@ -84,7 +84,7 @@ pub(crate) struct TestResult {
     pub pieces: Vec<String>,
     /// Names of headers and arguments whose values are not logged.
     pub hidden: Vec<String>,
-    #[allow(dead_code, reason = "only scripts do that, see node/lua")]
+    #[allow(dead_code, reason = "only scripts do that, see node/proxy/lua")]
     pub destination: Option<Destination>,
 }
 

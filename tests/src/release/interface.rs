@@ -152,7 +152,7 @@ fn add_plugin_api(root: &Path, lines: &mut Interface) {
         name.unwrap_or_default().to_owned()
     };
     let mut aliases = Vec::new();
-    let mut open = vec![root.join("node/plugin-api/src")];
+    let mut open = vec![root.join("node/proxy/plugin-api/src")];
     while let Some(path) = open.pop() {
         if path.is_dir() {
             open.extend(files_in(&path));

@@ -1,0 +1,91 @@
+//! The reference page of all settings, generated from the table.
+//!
+//! A test compares it with the page in the docs. `WRITE_REFERENCE=1 cargo test -p troop-settings` writes the
+//! page anew (`./ci fix` does that).
+
+use std::fmt::Write;
+
+use crate::section::Section;
+use crate::table::{Setting, table};
+
+const HEAD: &str = "# Settings
+
+Settings of one process. A setting can be given in five places; later ones take precedence:
+
+1. the default,
+2. the settings file (`--conf FILE`, else the file named by `TROOP_CONF`, else `/etc/troop/troop.conf` if it exists): lines of `name = value`;
+   `#` starts a comment, `\\#` is a plain `#`,
+3. a `KONG_*` environment variable, for settings that Kong has too,
+4. a `TROOP_*` environment variable: the name in capitals (`TROOP_PROXY_LISTEN`),
+5. a flag of `troop start`: the name with dashes (`--proxy-listen`).
+
+An empty value, or `NONE`, selects the default. For secrets and protections, an empty file, vault reference or `TROOP_*_FILE` variable
+stops the start, and so does an empty variable or flag for `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`, `tracing_ca_cert`, `lua_plugin_upload` or a key for backups.
+An empty line for one of these in the settings file gives a warning.
+`TROOP_TOKEN_FILE` names a file with the value of `TROOP_TOKEN`, and so on for every variable.
+`{vault://env/NAME}` as a value stands for the environment variable `NAME`.
+
+A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment, unless they
+[may protect something](../kong/settings.md#directives-of-nginx). Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
+unknown variables are ignored with a warning. `troop settings` prints the value of every setting and where it was written.
+";
+
+/// The whole page as Markdown.
+pub fn reference() -> String {
+    let mut page = HEAD.to_owned();
+    for section in Section::ALL {
+        write!(page, "\n## {}\n", section.title()).expect("invariant: writing to a String cannot fail");
+        for setting in table().iter().filter(|setting| setting.section == section) {
+            page.push_str(&entry(setting));
+        }
+    }
+    page
+}
+
+fn entry(setting: &Setting) -> String {
+    let default = match setting.default {
+        "" => "unset".to_owned(),
+        default => format!("`{default}`"),
+    };
+    let kong = match setting.kong {
+        Some(kong) if kong == setting.name => "\n* Kong: the same name".to_owned(),
+        Some(kong) => format!("\n* Kong: `{kong}`"),
+        None => String::new(),
+    };
+    format!(
+        "\n### `{}`\n\n{}\n\n* Value: {}\n* Default: {default}{kong}\n",
+        setting.name,
+        setting.description(),
+        setting.syntax
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_page_matches_the_table() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../docs/src/reference/settings.md"
+        );
+        if std::env::var_os("WRITE_REFERENCE").is_some() {
+            std::fs::write(path, reference()).unwrap();
+        }
+        let page = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(page == reference(), "{path} is out of date; run ./ci fix");
+    }
+
+    #[test]
+    fn every_setting_is_on_the_page() {
+        let page = reference();
+        for setting in table() {
+            assert!(
+                page.contains(&format!("### `{}`", setting.name)),
+                "{}",
+                setting.name
+            );
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The metrics of troop: name, kind, labels and description, one row each.
+//!
+//! The Prometheus output, the reference page and this crate's constants derive from the rows. Names start
+//! with `troop_` and end with the unit. Label values are bounded by construction (a role, a reason) and never
+//! sent by a client.
+
+use std::fmt::Write;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+impl Kind {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram => "histogram",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Metric {
+    pub name: &'static str,
+    pub kind: Kind,
+    /// Labels, each with a description of its values.
+    pub labels: &'static [(&'static str, &'static str)],
+    text: &'static str,
+}
+
+impl Metric {
+    /// The description, one or two sentences.
+    pub fn help(&self) -> &'static str {
+        self.text.trim()
+    }
+}
+
+macro_rules! metrics {
+    ($(
+        $(#[doc = $text:literal])+
+        $constant:ident: $kind:ident = $name:literal $([ $($label:literal: $values:literal),+ ])?;
+    )+) => {
+        $(
+            $(#[doc = $text])+
+            pub const $constant: Metric = Metric {
+                name: $name,
+                kind: Kind::$kind,
+                labels: &[$($(($label, $values)),+)?],
+                text: concat!($($text),+),
+            };
+        )+
+
+        /// In the order of the reference page.
+        pub const ALL: &[Metric] = &[$($constant),+];
+    };
+}
+
+metrics! {
+    /// Configuration revision that the store of this node has applied.
+    APPLIED_REVISION: Gauge = "troop_applied_revision";
+    /// Configuration revision that all workers of this node serve.
+    SERVED_REVISION: Gauge = "troop_served_revision";
+    /// Time from applying a configuration change on this node until all of its workers serve it.
+    PROPAGATION_SECONDS: Histogram = "troop_propagation_seconds";
+    /// Time to compile one batch of configuration changes, or the whole configuration at the start.
+    CONFIG_BUILD_SECONDS: Histogram = "troop_config_build_seconds";
+    /// Stored records that the gateway could not compile. The previous version of such a record stays in use.
+    RECORDS_SKIPPED_TOTAL: Counter = "troop_records_skipped_total";
+    /// Number of change events that this node keeps for clients that follow changes.
+    HISTORY_EVENTS: Gauge = "troop_history_events";
+
+    /// Raft role of this node: 1 for the current role, 0 for the others. All are 0 if Raft has stopped.
+    RAFT_ROLE: Gauge = "troop_raft_role" ["role": "`leader`, `follower`, `candidate`, `learner`, `edge`"];
+    /// 1 if this node knows the current leader, else 0.
+    RAFT_LEADER_KNOWN: Gauge = "troop_raft_leader_known";
+    /// 1 if writes are possible, else 0: a follower is in contact with its leader, or a leader with a quorum.
+    RAFT_QUORUM: Gauge = "troop_raft_quorum";
+    /// Raft term. It grows with every election.
+    RAFT_TERM: Gauge = "troop_raft_term";
+    /// Index of the last entry in this node's Raft log.
+    RAFT_LAST_LOG_INDEX: Gauge = "troop_raft_last_log_index";
+    /// Index of the last Raft log entry that this node has applied.
+    RAFT_APPLIED_INDEX: Gauge = "troop_raft_applied_index";
+    /// Number of entries in this node's Raft log that are not applied yet.
+    RAFT_LAG_ENTRIES: Gauge = "troop_raft_lag_entries";
+    /// When the certificate of this node for connections to other nodes expires, in seconds since 1970. It is
+    /// renewed months before.
+    CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_certificate_expiry_timestamp_seconds";
+    /// When a certificate expires that this node sends to clients or services, in seconds since 1970. Of the
+    /// certificates, the 1,000 that expire first are there.
+    SERVED_CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_served_certificate_expiry_timestamp_seconds"
+        ["certificate": "an SNI, or the node's own files"];
+    /// When `troop status` begins to warn of such a certificate, in seconds since 1970: two weeks before it expires, one
+    /// week if `acme` renews it, and less if it is valid for a short time only.
+    SERVED_CERTIFICATE_WARNING_SECONDS: Gauge = "troop_served_certificate_warning_timestamp_seconds"
+        ["certificate": "an SNI, or the node's own files"];
+    /// Free space in bytes on the file system of the data directory.
+    DISK_FREE_BYTES: Gauge = "troop_disk_free_bytes";
+    /// 1 if the free space is less than twice `disk_reserve`, else 0. Below `disk_reserve` a leader accepts
+    /// only deletes.
+    DISK_SHORT: Gauge = "troop_disk_short";
+    /// Time of the last verified backup of the cluster, in seconds since 1970. Absent before the first, and on
+    /// nodes without `backup_target`.
+    BACKUP_LAST_SECONDS: Gauge = "troop_backup_last_timestamp_seconds";
+    /// Backups that this node could not make or verify.
+    BACKUP_FAILURES_TOTAL: Counter = "troop_backup_failures_total";
+
+    /// Requests received from clients.
+    REQUESTS_TOTAL: Counter = "troop_requests_total";
+    /// Responses with a status of 500 or more.
+    SERVER_ERRORS_TOTAL: Counter = "troop_server_errors_total";
+    /// Time from the head of a request to the head of its response.
+    RESPONSE_SECONDS: Histogram = "troop_response_seconds";
+    /// Open client connections.
+    CLIENT_CONNECTIONS: Gauge = "troop_client_connections";
+    /// Idle upstream connections that can be reused.
+    UPSTREAM_CONNECTIONS_IDLE: Gauge = "troop_upstream_connections_idle";
+    /// Upstream connections opened because none was idle.
+    UPSTREAM_CONNECTS_TOTAL: Counter = "troop_upstream_connects_total";
+    /// Retries: attempts beyond the first of a request.
+    RETRIES_TOTAL: Counter = "troop_retries_total";
+    /// Requests answered with 503 because a worker was overloaded.
+    REQUESTS_SHED_TOTAL: Counter = "troop_requests_shed_total";
+    /// Client connections closed because of the limit per client address.
+    CONNECTIONS_REJECTED_TOTAL: Counter = "troop_connections_rejected_total";
+
+    /// Access log lines dropped because the queue was full.
+    ACCESS_LINES_DROPPED_TOTAL: Counter = "troop_access_lines_dropped_total";
+    /// Log entries of plugins that were dropped: the queue was full, or the log server did not accept them.
+    LOG_ENTRIES_LOST_TOTAL: Counter = "troop_log_entries_lost_total"
+        ["plugin": "a log plugin", "reason": "`queue_full`, `undelivered`"];
+    /// Trace spans delivered to the collector.
+    SPANS_EXPORTED_TOTAL: Counter = "troop_spans_exported_total";
+    /// Trace spans that were dropped: the queue was full, or the collector did not accept them.
+    SPANS_LOST_TOTAL: Counter = "troop_spans_lost_total" ["reason": "`queue_full`, `undelivered`"];
+    /// Background tasks that panicked.
+    TASK_PANICS_TOTAL: Counter = "troop_task_panics_total";
+
+    /// Rate limit counters sent to other nodes.
+    RATE_LIMIT_COUNTS_SENT_TOTAL: Counter = "troop_rate_limit_counts_sent_total";
+    /// Messages with rate limit counters that another node did not acknowledge. The counters are sent again.
+    RATE_LIMIT_SYNC_FAILURES_TOTAL: Counter = "troop_rate_limit_sync_failures_total";
+    /// Rate limit counters of other nodes that were ignored because the table was full.
+    RATE_LIMIT_COUNTS_IGNORED_TOTAL: Counter = "troop_rate_limit_counts_ignored_total";
+    /// 1 if this node does not receive the rate limit counters of a majority of the nodes, else 0. Limits
+    /// then apply per node.
+    RATE_LIMIT_ISOLATED: Gauge = "troop_rate_limit_isolated";
+    /// Memory used by the responses that `proxy-cache` has stored on this node.
+    PROXY_CACHE_BYTES: Gauge = "troop_proxy_cache_bytes";
+}
+
+/// Names that a release had, each with the metric that replaces it. Both are exported, so that dashboards and alerts
+/// keep working.
+pub const DEPRECATED: &[(&str, Metric)] = &[
+    ("troop_plan_build_seconds", CONFIG_BUILD_SECONDS),
+    ("troop_peer_connections_idle", UPSTREAM_CONNECTIONS_IDLE),
+    ("troop_peer_connects_total", UPSTREAM_CONNECTS_TOTAL),
+    ("troop_connections_crowded_total", CONNECTIONS_REJECTED_TOTAL),
+    ("troop_tally_counts_told_total", RATE_LIMIT_COUNTS_SENT_TOTAL),
+    (
+        "troop_tally_sheets_undelivered_total",
+        RATE_LIMIT_SYNC_FAILURES_TOTAL,
+    ),
+    (
+        "troop_tally_counts_ignored_total",
+        RATE_LIMIT_COUNTS_IGNORED_TOTAL,
+    ),
+    ("troop_tally_cut_off", RATE_LIMIT_ISOLATED),
+];
+
+const HEAD: &str = "# Metrics
+
+`GET /metrics` on the status listener returns all metrics in Prometheus's text format. So does the Admin API, as in Kong. For scraping and alerts see
+[Metrics and alerts](../operate/metrics.md).
+
+Label values are fixed words or names of entities, never something that a client sends, so the number of time series is bounded. The plugin
+`prometheus` keeps at most 50,000 time series per metric; those left out are counted in `kong_nginx_metric_errors_total`.
+
+## Metrics of troop
+
+`troop_rate_limit_*` appear once a rate-limiting plugin with the policy `cluster` is configured, `troop_spans_*` if
+tracing is on.
+
+| metric | type | labels | meaning |
+|---|---|---|---|
+";
+
+const KONG: &str = "
+## Metrics with Kong's names
+
+| metric | type | labels | present |
+|---|---|---|---|
+| `kong_node_info` | gauge | `node_id`, `version` | always |
+| `kong_nginx_connections_total` | gauge | `node_id`, `subsystem`, `state` | always |
+| `kong_nginx_requests_total` | gauge | `node_id`, `subsystem` | always |
+| `kong_datastore_reachable` | gauge | | always; 0 if the configuration cannot be changed |
+| `kong_memory_workers_lua_vms_bytes` | gauge | `node_id`, `pid`, `kong_subsystem` | always; memory of the process |
+| `kong_memory_lua_shared_dict_bytes`, `kong_memory_lua_shared_dict_total_bytes` | gauge | `node_id`, `shared_dict`, `kong_subsystem` | always; memory of the `rate-limiting` counters |
+| `kong_nginx_metric_errors_total` | counter | | always |
+| `kong_http_requests_total` | counter | `service`, `route`, `code`, `source`, `workspace`, `consumer` | `prometheus` with `status_code_metrics` |
+| `kong_stream_sessions_total` | counter | `service`, `route`, `code`, `source`, `workspace` | the same, for TCP and UDP proxying |
+| `kong_bandwidth_bytes` | counter | `service`, `route`, `direction`, `workspace`, for requests also `consumer` | `prometheus` with `bandwidth_metrics` |
+| `kong_kong_latency_ms`, `kong_upstream_latency_ms`, `kong_request_latency_ms`, `kong_session_duration_ms` | histogram | `service`, `route`, `workspace` | `prometheus` with `latency_metrics` |
+| `kong_upstream_target_health` | gauge | `upstream`, `target`, `address`, `state`, `subsystem` | `prometheus` with `upstream_health_metrics` |
+
+The label `consumer` is empty unless the plugin has `per_consumer` on. `kong_upstream_target_health` has a row for each
+address of a target and each `state`: `healthchecks_off`, `healthy`, `unhealthy` and `dns_error`. Its value is 1 for the
+current state, else 0.
+
+There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge](../operate/edges.md) has its own
+`troop_raft_quorum`, `troop_served_revision` and `troop_certificate_expiry_timestamp_seconds`.
+";
+
+const DEPRECATED_HEAD: &str = "
+## Deprecated names
+
+These metrics have the same values as their replacements.
+
+| metric | replacement |
+|---|---|
+";
+
+/// The reference page as Markdown.
+pub fn reference() -> String {
+    let mut page = HEAD.to_owned();
+    for metric in ALL {
+        let labels: Vec<_> = metric
+            .labels
+            .iter()
+            .map(|(label, values)| format!("`{label}`: {values}"))
+            .collect();
+        writeln!(
+            page,
+            "| `{}` | {} | {} | {} |",
+            metric.name,
+            metric.kind.as_str(),
+            labels.join("; "),
+            metric.help()
+        )
+        .expect("invariant: writing to a String cannot fail");
+    }
+    let deprecated = DEPRECATED.iter();
+    let deprecated = deprecated.map(|(name, metric)| format!("| `{name}` | `{}` |\n", metric.name));
+    page + KONG + DEPRECATED_HEAD + &deprecated.collect::<String>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_have_the_prefix_and_are_unique() {
+        for (index, Metric { name, kind, .. }) in ALL.iter().enumerate() {
+            assert!(name.starts_with("troop_"), "{name}");
+            assert!(
+                name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'),
+                "{name}"
+            );
+            assert_eq!(name.ends_with("_total"), *kind == Kind::Counter, "{name}");
+            assert!(
+                ALL[..index].iter().all(|other| other.name != *name),
+                "{name} twice"
+            );
+        }
+    }
+
+    #[test]
+    fn the_alert_rules_name_metrics_that_exist() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/alerts.yaml");
+        let rules = std::fs::read_to_string(path).unwrap();
+        let expressions = rules
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("expr: "));
+        let words = expressions.flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+        let names: Vec<_> = words.filter(|word| word.starts_with("troop_")).collect();
+        assert!(!names.is_empty());
+        for name in names {
+            let family = name.strip_suffix("_bucket").unwrap_or(name);
+            assert!(ALL.iter().any(|metric| metric.name == family), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_reference_page_matches_the_table() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../docs/src/reference/metrics.md"
+        );
+        if std::env::var_os("WRITE_REFERENCE").is_some() {
+            std::fs::write(path, reference()).unwrap();
+        }
+        let page = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(page == reference(), "{path} is out of date; run ./ci fix");
+    }
+}

@@ -1,0 +1,152 @@
+//! The page `reference/cli.md`, made from the definitions of the arguments. Options that many commands share are
+//! listed once, and settings are left to their own page.
+
+use clap::{Arg, Args, Command, CommandFactory};
+
+use crate::args::{Cli, Target};
+
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/reference/cli.md");
+
+const INTRODUCTION: &str = "\
+# Command line
+
+All commands of `troop`. `troop COMMAND --help` prints the same texts. See also the [exit codes](exit-codes.md).
+";
+
+#[test]
+fn the_reference_page_matches_the_commands() {
+    if std::env::var_os("WRITE_REFERENCE").is_some() {
+        std::fs::write(PATH, page()).unwrap();
+    }
+    let written = std::fs::read_to_string(PATH).unwrap_or_default();
+    assert!(written == page(), "{PATH} is out of date; run ./ci fix");
+}
+
+fn page() -> String {
+    let mut cli = Cli::command().disable_help_subcommand(true);
+    cli.build();
+    let mut connection = Target::augment_args(Command::new("connection"));
+    connection.build();
+    let mut page = format!("{INTRODUCTION}\n{}", overview(&cli));
+    page += "\n## Connection options\n\nEvery command that talks to a node has these options.\n\n";
+    page += &table(&arguments(&connection));
+    for command in cli.get_subcommands() {
+        page += &section(command, &connection, "##");
+    }
+    page
+}
+
+fn overview(parent: &Command) -> String {
+    let rows = parent.get_subcommands().map(|command| {
+        let about = about(command);
+        let first_sentence = about.split_inclusive(". ").next().unwrap_or_default().trim_end();
+        let anchor = name(command).replace(' ', "-");
+        format!("| [`{}`](#{anchor}) | {first_sentence} |\n", command.get_name())
+    });
+    format!(
+        "| command | what it does |\n|---|---|\n{}",
+        rows.collect::<String>()
+    )
+}
+
+fn section(command: &Command, connection: &Command, level: &str) -> String {
+    let mut text = format!("\n{level} `{}`\n\n{}\n", name(command), about(command));
+    if !command.is_subcommand_required_set() {
+        let usage = command.clone().render_usage().to_string();
+        let usage: Vec<&str> = usage
+            .trim_start_matches("Usage:")
+            .lines()
+            .map(str::trim)
+            .collect();
+        text += &format!("\n```text\n{}\n```\n", usage.join("\n"));
+        text += &options(command, connection);
+    }
+    for command in command.get_subcommands() {
+        text += &section(command, connection, "###");
+    }
+    text
+}
+
+fn options(command: &Command, connection: &Command) -> String {
+    let mut own = arguments(command);
+    let mut shared = Vec::new();
+    if own.iter().any(|arg| arg.get_id() == "admin") {
+        let common = arguments(connection);
+        own.retain(|arg| common.iter().all(|other| other.get_id() != arg.get_id()));
+        shared.push("the [connection options](#connection-options)");
+    }
+    if own.iter().any(|arg| arg.get_id() == "proxy_listen") {
+        let settings = troop_settings::table();
+        own.retain(|arg| settings.iter().all(|setting| arg.get_id() != setting.name));
+        shared.push("every [setting](settings.md) as a flag: `--proxy-listen` for `proxy_listen`");
+    }
+    let mut text = String::new();
+    if !own.is_empty() {
+        text += &format!("\n{}", table(&own));
+    }
+    if !shared.is_empty() {
+        text += &format!("\nIt takes {}.\n", shared.join(", and "));
+    }
+    text
+}
+
+fn arguments(command: &Command) -> Vec<&Arg> {
+    let shown = |arg: &&Arg| !arg.is_hide_set() && arg.get_id() != "help";
+    let (positional, options): (Vec<_>, Vec<_>) = command
+        .get_arguments()
+        .filter(shown)
+        .partition(|arg| arg.is_positional());
+    [positional, options].concat()
+}
+
+fn table(arguments: &[&Arg]) -> String {
+    let rows = arguments.iter().map(|arg| {
+        let short = arg.get_short().map(|letter| format!("`-{letter}`, "));
+        let description = description(arg).replace('|', "\\|");
+        format!("| {}`{arg}` | {description} |\n", short.unwrap_or_default())
+    });
+    format!("| argument | meaning |\n|---|---|\n{}", rows.collect::<String>())
+}
+
+fn description(arg: &Arg) -> String {
+    let help = arg.get_long_help().or(arg.get_help());
+    let help = help.unwrap_or_else(|| panic!("{arg} has no help text"));
+    let mut text = sentence(&help.to_string());
+    if arg.get_action().takes_values() {
+        for value in arg.get_possible_values() {
+            let help = value.get_help().map(ToString::to_string).unwrap_or_default();
+            text += &format!(" `{}`: {}", value.get_name(), sentence(&help));
+        }
+        for default in arg.get_default_values() {
+            text += &format!(" Default: `{}`.", default.display());
+        }
+    }
+    if let Some(variable) = arg.get_env() {
+        text += &format!(" Variable: `{}`.", variable.display());
+    }
+    text
+}
+
+fn name(command: &Command) -> &str {
+    command.get_bin_name().unwrap()
+}
+
+fn about(command: &Command) -> String {
+    let about = command.get_long_about().or(command.get_about());
+    sentence(&about.unwrap().to_string())
+}
+
+/// On one line, with the full stop that clap removes. Markdown would break or link bare flags and URLs.
+fn sentence(help: &str) -> String {
+    let mut is_code = false;
+    let words = help.split_whitespace().map(|word| {
+        let bare = word.trim_matches(['(', ')', ',', '.', ';']);
+        let needs_quotes = !is_code && !word.contains('`') && (bare.starts_with("--") || bare.contains(":/"));
+        is_code ^= word.matches('`').count() % 2 == 1;
+        match needs_quotes {
+            true => word.replace(bare, &format!("`{bare}`")),
+            false => word.to_owned(),
+        }
+    });
+    format!("{}.", words.collect::<Vec<_>>().join(" ").trim_end_matches('.'))
+}
