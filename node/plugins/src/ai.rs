@@ -1,8 +1,14 @@
-//! What the AI plugins share: models and their providers, the formats of requests and responses, and token
-//! counts.
+//! The plugins for language models, and what they share: models and their providers, the formats of requests and
+//! responses, and token counts.
 //!
 //! Clients use OpenAI's format. `formats.rs` translates it for each provider.
 
+pub mod ai_prompt_decorator;
+pub mod ai_prompt_guard;
+pub mod ai_prompt_template;
+pub mod ai_proxy;
+pub mod ai_request_transformer;
+pub mod ai_response_transformer;
 pub(crate) mod call;
 pub(crate) mod formats;
 pub(crate) mod google;

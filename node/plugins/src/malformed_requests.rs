@@ -1,8 +1,8 @@
 //! Malformed and oversized input: no handler panics or answers with a 500.
 
 use crate::{
-    request_transformer::RequestTransformer,
     test_exchange::{TestExchange, configured, consumer},
+    transform::request_transformer::RequestTransformer,
 };
 use serde_json::{Value, json};
 use troop_plugin_api::{Identity, Plugin};
@@ -100,29 +100,32 @@ fn plugins() -> Vec<(&'static dyn Plugin, Value)> {
     let list = |text: &str| json!([text]);
     let transformer = Box::leak(Box::new(RequestTransformer::without_lua()));
     vec![
-        (&crate::acl::Acl, json!({"allow": ["a"]})),
-        (&crate::basic_auth::BasicAuth, json!({})),
+        (&crate::auth::acl::Acl, json!({"allow": ["a"]})),
+        (&crate::auth::basic_auth::BasicAuth, json!({})),
         (
-            &crate::bot_detection::BotDetection,
+            &crate::security::bot_detection::BotDetection,
             json!({"deny": list("(a|b)*c")}),
         ),
         (
-            &crate::cors::Cors,
+            &crate::security::cors::Cors,
             json!({"origins": ["http://.*", "x"], "credentials": true}),
         ),
         (
-            &crate::hmac_auth::HmacAuth,
+            &crate::auth::hmac_auth::HmacAuth,
             json!({"validate_request_body": true}),
         ),
         (
-            &crate::jwt::Jwt,
+            &crate::auth::jwt::Jwt,
             json!({"cookie_names": list("ck"), "claims_to_verify": list("exp")}),
         ),
         (
-            &crate::key_auth::KeyAuth,
+            &crate::auth::key_auth::KeyAuth,
             json!({"key_in_body": true, "hide_credentials": true}),
         ),
-        (&crate::request_size_limiting::RequestSizeLimiting, json!({})),
+        (
+            &crate::traffic::request_size_limiting::RequestSizeLimiting,
+            json!({}),
+        ),
         (
             transformer,
             json!({
@@ -168,6 +171,6 @@ fn group_names_outside_ascii_reach_the_upstream() {
         }),
         ..TestExchange::default()
     };
-    let result = exchange.run(&*configured(&crate::acl::Acl, json!({"allow": ["\u{e4}"]})));
+    let result = exchange.run(&*configured(&crate::auth::acl::Acl, json!({"allow": ["\u{e4}"]})));
     assert_eq!(result.edit("x-consumer-groups"), Some(Some("\u{e4}")));
 }

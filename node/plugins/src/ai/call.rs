@@ -8,7 +8,7 @@ use super::{
     pattern::with_escaped_braces,
     usage::{ModelCall, estimated_tokens, prompt_text},
 };
-use crate::{
+use crate::shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
     clock::now_s,
     config::{Config, wrong},

@@ -13,7 +13,7 @@ use super::{
     message::Answer,
     options::{RouteType, Sampling},
 };
-use crate::config::Config;
+use crate::shared::config::Config;
 use serde_json::Value;
 use troop_schema::Record;
 

@@ -1,6 +1,6 @@
 //! Access tokens of Google Cloud: for the account of a key file, or for that of the machine.
 
-use crate::{
+use crate::shared::{
     http_client::{HttpClient, Trust},
     renewed::{Expiring, Renewed},
 };
@@ -141,7 +141,7 @@ async fn fetch_token(request: Request<Bytes>) -> Result<Expiring<String>, Google
 mod tests {
     use super::*;
     use crate::{
-        authentication::{BASE64, BASE64_URL},
+        shared::base64_engines::{BASE64, BASE64_URL},
         test_exchange::TestTasks,
         test_server::{TestServer, response},
     };

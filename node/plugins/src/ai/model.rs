@@ -4,7 +4,7 @@ use super::{
     formats::Format,
     options::{RouteType, Sampling},
 };
-use crate::{
+use crate::shared::{
     config::{Config, wrong},
     query::encoded,
 };
@@ -151,11 +151,15 @@ impl Model {
             }
             "gemini" => self.google_url(&name.to_string(), streams),
             "bedrock" => {
-                let region = self.options.region.clone().or_else(crate::aws::default_region);
+                let region = self
+                    .options
+                    .region
+                    .clone()
+                    .or_else(crate::shared::aws::default_region);
                 let region = region.ok_or("no region of Bedrock is configured")?;
                 let call = if streams { "converse-stream" } else { "converse" };
                 (
-                    format!("https://{}", crate::aws::host("bedrock-runtime", &region)),
+                    format!("https://{}", crate::shared::aws::host("bedrock-runtime", &region)),
                     format!("/model/{name}/{call}"),
                 )
             }

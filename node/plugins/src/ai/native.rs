@@ -1,7 +1,7 @@
 //! Messages in requests of clients that use the format of a provider instead of OpenAI's.
 
 use super::message::text_of;
-use crate::config::Config;
+use crate::shared::config::Config;
 use serde_json::{Value, json};
 use troop_schema::Record;
 

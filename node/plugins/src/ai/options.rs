@@ -1,6 +1,6 @@
 //! What requests to a model contain, and the options that a configuration sets for all of them.
 
-use crate::config::Config;
+use crate::shared::config::Config;
 use troop_schema::Record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

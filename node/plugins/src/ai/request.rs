@@ -1,6 +1,6 @@
 //! Request bodies of AI plugins, and how they refuse requests.
 
-use crate::{
+use crate::shared::{
     query::arguments,
     stop::{Stop, read_body},
 };

@@ -369,7 +369,7 @@ pub(crate) fn call_checks() -> [Check; 3] {
 
 #[cfg(test)]
 mod tests {
-    use crate::ai_proxy::AiProxy;
+    use crate::ai::ai_proxy::AiProxy;
     use serde_json::json;
     use troop_plugin_api::Plugin as _;
     use troop_schema::{Record, Registry, WriteContext};

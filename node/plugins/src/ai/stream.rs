@@ -6,7 +6,7 @@ use super::{
     options::RouteType,
     usage::tokens_of_words,
 };
-use crate::clock::now_s;
+use crate::shared::clock::now_s;
 use aws_smithy_eventstream::frame::{DecodedFrame, MessageFrameDecoder};
 use aws_smithy_types::event_stream::Message;
 use bytes::{Bytes, BytesMut};

@@ -1,6 +1,6 @@
 //! Tokens, costs and times of the calls of models, for logs and metrics.
 
-use crate::log_fields;
+use crate::shared::log_fields;
 use serde_json::{Value, json};
 use std::sync::{Mutex, PoisonError};
 use troop_plugin_api::Shared;

@@ -232,7 +232,7 @@ fn the_last_event_has_the_usage_if_the_client_asks_for_it() {
         ..TestExchange::default()
     };
     let config = json!({"route_type": "llm/v1/chat", "model": {"provider": "cohere", "name": "m"}});
-    let result = exchange.run(&*configured(&crate::ai_proxy::AiProxy, config));
+    let result = exchange.run(&*configured(&crate::ai::ai_proxy::AiProxy, config));
     let end = "\"total_tokens\":4}}\n\ndata: [DONE]\n\n";
     assert!(result.pieces.concat().ends_with(end), "{result:?}");
 }

@@ -1,0 +1,62 @@
+//! `acl`: allows or denies consumers by group.
+
+mod handler;
+
+use crate::shared::config::flag;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_schema::{Check, Field, PluginSchema, Shape};
+
+pub struct Acl;
+
+impl Plugin for Acl {
+    fn name(&self) -> &'static str {
+        "acl"
+    }
+
+    fn priority(&self) -> i32 {
+        950
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::GroupCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields and checks.
+fn schema() -> PluginSchema {
+    let lists = || vec!["config.allow", "config.deny"];
+    PluginSchema::with_config(
+        "acl",
+        Shape::new(vec![
+            (
+                "allow",
+                Field::array(Field::string())
+                    .describe("Groups whose consumers are allowed; null if `deny` is set."),
+            ),
+            (
+                "deny",
+                Field::array(Field::string())
+                    .describe("Groups whose consumers are refused; null if `allow` is set."),
+            ),
+            (
+                "hide_groups_header",
+                flag(false).describe("Whether the service does not get the header `X-Consumer-Groups`."),
+            ),
+            (
+                "always_use_authenticated_groups",
+                flag(false).describe(
+                    "Whether the groups that an authentication plugin found in a token replace those of the consumer.",
+                ),
+            ),
+        ])
+        .leaving_out("include_consumer_groups", Some(false.into())),
+    )
+    .without_consumer()
+    .check(Check::OnlyOneOf(lists()))
+    .check(Check::AtLeastOneOf(lists()))
+}

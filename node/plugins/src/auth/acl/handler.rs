@@ -1,0 +1,134 @@
+//! Checks the groups of the consumer.
+//! Groups may also come from a token, a session or a script. They count for clients without a consumer or without a
+//! credential, and with `always_use_authenticated_groups` for all.
+
+use crate::{
+    auth::authentication::GROUPS_HEADER,
+    shared::config::{Config, wrong},
+};
+use http::HeaderName;
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Groups, Handler, Misconfigured, Phases, PluginError, Reply,
+};
+use troop_schema::Record;
+use uuid::Uuid;
+
+const CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
+
+static IDENTITY_HEADERS: [HeaderName; 2] = [CONSUMER_GROUPS, GROUPS_HEADER];
+
+pub(super) struct GroupCheck {
+    list: List,
+    hide_header: bool,
+    prefers_token: bool,
+}
+
+enum List {
+    Allow(Vec<String>),
+    Deny(Vec<String>),
+}
+
+impl GroupCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let list = |field| Ok(config.optional_strings(field)?.filter(|list| !list.is_empty()));
+        let list = match (list("allow")?, list("deny")?) {
+            (Some(allow), None) => List::Allow(allow),
+            (None, Some(deny)) => List::Deny(deny),
+            _ => return Err(wrong("allow", "exactly one of allow and deny must be set")),
+        };
+        Ok(GroupCheck {
+            list,
+            hide_header: config.flag("hide_groups_header")?,
+            prefers_token: config.flag("always_use_authenticated_groups")?,
+        })
+    }
+
+    /// Reads the groups from the store.
+    async fn run(
+        &self,
+        exchange: &mut Exchange<'_>,
+        consumer: Uuid,
+        is_proven: bool,
+    ) -> Result<Action, PluginError> {
+        let groups = exchange.lookup().groups(consumer).await;
+        let groups = groups.map_err(|e| PluginError::caused_by("consumer group lookup failed", e))?;
+        Ok(self.check(exchange, is_proven, &groups.unwrap_or_default(), false))
+    }
+
+    fn check(
+        &self,
+        exchange: &mut Exchange<'_>,
+        is_proven: bool,
+        groups: &Groups,
+        is_of_token: bool,
+    ) -> Action {
+        if !self.admits(groups) {
+            // Kong: an anonymous consumer without any group gets a 401, not a 403.
+            let is_unknown = groups.is_empty() && !is_proven && !is_of_token;
+            return if is_unknown {
+                Reply::error(401, "Unauthorized")
+            } else {
+                forbidden()
+            }
+            .into();
+        }
+        self.set_upstream_headers(exchange, groups, is_of_token);
+        Action::Continue
+    }
+
+    fn admits(&self, groups: &Groups) -> bool {
+        match &self.list {
+            List::Allow(list) => groups.has_any(list),
+            List::Deny(list) => !groups.has_any(list),
+        }
+    }
+
+    fn set_upstream_headers(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) {
+        match groups.listed().filter(|_| !self.hide_header) {
+            Some(listed) if is_of_token => exchange.request.set_header(GROUPS_HEADER, listed),
+            Some(listed) => exchange.request.set_header(CONSUMER_GROUPS, listed),
+            None => {}
+        }
+    }
+}
+
+fn forbidden() -> Reply {
+    Reply::error(403, "You cannot consume this service")
+}
+
+impl Handler for GroupCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &IDENTITY_HEADERS
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let identity = exchange.identity();
+        let consumer = identity.map(|identity| identity.consumer.id).unwrap_or_default();
+        let is_proven = identity.is_some_and(|identity| identity.credential.is_some());
+        if (self.prefers_token || consumer.is_nil() || !is_proven)
+            && let Some(groups) = exchange.shared.authenticated_groups().cloned()
+        {
+            return AccessResult::Done(Ok(self.check(exchange, is_proven, &groups, true)));
+        }
+        if consumer.is_nil() && !is_proven {
+            return AccessResult::Done(Ok(Reply::error(401, "Unauthorized").into()));
+        }
+        // Kong: a client without a consumer and without groups of a token is refused, even by a list that denies.
+        if consumer.is_nil() {
+            return AccessResult::Done(Ok(forbidden().into()));
+        }
+        // Nearly always cached: then there is no future.
+        if let Some(groups) = exchange.lookup().groups(consumer).cached() {
+            return AccessResult::Done(Ok(self.check(exchange, is_proven, &groups, false)));
+        }
+        AccessResult::later(self.run(exchange, consumer, is_proven))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! Parses a token: `header.claims.signature`, each in base64.
+//! Nothing in it is trusted until the signature is verified; the contents only select the key.
+
+use crate::shared::base64_engines::{BASE64, BASE64_URL};
+use base64::Engine as _;
+use serde_json::{Map, Value};
+
+/// A parsed token whose signature is not verified yet.
+#[derive(Debug)]
+pub(crate) struct Token<'a> {
+    header: Map<String, Value>,
+    pub claims: Map<String, Value>,
+    /// The algorithm named in the header.
+    pub algorithm: String,
+    /// The part of the token that the signature covers.
+    pub signed: &'a [u8],
+    pub signature: Vec<u8>,
+}
+
+impl<'a> Token<'a> {
+    /// Parses a token of any type. Kong: the messages are the same.
+    pub fn read(text: &'a str) -> Result<Token<'a>, &'static str> {
+        let mut parts = text.splitn(3, '.');
+        let header = object(parts.next())?;
+        let claims = object(parts.next())?;
+        let algorithm = header
+            .get("alg")
+            .and_then(Value::as_str)
+            .filter(|name| is_known(name));
+        let algorithm = algorithm.ok_or("invalid alg")?.to_owned();
+        let signature = parts.next().and_then(decoded);
+        let signature = signature.ok_or("invalid signature")?;
+        let signed_bytes = text.rfind('.').unwrap_or(text.len());
+        Ok(Token {
+            header,
+            claims,
+            algorithm,
+            signed: &text.as_bytes()[..signed_bytes],
+            signature,
+        })
+    }
+
+    /// Parses a token whose header names one of these types or none.
+    pub fn of_type(text: &'a str, types: &[&str]) -> Result<Token<'a>, &'static str> {
+        let token = Token::read(text)?;
+        let is_own = |kind: &str| types.iter().any(|own| kind.eq_ignore_ascii_case(own));
+        if token.header("typ").is_some_and(|kind| !is_own(kind)) {
+            return Err("invalid typ");
+        }
+        Ok(token)
+    }
+
+    /// A text in the header.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.header.get(name).and_then(Value::as_str)
+    }
+
+    /// A JSON object in the header.
+    pub fn header_object(&self, name: &str) -> Option<&Value> {
+        self.header.get(name).filter(|value| value.is_object())
+    }
+
+    /// Whether the signer demands that extensions of the format are understood.
+    pub fn has_extensions(&self) -> bool {
+        self.header.contains_key("crit")
+    }
+
+    /// The value that names the credential. Kong: a claim, or else a field of the header.
+    pub fn issuer(&self, claim: &str) -> Option<&Value> {
+        let named = self.claims.get(claim).or_else(|| self.header.get(claim));
+        named.filter(|value| !value.is_null())
+    }
+}
+
+fn object(part: Option<&str>) -> Result<Map<String, Value>, &'static str> {
+    let bytes = part.and_then(decoded);
+    let object = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    object.ok_or("invalid JSON")
+}
+
+/// Kong: either alphabet.
+fn decoded(part: &str) -> Option<Vec<u8>> {
+    BASE64_URL.decode(part).or_else(|_| BASE64.decode(part)).ok()
+}
+
+fn is_known(name: &str) -> bool {
+    super::key::ALGORITHMS.contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(header: &str, claims: &str, rest: &str) -> String {
+        format!(
+            "{}.{}{rest}",
+            BASE64_URL.encode(header),
+            BASE64_URL.encode(claims)
+        )
+    }
+
+    fn check(text: &str, complaint: &str) {
+        assert_eq!(Token::read(text).map(|_| ()).unwrap_err(), complaint, "{text}");
+    }
+
+    #[test]
+    fn invalid_tokens_are_refused_with_kongs_messages() {
+        check("", "invalid JSON");
+        check("x", "invalid JSON");
+        check("a.b.c", "invalid JSON");
+        check(&token("[]", "{}", ".x"), "invalid JSON");
+        check(&token("{}", "5", ".x"), "invalid JSON");
+        check(&token(r#"{"alg":"none"}"#, "{}", "."), "invalid alg");
+        check(&token(r#"{"alg":5}"#, "{}", "."), "invalid alg");
+        check(&token(r#"{"alg":"HS256"}"#, "{}", ""), "invalid signature");
+        check(&token(r#"{"alg":"HS256"}"#, "{}", ".!"), "invalid signature");
+        check(&token(r#"{"alg":"HS256"}"#, "{}", ".aa.bb"), "invalid signature");
+    }
+
+    #[test]
+    fn the_type_matters_only_if_types_are_given() {
+        let text = token(r#"{"typ":"at+jwt","alg":"HS256"}"#, "{}", ".aa");
+        assert!(Token::read(&text).is_ok());
+        assert!(Token::of_type(&text, &["JWT", "AT+JWT"]).is_ok());
+        assert_eq!(Token::of_type(&text, &["JWT"]).unwrap_err(), "invalid typ");
+    }
+
+    #[test]
+    fn both_alphabets_are_accepted() {
+        let text = token(r#"{"alg":"HS256"}"#, "{}", ".");
+        for signature in ["-_-_", "+/+/"] {
+            let text = format!("{text}{signature}");
+            let token = Token::read(&text).expect("a token");
+            assert_eq!(token.signature, [0xfb, 0xff, 0xbf]);
+        }
+    }
+
+    #[test]
+    fn the_issuer_is_a_claim_or_a_header_field() {
+        let text = token(
+            r#"{"typ":"jwt","alg":"HS256","kid":"k"}"#,
+            r#"{"iss":"i","x":null}"#,
+            ".aa",
+        );
+        let token = Token::read(&text).expect("a token");
+        assert_eq!(token.issuer("iss"), Some(&"i".into()));
+        assert_eq!(token.issuer("kid"), Some(&"k".into()));
+        assert_eq!(token.issuer("x"), None);
+        assert_eq!(text.as_bytes(), [token.signed, b".aa"].concat());
+    }
+}

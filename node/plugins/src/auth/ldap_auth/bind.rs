@@ -1,0 +1,226 @@
+//! Asks an LDAP server whether a password is right, by logging in with it (a simple bind, RFC 4511 §4.2).
+//! Idle connections are used again. A server that sends something else than short answers is an error.
+
+use crate::shared::server_connection::{ServerStream, ServerTls, connect, secure};
+use bytes::BytesMut;
+use ldap3_proto::{
+    LdapCodec,
+    proto::{LdapBindCred, LdapBindRequest, LdapExtendedRequest, LdapMsg, LdapOp, LdapResultCode},
+};
+use std::{
+    io,
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+use thiserror::Error;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio_util::codec::{Decoder as _, Encoder as _};
+use troop_runtime::TrustGeneration;
+
+/// An answer to a bind has a code and a short text.
+const ANSWER_MAX_BYTES: usize = 32 * 1024;
+
+/// Answers are nested a few levels deep.
+const DEPTH_MAX: usize = 16;
+
+/// Results are cached, so few connections are needed at the same time.
+const IDLE_MAX: usize = 16;
+
+/// RFC 4511 §4.14.1
+const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
+
+#[derive(Debug, Error)]
+pub(super) enum LdapError {
+    #[error("the LDAP server cannot be used: {0}")]
+    Connection(#[from] io::Error),
+    #[error("the LDAP server does not answer within {0:?}")]
+    Timeout(Duration),
+    #[error("the LDAP server cannot answer now: {0:?}")]
+    Unavailable(LdapResultCode),
+}
+
+/// How connections are encrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Encryption {
+    None,
+    /// From the beginning.
+    Ldaps,
+    StartTls,
+}
+
+pub(super) struct Directory {
+    pub host: String,
+    pub port: u16,
+    pub encryption: Encryption,
+    pub verify: bool,
+    pub timeout: Duration,
+    pub keepalive: Duration,
+    pub idle: Mutex<Vec<Connection>>,
+}
+
+pub(super) struct Connection {
+    stream: Box<dyn ServerStream>,
+    codec: LdapCodec,
+    received: BytesMut,
+    last_id: i32,
+    used_at: Instant,
+    generation: TrustGeneration,
+}
+
+impl Directory {
+    /// Whether `password` is that of the user with this distinguished name. The caller limits the time.
+    pub async fn accepts(&self, dn: &str, password: &str) -> Result<bool, LdapError> {
+        // The server may have closed an idle connection.
+        if let Some(mut connection) = self.take_idle()
+            && let Ok(code) = connection.bind(dn, password).await
+        {
+            return self.finish(connection, code);
+        }
+        let mut connection = self.connect().await?;
+        let code = connection.bind(dn, password).await?;
+        self.finish(connection, code)
+    }
+
+    fn finish(&self, connection: Connection, code: LdapResultCode) -> Result<bool, LdapError> {
+        let is_valid = match code {
+            LdapResultCode::Success => true,
+            // The server has a problem or requires TLS. This says nothing about the password.
+            LdapResultCode::OperationsError
+            | LdapResultCode::ProtocolError
+            | LdapResultCode::StrongerAuthRequired
+            | LdapResultCode::ConfidentialityRequired
+            | LdapResultCode::TimeLimitExceeded
+            | LdapResultCode::AdminLimitExceeded
+            | LdapResultCode::Busy
+            | LdapResultCode::Unavailable
+            | LdapResultCode::Other => return Err(LdapError::Unavailable(code)),
+            _ => false,
+        };
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if idle.len() < IDLE_MAX {
+            idle.push(connection);
+        }
+        Ok(is_valid)
+    }
+
+    fn take_idle(&self) -> Option<Connection> {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|connection| {
+            connection.used_at.elapsed() < self.keepalive && connection.generation.is_current()
+        });
+        idle.pop()
+    }
+
+    async fn connect(&self) -> Result<Connection, LdapError> {
+        let tls = ServerTls {
+            name: self.host.clone(),
+            verify: self.verify,
+        };
+        let from_start = Some(&tls).filter(|_| self.encryption == Encryption::Ldaps);
+        let mut connection = Connection {
+            generation: TrustGeneration::current(),
+            stream: connect(&self.host, self.port, from_start).await?,
+            codec: LdapCodec::new(Some(ANSWER_MAX_BYTES), Some(DEPTH_MAX)),
+            received: BytesMut::new(),
+            last_id: 0,
+            used_at: Instant::now(),
+        };
+        if self.encryption == Encryption::StartTls {
+            connection = connection.start_tls(&tls).await?;
+        }
+        Ok(connection)
+    }
+}
+
+impl Connection {
+    async fn start_tls(mut self, tls: &ServerTls) -> io::Result<Self> {
+        let request = LdapOp::ExtendedRequest(LdapExtendedRequest {
+            name: START_TLS.to_owned(),
+            value: None,
+        });
+        match self.ask(request).await? {
+            LdapOp::ExtendedResponse(answer) if answer.res.code == LdapResultCode::Success => {}
+            _ => return Err(io::Error::other("the server refuses StartTLS")),
+        }
+        // Whoever can write into the connection could answer before the handshake.
+        if !self.received.is_empty() {
+            return Err(io::Error::other("the server sends data before the TLS handshake"));
+        }
+        self.stream = secure(self.stream, tls).await?;
+        Ok(self)
+    }
+
+    async fn bind(&mut self, dn: &str, password: &str) -> io::Result<LdapResultCode> {
+        let request = LdapOp::BindRequest(LdapBindRequest {
+            version: 3,
+            dn: dn.to_owned(),
+            cred: LdapBindCred::Simple(password.to_owned()),
+        });
+        match self.ask(request).await? {
+            LdapOp::BindResponse(answer) => Ok(answer.res.code),
+            _ => Err(io::Error::other("the server sends another answer than asked for")),
+        }
+    }
+
+    async fn ask(&mut self, op: LdapOp) -> io::Result<LdapOp> {
+        // Zero stands for messages that nobody asked for.
+        self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+        let mut request = BytesMut::new();
+        let message = LdapMsg {
+            msgid: self.last_id,
+            op,
+            ctrl: Vec::new(),
+        };
+        self.codec.encode(message, &mut request)?;
+        self.stream.write_all(&request).await?;
+        self.stream.flush().await?;
+        loop {
+            if let Some(answer) = self.codec.decode(&mut self.received)? {
+                if answer.msgid != self.last_id {
+                    return Err(io::Error::other(
+                        "the server sends an answer that nobody asked for",
+                    ));
+                }
+                self.used_at = Instant::now();
+                return Ok(answer.op);
+            }
+            if self.stream.read_buf(&mut self.received).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}
+
+/// A value for a distinguished name (RFC 4514 §2.4), so that a user name cannot name another part of the directory.
+pub(super) fn escape(value: &str) -> String {
+    let mut escaped = String::with_capacity(value.len());
+    for (at, char) in value.char_indices() {
+        let is_outer_space = char == ' ' && (at == 0 || at + 1 == value.len());
+        match char {
+            '\0' => escaped += "\\00",
+            '"' | '+' | ',' | ';' | '<' | '=' | '>' | '\\' => escaped.extend(['\\', char]),
+            '#' if at == 0 => escaped += "\\#",
+            ' ' if is_outer_space => escaped += "\\ ",
+            _ => escaped.push(char),
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_name_stays_one_value() {
+        for (name, expected) in [
+            ("anna", "anna"),
+            ("anna,ou=admins", "anna\\,ou\\=admins"),
+            (" a b ", "\\ a b\\ "),
+            ("#1#", "\\#1#"),
+            ("a\\+\0é", "a\\\\\\+\\00é"),
+        ] {
+            assert_eq!(escape(name), expected);
+        }
+    }
+}

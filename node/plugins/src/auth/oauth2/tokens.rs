@@ -1,0 +1,137 @@
+//! Tokens in the replicated store: making new ones, and checking those of requests.
+
+use super::{reply::Members, settings::Settings};
+use crate::shared::clock::now_s;
+use rand::{Rng as _, distr::Alphanumeric};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Credential, PluginError, RecordError, Records};
+use troop_schema::Record;
+use uuid::Uuid;
+
+pub(super) const TOKENS: &str = "oauth2_tokens";
+
+/// Kong: 32 letters and digits.
+const TOKEN_LEN: usize = 32;
+
+/// Who gets a token, and for what.
+pub(super) struct TokenRequest {
+    pub application: Uuid,
+    /// The service for which it is valid; `None` for all.
+    pub service: Option<Uuid>,
+    pub user: Option<String>,
+    pub scope: Option<String>,
+    pub has_refresh_token: bool,
+    /// The token whose refresh token was sent, if it stays valid.
+    pub renewed: Option<Record>,
+}
+
+pub(super) struct TokenStore {
+    pub records: Arc<dyn Records>,
+}
+
+fn random_token() -> String {
+    let letters = rand::rng().sample_iter(Alphanumeric).take(TOKEN_LEN);
+    letters.map(char::from).collect()
+}
+
+pub(super) fn failed(error: RecordError) -> PluginError {
+    PluginError::caused_by("the store of tokens failed", error)
+}
+
+/// The id in a reference to another record.
+pub(super) fn reference(record: &Record, field: &str) -> Option<Uuid> {
+    record.get(field)?.get("id")?.as_str()?.parse().ok()
+}
+
+pub(super) fn id(record: &Record) -> Uuid {
+    let id = record.get("id").and_then(Value::as_str);
+    id.and_then(|id| id.parse().ok()).unwrap_or_default()
+}
+
+pub(super) fn text<'a>(record: &'a Record, field: &str) -> Option<&'a str> {
+    record.get(field)?.as_str()
+}
+
+impl TokenStore {
+    /// The service for which new codes and tokens are valid; `None` for all.
+    pub fn service(settings: &Settings, service: Option<Uuid>) -> Option<Uuid> {
+        service.filter(|_| !settings.is_global)
+    }
+
+    /// Makes a token, and returns what the application gets.
+    pub async fn issue(&self, settings: &Settings, request: TokenRequest) -> Result<Members, PluginError> {
+        let expires_in_s = settings.expires_in_s;
+        let record = match &request.renewed {
+            Some(renewed) => {
+                let changes = json!({
+                    "access_token": random_token(), "expires_in": expires_in_s, "created_at": now_s(),
+                    "scope": request.scope,
+                });
+                let changes = changes.as_object().cloned().unwrap_or_default();
+                let updated = self
+                    .records
+                    .update(TOKENS, id(renewed), changes)
+                    .await
+                    .map_err(failed)?;
+                updated.ok_or_else(|| PluginError::new("a token was deleted while it was renewed"))?
+            }
+            None => {
+                let record = new_record(settings, &request);
+                self.records.insert(TOKENS, record).await.map_err(failed)?
+            }
+        };
+        let mut members = Members::new();
+        members.insert(
+            "access_token".into(),
+            record.get("access_token").cloned().unwrap_or_default(),
+        );
+        members.insert("token_type".into(), "bearer".into());
+        if expires_in_s > 0 {
+            members.insert("expires_in".into(), expires_in_s.into());
+        }
+        if let Some(refresh_token) = record.get("refresh_token").filter(|token| !token.is_null()) {
+            members.insert("refresh_token".into(), refresh_token.clone());
+        }
+        Ok(members)
+    }
+}
+
+fn new_record(settings: &Settings, request: &TokenRequest) -> Record {
+    let expires_in_s = settings.expires_in_s;
+    let has_refresh_token = request.has_refresh_token && expires_in_s > 0;
+    // The record lives as long as one of its tokens.
+    let life_s = match (expires_in_s, has_refresh_token, settings.refresh_ttl_s) {
+        (0, _, _) | (_, true, 0) => None,
+        (expires_in_s, true, refresh_ttl_s) => Some(refresh_ttl_s.max(expires_in_s)),
+        (expires_in_s, false, _) => Some(expires_in_s),
+    };
+    let reference = |id: Option<Uuid>| id.map_or(Value::Null, |id| json!({ "id": id }));
+    let record = json!({
+        "service": reference(request.service),
+        "credential": { "id": request.application },
+        "authenticated_userid": request.user,
+        "scope": request.scope,
+        "expires_in": expires_in_s,
+        "access_token": random_token(),
+        "refresh_token": has_refresh_token.then(random_token),
+        "ttl": life_s,
+    });
+    record.as_object().cloned().unwrap_or_default()
+}
+
+/// Whether a code or a token may be used for this service.
+pub(super) fn fits_service(settings: &Settings, record: &Record, service: Option<Uuid>) -> bool {
+    match reference(record, "service") {
+        Some(own) => Some(own) == service,
+        None => settings.is_global || service.is_none(),
+    }
+}
+
+/// Whether an access token is valid now.
+pub(super) fn is_valid(settings: &Settings, token: &Credential, service: Option<Uuid>) -> bool {
+    let number = |field: &str| token.record().get(field).and_then(Value::as_u64).unwrap_or(0);
+    let expires_in_s = number("expires_in");
+    let is_fresh = expires_in_s == 0 || now_s().saturating_sub(number("created_at")) <= expires_in_s;
+    is_fresh && fits_service(settings, token.record(), service)
+}

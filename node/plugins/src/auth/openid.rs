@@ -1,0 +1,40 @@
+//! OpenID Connect, as several plugins need it: `openid-connect`, `oidc`, `oidcify` and `jwt-keycloak` differ in their
+//! fields, defaults and some responses, and have this engine in common.
+//!
+//! A provider is asked in background tasks, so that one call serves all requests that wait for it.
+
+mod bound_tokens;
+mod browser_login;
+mod browser_session;
+pub(crate) mod claims;
+pub(crate) mod client;
+pub(crate) mod client_authentication;
+pub(crate) mod cluster_storage;
+pub(crate) mod config;
+pub(crate) mod cookie_keys;
+pub(crate) mod cookies;
+mod dpop;
+pub(crate) mod engine;
+pub(crate) mod handler;
+pub(crate) mod keys;
+pub(crate) mod login;
+pub(crate) mod logout;
+pub(crate) mod options;
+pub(crate) mod own_keys;
+pub(crate) mod possession;
+pub(crate) mod presented;
+pub(crate) mod provider;
+pub(crate) mod providers;
+pub(crate) mod refusal;
+mod renewal;
+pub(crate) mod request_facts;
+pub(crate) mod session;
+pub(crate) mod session_storage;
+pub(crate) mod signature;
+pub(crate) mod signing_keys;
+pub(crate) mod subject;
+#[cfg(test)]
+pub(crate) mod test_client_key;
+#[cfg(test)]
+pub(crate) mod test_provider;
+pub(crate) mod token_issuer;

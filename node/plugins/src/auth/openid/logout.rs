@@ -1,0 +1,119 @@
+//! Which requests are logouts, and where the browser goes afterwards.
+
+use super::client_authentication::random_text;
+use crate::shared::query::{self, written};
+use troop_schema::typedef;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogoutOptions {
+    pub path: Option<LogoutPath>,
+    pub query_argument: Option<String>,
+    pub form_argument: Option<String>,
+    pub methods: Vec<String>,
+    /// Whether the tokens are made invalid at the provider.
+    pub revokes: bool,
+    /// Where the browser goes after the provider's logout.
+    pub redirect_uri: Option<String>,
+    /// Whether the browser goes there at once.
+    pub skips_provider: bool,
+    /// Whether the provider gets the ID token as a hint.
+    pub sends_hint: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LogoutPath {
+    Exact(String),
+    Suffix(String),
+}
+
+impl LogoutOptions {
+    /// Whether method, path or query say that this is a logout. `crosses_sites` is whether another site sent the
+    /// request: it must not log users out.
+    pub fn is_asked_by(&self, method: &str, path: &str, query: &str, crosses_sites: bool) -> bool {
+        if crosses_sites || !self.methods.iter().any(|own| own == method) {
+            return false;
+        }
+        let path = typedef::normalize(path);
+        let by_path = match &self.path {
+            Some(LogoutPath::Exact(own)) => path == own.as_bytes(),
+            Some(LogoutPath::Suffix(own)) => path.ends_with(own.as_bytes()),
+            None => false,
+        };
+        let has_argument = |name: &String| query::arguments(query).any(|argument| argument.name == *name);
+        by_path || self.query_argument.as_ref().is_some_and(has_argument)
+    }
+
+    /// Where the browser goes: to the provider if it has a logout page.
+    pub fn location(
+        &self,
+        endpoint: Option<&str>,
+        client_id: &str,
+        id_token: Option<&str>,
+    ) -> Option<String> {
+        let Some(endpoint) = endpoint.filter(|_| !self.skips_provider) else {
+            let hint = id_token.filter(|_| self.sends_hint && self.skips_provider);
+            let url = self.redirect_uri.as_deref()?;
+            return Some(match hint {
+                Some(token) => with_query(url, &[("id_token_hint", token)]),
+                None => url.to_owned(),
+            });
+        };
+        let state = random_text();
+        let mut query = vec![("client_id", client_id)];
+        query.extend(
+            id_token
+                .filter(|_| self.sends_hint)
+                .map(|token| ("id_token_hint", token)),
+        );
+        if let Some(url) = &self.redirect_uri {
+            query.extend([("post_logout_redirect_uri", url.as_str()), ("state", &state)]);
+        }
+        Some(with_query(endpoint, &query))
+    }
+}
+
+fn with_query(url: &str, query: &[(&str, &str)]) -> String {
+    let separator = if url.contains('?') { '&' } else { '?' };
+    format!("{url}{separator}{}", written(query))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_logout_is_recognized_by_path_or_argument_with_its_method() {
+        let options = LogoutOptions {
+            path: Some(LogoutPath::Suffix("/logout".to_owned())),
+            query_argument: Some("bye".to_owned()),
+            methods: vec!["POST".to_owned()],
+            ..LogoutOptions::default()
+        };
+        let check =
+            |method, path, query, crosses_sites| options.is_asked_by(method, path, query, crosses_sites);
+        assert!(check("POST", "/a/logout", "", false));
+        assert!(check("POST", "/a/b/../%6cogout", "", false));
+        assert!(check("POST", "/a", "bye=1", false));
+        assert!(!check("GET", "/a/logout", "", false));
+        assert!(!check("POST", "/a/logout", "", true));
+        assert!(!check("POST", "/a", "x=bye", false));
+    }
+
+    #[test]
+    fn the_provider_gets_the_client_and_the_page_for_afterwards() {
+        let options = LogoutOptions {
+            redirect_uri: Some("https://a.test/".to_owned()),
+            sends_hint: true,
+            ..LogoutOptions::default()
+        };
+        let url = options
+            .location(Some("https://idp.test/end"), "shop", Some("id"))
+            .expect("a URL");
+        let start = "https://idp.test/end?client_id=shop&id_token_hint=id&post_logout_redirect_uri=https%3A%2F%2Fa.test%2F&state=";
+        assert!(url.starts_with(start), "{url}");
+        assert_eq!(
+            options.location(None, "shop", None).as_deref(),
+            Some("https://a.test/")
+        );
+    }
+}

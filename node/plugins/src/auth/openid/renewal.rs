@@ -1,0 +1,170 @@
+//! New tokens for sessions. A refresh token is often valid once, and a provider that sees one twice may end the
+//! session. So the requests of a node share one call, and the nodes of a cluster agree on who makes it.
+
+use super::{
+    client::{ProviderCalls, Tokens},
+    cluster_storage::ClusterStorage,
+    engine::{Engine, failed, payload, refusal},
+    refusal::Refusal,
+    session::{Session, TokenExpiry},
+    signature::TokenError,
+};
+use crate::shared::clock::now_s;
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Renewed tokens are remembered for requests that a browser sent before it had the new cookie.
+const RENEWED_S: u64 = 60;
+/// The cluster agrees within milliseconds. Without a quorum, a node renews tokens by itself after this time.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Then it does not ask the others again for this time.
+const ALONE_S: u64 = 10;
+/// How often a node looks for the tokens that another one renews.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// A node that cannot use the tokens of another one asks the cluster again after this time.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// A node that renews tokens has the time of a call to the provider, and this much for the rest.
+const LEASE_MARGIN: Duration = Duration::from_secs(5);
+
+impl Engine {
+    /// `None` if the provider ends the session.
+    pub async fn renewed_tokens(self: &Arc<Self>, session: &Session) -> Result<Option<Tokens>, Refusal> {
+        let refresh = session
+            .tokens
+            .refresh
+            .clone()
+            .filter(|_| self.options.session.expiry == TokenExpiry::Renews);
+        let Some(refresh) = refresh else { return Ok(None) };
+        let key = self.renewed.hash("refresh", &[&refresh]);
+        if let Some(found) = self.renewed.get(key) {
+            return Ok(Some(found.value.clone()));
+        }
+        let (engine, session) = (Arc::clone(self), session.clone());
+        let call = self.renewals.join("renew tokens", key, || {
+            Some(async move {
+                // Another request may have finished in the meantime.
+                if let Some(found) = engine.renewed.get(key) {
+                    return Ok(found.value.clone());
+                }
+                let tokens = engine.renew_once(&session, &refresh).await?;
+                engine.renewed.put(key, tokens.clone(), now_s() + RENEWED_S);
+                Ok(tokens)
+            })
+        });
+        let result = match call {
+            Some(call) => call.result().await,
+            None => None,
+        };
+        match result.unwrap_or_else(|| Err(failed("this node stops"))) {
+            Ok(tokens) => Ok(Some(tokens)),
+            Err(Refusal::Invalid(_)) => Ok(None),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// Renews the tokens, or gets those that another node has renewed.
+    async fn renew_once(self: &Arc<Self>, session: &Session, refresh: &str) -> Result<Tokens, Refusal> {
+        let agreement = self
+            .agreement
+            .clone()
+            .filter(|_| now_s() >= self.alone_until_s.load(Relaxed));
+        let Some(storage) = agreement else {
+            return self.renew(session, refresh).await;
+        };
+        let hash = digest(&SHA256, format!("refresh\0{refresh}").as_bytes());
+        let key = URL_SAFE_NO_PAD.encode(hash);
+        let (provider, _) = self.provider().await?;
+        let lease = provider.http().timeout() + LEASE_MARGIN;
+        let deadline = Instant::now() + lease;
+        while Instant::now() < deadline {
+            let leased = timeout(AGREEMENT_TIMEOUT, storage.create(&key, "", lease.as_secs())).await;
+            if !matches!(leased, Ok(Ok(false))) {
+                if !matches!(leased, Ok(Ok(true))) {
+                    tracing::warn!(
+                        "the cluster does not agree on who renews tokens; this node does it alone"
+                    );
+                    self.alone_until_s.store(now_s() + ALONE_S, Relaxed);
+                }
+                let result = self.renew(session, refresh).await;
+                self.tell_later(storage, key, &result);
+                return result;
+            }
+            if let Some(tokens) = self.tokens_of_other(&storage, &key, deadline).await {
+                return Ok(tokens);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Err(failed("another node does not finish to renew the tokens"))
+    }
+
+    /// Waits for the tokens that another node renews. `None` if it could not, or takes too long.
+    async fn tokens_of_other(
+        &self,
+        storage: &ClusterStorage,
+        key: &str,
+        deadline: Instant,
+    ) -> Option<Tokens> {
+        while Instant::now() < deadline {
+            let value = timeout(AGREEMENT_TIMEOUT, storage.get(key)).await.ok()?.ok()??;
+            if !value.is_empty() {
+                let data = self.cookie_keys.open(&self.purpose("renewed"), &value)?;
+                return serde_json::from_slice(&data).ok();
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        None
+    }
+
+    /// The request does not wait for it: its browser has the new tokens.
+    fn tell_later(&self, storage: ClusterStorage, key: String, result: &Result<Tokens, Refusal>) {
+        let sealed = result.as_ref().ok().and_then(|tokens| {
+            let data = serde_json::to_vec(tokens).ok()?;
+            self.cookie_keys.seal(&self.purpose("renewed"), &data).ok()
+        });
+        let work = async move {
+            let told = match sealed {
+                Some(value) => storage.put(&key, &value, RENEWED_S).await,
+                // Another node may try it.
+                None => storage.remove(&key).await,
+            };
+            if let Err(error) = told {
+                tracing::warn!(%error, "other nodes do not know of renewed tokens");
+            }
+        };
+        self.tasks.spawn("share renewed tokens", Box::pin(work));
+    }
+
+    async fn renew(&self, session: &Session, refresh: &str) -> Result<Tokens, Refusal> {
+        let (provider, facts) = self.provider().await?;
+        let client = self.options.clients.get(session.client);
+        let calls = ProviderCalls {
+            provider: &provider,
+            facts: &facts,
+            client: client.ok_or_else(|| Refusal::Invalid("the client was removed".to_owned()))?,
+        };
+        let grant = vec![("grant_type", "refresh_token"), ("refresh_token", refresh)];
+        let mut tokens = calls.tokens(grant).await.map_err(refusal)?;
+        let claims = match self.claims(&calls, &mut tokens, None).await {
+            // The old refresh token is used up. A new ID token is optional, so the session goes on with the old one.
+            Err(Refusal::Invalid(reason)) if reason == TokenError::UnknownKey.to_string() => {
+                tokens.id = None;
+                self.claims(&calls, &mut tokens, None).await?
+            }
+            claims => claims?,
+        };
+        let old = session.tokens.id.as_deref().and_then(payload).unwrap_or_default();
+        if !claims.id.is_empty() && claims.id.get("sub") != old.get("sub") {
+            return Err(Refusal::Invalid(
+                "the new ID token is for another user".to_owned(),
+            ));
+        }
+        tokens.refresh = tokens.refresh.or_else(|| Some(refresh.to_owned()));
+        tokens.id = tokens.id.or_else(|| session.tokens.id.clone());
+        Ok(tokens)
+    }
+}

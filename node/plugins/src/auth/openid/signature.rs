@@ -1,0 +1,248 @@
+//! Verifies tokens: signature, issuer and times.
+//! The allowed algorithms come from the configuration, never from the token, and a shared secret is never a public
+//! key: the two have different algorithms.
+
+use super::{
+    keys::PUBLIC_KEY_ALGORITHMS,
+    provider::{Facts, Provider},
+};
+use crate::{
+    auth::jwt::{key::Key, token::Token},
+    shared::clock::now_s,
+};
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value};
+use std::sync::Arc;
+use thiserror::Error;
+
+/// Types of tokens that clients present and that providers return after a login. Others, such as logout tokens, have
+/// types of their own.
+const TYPES: [&str; 3] = ["JWT", "at+jwt", "application/at+jwt"];
+
+/// Clocks are rarely further apart, and clients use new tokens at once.
+const AHEAD_S: u64 = 10;
+
+#[derive(Clone, Debug)]
+pub(crate) struct TokenRules {
+    /// Allowed algorithms with public keys.
+    pub algorithms: Vec<String>,
+    /// Whether tokens may be signed with the secret of the client.
+    pub allows_secrets: bool,
+    pub verifies_signature: bool,
+    pub times: TimeRules,
+    /// Difference of clocks.
+    pub leeway_s: u64,
+    /// The longest time that a token may still be valid.
+    pub lifetime_max_s: Option<u64>,
+    /// Whether the provider has just returned the token.
+    pub is_returned: bool,
+}
+
+impl Default for TokenRules {
+    fn default() -> Self {
+        TokenRules {
+            algorithms: PUBLIC_KEY_ALGORITHMS.map(str::to_owned).to_vec(),
+            allows_secrets: false,
+            verifies_signature: true,
+            times: TimeRules::default(),
+            leeway_s: 0,
+            lifetime_max_s: None,
+            is_returned: false,
+        }
+    }
+}
+
+/// Which of the times in a token are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TimeRules {
+    /// When it ends.
+    pub exp: TimeRule,
+    /// When it begins.
+    pub nbf: TimeRule,
+    /// When it was made.
+    pub iat: TimeRule,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimeRule {
+    Required,
+    /// It may be missing.
+    Checked,
+    Ignored,
+}
+
+impl TimeRules {
+    pub const NONE: TimeRules = TimeRules {
+        exp: TimeRule::Ignored,
+        nbf: TimeRule::Ignored,
+        iat: TimeRule::Ignored,
+    };
+}
+
+impl Default for TimeRules {
+    fn default() -> Self {
+        TimeRules {
+            exp: TimeRule::Required,
+            nbf: TimeRule::Checked,
+            iat: TimeRule::Checked,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(crate) enum TokenError {
+    #[error("malformed token")]
+    Malformed,
+    #[error("signature algorithm is not allowed")]
+    Algorithm,
+    #[error("unknown key")]
+    UnknownKey,
+    #[error("invalid signature")]
+    Signature,
+    #[error("invalid claim {0}")]
+    Claim(&'static str),
+    #[error("token expired")]
+    Expired,
+}
+
+pub(crate) type ClaimMap = Map<String, Value>;
+
+impl TokenRules {
+    /// The rules for tokens that the provider itself has returned. The configured algorithms are only for tokens
+    /// that clients send.
+    pub fn of_returned(&self) -> Self {
+        TokenRules {
+            algorithms: TokenRules::default().algorithms,
+            is_returned: true,
+            ..self.clone()
+        }
+    }
+
+    /// The claims of a token of this provider. An unknown key makes the provider be asked for its keys again.
+    pub async fn verify(
+        &self,
+        text: &str,
+        provider: &Arc<Provider>,
+        facts: &Arc<Facts>,
+        secrets: &[&str],
+    ) -> Result<ClaimMap, TokenError> {
+        let token = Token::of_type(text, &TYPES).map_err(|_| TokenError::Malformed)?;
+        let issuer = token.claims.get("iss").and_then(Value::as_str);
+        if !issuer.is_some_and(|issuer| provider.issues(facts, issuer)) {
+            return Err(TokenError::Claim("iss"));
+        }
+        match self.check_signature(&token, facts, secrets) {
+            Err(TokenError::UnknownKey) => {
+                let newer = provider.newer(facts, self.is_returned).await;
+                let newer = newer.ok_or(TokenError::UnknownKey)?;
+                self.check_signature(&token, &newer, secrets)?;
+            }
+            result => result?,
+        }
+        self.check_times(&token.claims, now_s())?;
+        Ok(token.claims)
+    }
+
+    fn check_signature(&self, token: &Token<'_>, facts: &Facts, secrets: &[&str]) -> Result<(), TokenError> {
+        if !self.verifies_signature {
+            return Ok(());
+        }
+        if token.has_extensions() {
+            return Err(TokenError::Malformed);
+        }
+        let algorithm = token.algorithm.as_str();
+        let verifies = |key: &Key| key.verifies(token.signed, &token.signature);
+        if let Some(hash) = shared_secret(algorithm) {
+            if !self.allows_secrets {
+                return Err(TokenError::Algorithm);
+            }
+            let keys = secrets.iter().filter(|secret| !secret.trim().is_empty());
+            let mut keys = keys.map(|secret| Key::Shared(hmac::Key::new(hash, secret.as_bytes())));
+            return if keys.any(|key| verifies(&key)) {
+                Ok(())
+            } else {
+                Err(TokenError::Signature)
+            };
+        }
+        if !self.algorithms.iter().any(|own| own == algorithm) {
+            return Err(TokenError::Algorithm);
+        }
+        let mut candidates = facts.keys.candidates(token.header("kid"), algorithm).peekable();
+        if candidates.peek().is_none() {
+            return Err(TokenError::UnknownKey);
+        }
+        if candidates.any(verifies) {
+            return Ok(());
+        }
+        // Without a key id, only the signature tells that the key is new.
+        Err(match token.header("kid") {
+            Some(_) => TokenError::Signature,
+            None => TokenError::UnknownKey,
+        })
+    }
+
+    pub fn check_times(&self, claims: &ClaimMap, now_s: u64) -> Result<(), TokenError> {
+        let find = |claim: &'static str, rule: TimeRule| match rule {
+            TimeRule::Required => time(claims, claim).map(Some).ok_or(TokenError::Claim(claim)),
+            TimeRule::Checked => Ok(time(claims, claim)),
+            TimeRule::Ignored => Ok(None),
+        };
+        if let Some(ends) = find("exp", self.times.exp)? {
+            if ends.saturating_add(self.leeway_s) <= now_s {
+                return Err(TokenError::Expired);
+            }
+            let is_long = |max: u64| ends.saturating_sub(now_s) > max;
+            if self.lifetime_max_s.is_some_and(is_long) {
+                return Err(TokenError::Claim("exp"));
+            }
+        }
+        let latest = now_s.saturating_add(self.leeway_s.max(AHEAD_S));
+        for (claim, rule) in [("nbf", self.times.nbf), ("iat", self.times.iat)] {
+            if find(claim, rule)?.is_some_and(|time| time > latest) {
+                return Err(TokenError::Claim(claim));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn shared_secret(algorithm: &str) -> Option<hmac::Algorithm> {
+    match algorithm {
+        "HS256" => Some(hmac::HMAC_SHA256),
+        "HS384" => Some(hmac::HMAC_SHA384),
+        "HS512" => Some(hmac::HMAC_SHA512),
+        _ => None,
+    }
+}
+
+/// A claim in seconds since 1970.
+pub(crate) fn time(claims: &ClaimMap, claim: &str) -> Option<u64> {
+    let number = claims.get(claim)?.as_f64().filter(|number| *number >= 0.0)?;
+    Some(number as u64)
+}
+
+/// Whether these are the claims of an ID token, which tells a client who the user is and grants no access.
+pub(crate) fn is_id_token(claims: &ClaimMap) -> bool {
+    let kind = claims.get("typ").and_then(Value::as_str);
+    kind == Some("ID")
+        || ["at_hash", "c_hash", "s_hash"]
+            .iter()
+            .any(|claim| claims.contains_key(*claim))
+}
+
+/// ID tokens are meant for the client that asked for them.
+pub(crate) fn check_recipient(claims: &ClaimMap, client_id: &str) -> Result<(), TokenError> {
+    let (is_named, is_only) = match claims.get("aud") {
+        Some(Value::String(one)) => (one == client_id, true),
+        Some(Value::Array(all)) => (all.iter().any(|one| one == client_id), all.len() == 1),
+        _ => (false, false),
+    };
+    let party = claims.get("azp").and_then(Value::as_str);
+    if !is_named {
+        return Err(TokenError::Claim("aud"));
+    }
+    if (party.is_none() && !is_only) || party.is_some_and(|party| party != client_id) {
+        return Err(TokenError::Claim("azp"));
+    }
+    Ok(())
+}

@@ -1,0 +1,303 @@
+//! A small identity provider over real sockets. Tests choose its keys and see what it was asked.
+
+use super::{keys::KeySet, test_client_key::merged};
+use crate::{
+    auth::jwt::{key::Key, token::Token},
+    shared::{
+        clock::now_s,
+        query::{self, written},
+    },
+    test_server::{Received, TestServer, response},
+};
+use aws_lc_rs::{
+    digest::{SHA256, digest},
+    hmac,
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
+};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use http::Response;
+use serde_json::{Value, json};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+pub(crate) struct TestProvider {
+    pub issuer: String,
+    state: Arc<Mutex<State>>,
+    _server: TestServer,
+}
+
+struct State {
+    /// The last one signs.
+    keys: Vec<ProviderKey>,
+    /// Path and form of each request.
+    calls: Vec<String>,
+    /// What the login page was asked for, by code.
+    codes: HashMap<String, HashMap<String, String>>,
+    refreshes: u32,
+    /// The status of all responses, which say nothing else.
+    failure: Option<u16>,
+    /// The public keys of clients.
+    client_keys: Vec<Value>,
+    /// Replaces members of the discovery document.
+    document: Value,
+    /// Claims of ID tokens that differ from the usual ones.
+    id_claims: Value,
+    /// Replaces members of the response to a grant.
+    tokens: Value,
+    lifetime_s: u64,
+}
+
+struct ProviderKey {
+    id: String,
+    pair: EcdsaKeyPair,
+    is_published: bool,
+}
+
+impl ProviderKey {
+    fn new(id: &str, is_published: bool) -> Self {
+        ProviderKey {
+            id: id.to_owned(),
+            pair: EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key"),
+            is_published,
+        }
+    }
+
+    fn jwk(&self) -> Value {
+        let point = self.pair.public_key().as_ref();
+        json!({
+            "kty": "EC", "crv": "P-256", "use": "sig", "kid": self.id,
+            "x": URL_SAFE_NO_PAD.encode(&point[1..33]), "y": URL_SAFE_NO_PAD.encode(&point[33..]),
+        })
+    }
+
+    fn sign(&self, header: &Value, claims: &Value) -> String {
+        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        let signed = format!("{}.{}", part(header), part(claims));
+        let signature = self
+            .pair
+            .sign(&SystemRandom::new(), signed.as_bytes())
+            .expect("a signature");
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+impl TestProvider {
+    pub async fn start() -> Self {
+        let state = Arc::new(Mutex::new(State {
+            keys: vec![ProviderKey::new("first", true)],
+            calls: Vec::new(),
+            codes: HashMap::new(),
+            refreshes: 0,
+            failure: None,
+            client_keys: Vec::new(),
+            document: json!({}),
+            id_claims: json!({}),
+            tokens: json!({}),
+            lifetime_s: 300,
+        }));
+        let own = Arc::clone(&state);
+        let server = TestServer::start(move |request| own.lock().expect("a state").respond(request)).await;
+        TestProvider {
+            issuer: format!("http://{}", server.address),
+            state,
+            _server: server,
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("a state")
+    }
+
+    /// An access token with these changes; null removes a claim.
+    pub fn token(&self, changes: Value) -> String {
+        self.signed(json!({}), changes)
+    }
+
+    pub fn signed(&self, header: Value, changes: Value) -> String {
+        self.state().token(&self.issuer, &header, &changes)
+    }
+
+    /// Signs with a new key from now on.
+    pub fn rotate(&self, id: &str, is_published: bool) {
+        self.state().keys.push(ProviderKey::new(id, is_published));
+    }
+
+    pub fn go_down(&self) {
+        self.fail_with(Some(503));
+    }
+
+    /// Responds with this status to everything, as a firewall or a proxy in front of the provider.
+    pub fn fail_with(&self, status: Option<u16>) {
+        self.state().failure = status;
+    }
+
+    /// Accepts what this key of a client has signed.
+    pub fn register_key(&self, jwk: Value) {
+        self.state().client_keys.push(jwk);
+    }
+
+    pub fn change_document(&self, changes: Value) {
+        self.state().document = changes;
+    }
+
+    pub fn change_id_token(&self, changes: Value) {
+        self.state().id_claims = changes;
+    }
+
+    pub fn change_tokens(&self, changes: Value) {
+        self.state().tokens = changes;
+    }
+
+    /// Says that access tokens are valid for this time.
+    pub fn set_lifetime(&self, lifetime_s: u64) {
+        self.state().lifetime_s = lifetime_s;
+    }
+
+    /// Requests so far whose path begins like this.
+    pub fn calls(&self, path: &str) -> Vec<String> {
+        let state = self.state();
+        state
+            .calls
+            .iter()
+            .filter(|call| call.starts_with(path))
+            .cloned()
+            .collect()
+    }
+
+    /// Logs a user in at the URL of the login page, and returns the query with which the browser comes back.
+    pub fn log_in(&self, url: &str) -> String {
+        let (page, asked) = url.split_once('?').expect("a query");
+        assert_eq!(page, format!("{}/auth", self.issuer));
+        let asked: HashMap<_, _> = query::arguments(asked)
+            .map(|argument| (argument.name, argument.value.expect("a value")))
+            .collect();
+        assert_eq!(asked["code_challenge_method"], "S256");
+        let mut state = self.state();
+        let code = format!("code-{}", state.codes.len());
+        let returned = written(&[("code", &code), ("state", &asked["state"]), ("iss", &self.issuer)]);
+        state.codes.insert(code, asked);
+        returned
+    }
+}
+
+impl State {
+    fn token(&self, issuer: &str, header: &Value, changes: &Value) -> String {
+        let key = self.keys.last().expect("a key");
+        let header = merged(json!({"alg": "ES256", "typ": "at+jwt", "kid": key.id}), header);
+        let now_s = now_s();
+        let claims = json!({
+            "iss": issuer, "sub": "ann", "aud": "api", "scope": "read", "iat": now_s, "exp": now_s + 300,
+        });
+        key.sign(&header, &merged(claims, changes))
+    }
+
+    fn respond(&mut self, request: &Received) -> Response<Bytes> {
+        let form = String::from_utf8_lossy(&request.body).into_owned();
+        self.calls.push(format!("{} {form}", request.target));
+        if let Some(status) = self.failure {
+            return response(status, "<html>go away</html>");
+        }
+        let issuer = format!("http://{}", request.header("host").expect("a host"));
+        let form: HashMap<_, _> = query::arguments(&form)
+            .map(|argument| (argument.name, argument.value.unwrap_or_default()))
+            .collect();
+        let path = request.target.split('?').next().unwrap_or_default();
+        let accepted = request.header("accept").unwrap_or_default();
+        let (status, document) = match path {
+            "/.well-known/openid-configuration" => (200, merged(document(&issuer), &self.document)),
+            // As Kubernetes.
+            "/jwks" if !accepted.contains("application/jwk-set+json") => (406, json!({})),
+            "/jwks" => {
+                let keys = self
+                    .keys
+                    .iter()
+                    .filter(|key| key.is_published)
+                    .map(ProviderKey::jwk);
+                (200, json!({ "keys": keys.collect::<Vec<_>>() }))
+            }
+            "/token" => self.grant(&issuer, request, &form),
+            "/introspect" if form["token"] == "opaque" => (
+                200,
+                json!({"active": true, "sub": "ann", "scope": "read", "exp": now_s() + 300}),
+            ),
+            "/introspect" => (200, json!({"active": false})),
+            "/me" => (200, json!({"sub": "ann", "email": "ann@a.test"})),
+            "/revoke" => (200, json!({})),
+            _ => (404, json!({})),
+        };
+        response(status, document.to_string())
+    }
+
+    fn knows_client(&self, issuer: &str, request: &Received, form: &HashMap<String, String>) -> bool {
+        let Some(assertion) = form.get("client_assertion") else {
+            let secret = request.header("authorization").unwrap_or_default();
+            // `shop:secret` and `machine:secret`
+            return ["Basic c2hvcDpzZWNyZXQ=", "Basic bWFjaGluZTpzZWNyZXQ="].contains(&secret);
+        };
+        let token = Token::read(assertion).expect("a token");
+        let is_for_us = token.claims["aud"] == format!("{issuer}/token")
+            && token.claims["sub"] == form["client_id"].as_str()
+            && token.claims["exp"].as_u64().expect("a time") > now_s();
+        let mut keys = KeySet::default();
+        keys.add(&json!({ "keys": self.client_keys })).expect("a JWK set");
+        let secret = Key::Shared(hmac::Key::new(hmac::HMAC_SHA256, b"secret"));
+        let secret = Some(&secret).filter(|_| token.algorithm == "HS256");
+        let mut keys = keys
+            .candidates(token.header("kid"), &token.algorithm)
+            .chain(secret);
+        is_for_us && keys.any(|key| key.verifies(token.signed, &token.signature))
+    }
+
+    fn grant(&mut self, issuer: &str, request: &Received, form: &HashMap<String, String>) -> (u16, Value) {
+        let refused = |error: &str| (400, json!({ "error": error }));
+        if !self.knows_client(issuer, request, form) {
+            return (401, json!({"error": "invalid_client"}));
+        }
+        let mut id_claims = json!({"aud": "shop", "scope": null, "email": "ann@a.test"});
+        match form["grant_type"].as_str() {
+            "password" if form["password"] != "right" => return refused("invalid_grant"),
+            "password" | "client_credentials" => {}
+            "authorization_code" => {
+                let Some(asked) = self.codes.remove(&form["code"]) else {
+                    return refused("invalid_grant");
+                };
+                let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, form["code_verifier"].as_bytes()));
+                if asked["code_challenge"] != challenge || asked["redirect_uri"] != form["redirect_uri"] {
+                    return refused("invalid_grant");
+                }
+                id_claims["nonce"] = asked["nonce"].clone().into();
+            }
+            // Each refresh token is valid once.
+            "refresh_token" if form["refresh_token"] == format!("refresh-{}", self.refreshes) => {
+                self.refreshes += 1;
+            }
+            _ => return refused("invalid_grant"),
+        }
+        let id_claims = merged(id_claims, &self.id_claims);
+        let mut document = json!({
+            "access_token": self.token(issuer, &json!({}), &json!({"jti": self.calls.len()})),
+            "id_token": self.token(issuer, &json!({"typ": "JWT"}), &id_claims),
+            "refresh_token": format!("refresh-{}", self.refreshes),
+            "expires_in": self.lifetime_s,
+        });
+        if form["grant_type"] == "client_credentials" {
+            // There is no user.
+            document["id_token"] = Value::Null;
+        }
+        (200, merged(document, &self.tokens))
+    }
+}
+
+fn document(issuer: &str) -> Value {
+    let url = |path: &str| format!("{issuer}/{path}");
+    json!({
+        "issuer": issuer, "jwks_uri": url("jwks"), "authorization_endpoint": url("auth"),
+        "token_endpoint": url("token"), "introspection_endpoint": url("introspect"), "userinfo_endpoint": url("me"),
+        "revocation_endpoint": url("revoke"), "end_session_endpoint": url("end"),
+        "authorization_response_iss_parameter_supported": true,
+    })
+}

@@ -1,0 +1,52 @@
+//! Connections to log collectors.
+//! Kong: the collector's certificate is not verified; the connection is encrypted but not authenticated.
+
+use super::batch_sender::SendError;
+use crate::shared::server_connection::{self, ServerStream, ServerTls};
+use futures_util::FutureExt;
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    task::{Poll, ready},
+    time::Duration,
+};
+use tokio::{io::ReadBuf, task::yield_now, time::timeout};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Destination {
+    pub host: String,
+    pub port: u16,
+    /// The SNI, if the connection uses TLS.
+    pub tls: Option<String>,
+}
+
+/// Connects within a time limit that includes the TLS handshake.
+pub(super) async fn connect(
+    destination: &Destination,
+    within: Duration,
+) -> Result<Box<dyn ServerStream>, SendError> {
+    let tls = destination.tls.clone();
+    let tls = tls.map(|name| ServerTls { name, verify: false });
+    let connecting = server_connection::connect(&destination.host, destination.port, tls.as_ref());
+    let connected = timeout(within, connecting).await;
+    Ok(connected.map_err(|_| SendError::Timeout)??)
+}
+
+/// Whether the collector has closed the connection. A write does not detect that: the operating system still
+/// accepts data that will never be read.
+pub(super) async fn is_closed(stream: &mut dyn ServerStream) -> bool {
+    // Lets the async runtime update the state of its sockets.
+    yield_now().await;
+    let ended = poll_fn(|cx| {
+        let mut bytes = [0; 256];
+        loop {
+            let mut buffer = ReadBuf::new(&mut bytes);
+            let read = ready!(Pin::new(&mut *stream).poll_read(cx, &mut buffer));
+            // Data from the collector is ignored.
+            if read.is_err() || buffer.filled().is_empty() {
+                return Poll::Ready(());
+            }
+        }
+    });
+    ended.now_or_never().is_some()
+}

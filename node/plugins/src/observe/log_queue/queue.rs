@@ -1,0 +1,247 @@
+//! Options of the log queue: Kong's `queue` record.
+
+use crate::shared::config::{Config, wrong};
+use std::time::Duration;
+use troop_plugin_api::Misconfigured;
+use troop_schema::{Field, Record};
+use uuid::Uuid;
+
+/// Kong: the highest value of `max_batch_size` and `max_entries`.
+const ENTRIES_LIMIT: u32 = 1_000_000;
+
+/// Kong: the highest value of `max_coalescing_delay`.
+const COALESCING_DELAY_LIMIT_S: u32 = 3_600;
+
+/// Kong: the highest value of `initial_retry_delay` and `max_retry_delay`.
+const RETRY_DELAY_LIMIT_S: u32 = 1_000_000;
+
+pub(crate) fn queue_field() -> Field {
+    queue_field_with(1)
+}
+
+/// `batch_max` is the default of `max_batch_size`.
+pub(crate) fn queue_field_with(batch_max: u32) -> Field {
+    Field::record(vec![
+        (
+            "max_batch_size",
+            Field::integer()
+                .default(batch_max)
+                .between(1, ENTRIES_LIMIT)
+                .describe("Largest number of entries that are sent together."),
+        ),
+        (
+            "max_coalescing_delay",
+            Field::number()
+                .default(1)
+                .between(0, COALESCING_DELAY_LIMIT_S)
+                .describe("Longest time for which an entry waits for others, in s."),
+        ),
+        (
+            "max_entries",
+            Field::integer()
+                .default(10_000)
+                .between(1, ENTRIES_LIMIT)
+                .describe("Largest number of waiting entries; further ones are dropped."),
+        ),
+        (
+            "max_bytes",
+            Field::integer().describe("Largest size of all waiting entries, in bytes; null means 64 MiB."),
+        ),
+        (
+            "max_retry_time",
+            Field::number().default(60).describe(
+                "Time after which entries that cannot be sent are dropped, in s; -1 disables retries.",
+            ),
+        ),
+        (
+            "initial_retry_delay",
+            Field::number()
+                .default(0.01)
+                .between(0.001, RETRY_DELAY_LIMIT_S)
+                .describe("Delay before the first retry, in s; it doubles with each further one."),
+        ),
+        (
+            "max_retry_delay",
+            Field::number()
+                .default(60)
+                .between(0.001, RETRY_DELAY_LIMIT_S)
+                .describe("Longest delay between two retries, in s."),
+        ),
+        (
+            "concurrency_limit",
+            Field::integer()
+                .default(1)
+                .one_of([-1, 1])
+                .describe("Has no effect: one batch is sent at a time."),
+        ),
+    ])
+    .describe("Queue of entries that wait to be sent.")
+}
+
+/// Former names of the options. All but `retry_count` still work.
+pub(crate) fn old_queue_fields(plugin: &str) -> [(&'static str, Field); 3] {
+    let deprecated = |name: &str, new: &str| {
+        format!("{plugin}: config.{name} is deprecated, please use config.queue.{new} instead")
+    };
+    let retry_count = format!(
+        "{plugin}: config.retry_count no longer works, please use config.queue.max_retry_time instead"
+    );
+    [
+        (
+            "retry_count",
+            Field::integer()
+                .deprecated(&retry_count, 10)
+                .describe("Has no effect; replaced by `queue.max_retry_time`."),
+        ),
+        (
+            "queue_size",
+            Field::integer()
+                .deprecated(&deprecated("queue_size", "max_batch_size"), 1)
+                .describe("Former name of `queue.max_batch_size`. Takes precedence, unless it is 1."),
+        ),
+        (
+            "flush_timeout",
+            Field::number()
+                .deprecated(&deprecated("flush_timeout", "max_coalescing_delay"), 2)
+                .describe("Former name of `queue.max_coalescing_delay`. Takes precedence, unless it is 2."),
+        ),
+    ]
+}
+
+/// Former names of `max_batch_size`, with their defaults. `opentelemetry` has names of its own.
+const OLD_BATCH_SIZES: [(&str, f64); 2] = [("queue_size", 1.0), ("batch_span_count", 200.0)];
+
+/// Former names of `max_coalescing_delay`, with their defaults.
+const OLD_DELAYS: [(&str, f64); 2] = [("flush_timeout", 2.0), ("batch_flush_delay", 3.0)];
+
+/// Kong: a former name takes precedence, unless it has its default.
+fn old_value(config: &Record, names: &[(&str, f64)]) -> Option<f64> {
+    let value = |(name, default): &(&str, f64)| Config(config).number(name).filter(|own| own != default);
+    names.iter().find_map(value)
+}
+
+/// The largest number of entries in a batch. `config` is that of the plugin.
+pub(crate) fn batch_max(config: &Record) -> Result<usize, Misconfigured> {
+    // The old fields have no limits of their own, so those of the new ones apply.
+    if let Some(size) = old_value(config, &OLD_BATCH_SIZES) {
+        return Ok(size.clamp(1.0, f64::from(ENTRIES_LIMIT)) as usize);
+    }
+    queue_of(config)?.integer("max_batch_size")
+}
+
+fn queue_of(config: &Record) -> Result<Config<'_>, Misconfigured> {
+    let queue = config.get("queue").and_then(|queue| queue.as_object());
+    queue.map(Config).ok_or_else(|| wrong("queue", "missing"))
+}
+
+/// Used if `max_bytes` is not set: 64 MiB hold some thirty thousand records.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+#[derive(Clone, Debug)]
+pub(crate) struct QueueOptions {
+    /// Id of the plugin's record, for log messages.
+    pub instance: Uuid,
+    pub entries_max: usize,
+    pub bytes_max: usize,
+    pub batch_max: usize,
+    /// How long an incomplete batch waits for more records.
+    pub max_delay: Duration,
+    /// After this time a batch is dropped. `None` disables retries.
+    pub retry_time: Option<Duration>,
+    pub retry_delay_first: Duration,
+    pub retry_delay_max: Duration,
+}
+
+impl QueueOptions {
+    /// For plugins without a `queue` record. Kong: each record is sent separately, without retries.
+    pub fn single() -> Self {
+        QueueOptions {
+            instance: Uuid::nil(),
+            entries_max: 10_000,
+            bytes_max: BYTES_MAX,
+            batch_max: 1,
+            max_delay: Duration::ZERO,
+            retry_time: None,
+            retry_delay_first: Duration::from_millis(10),
+            retry_delay_max: Duration::from_secs(60),
+        }
+    }
+
+    /// Like [`QueueOptions::single`], but all waiting records are sent together, up to `batch_max`.
+    pub fn bundled(batch_max: usize) -> Self {
+        QueueOptions {
+            batch_max,
+            ..QueueOptions::single()
+        }
+    }
+
+    pub fn of(self, instance: Uuid) -> Self {
+        QueueOptions { instance, ..self }
+    }
+
+    pub fn configure(plugin: &Record) -> Result<Self, Misconfigured> {
+        let config = queue_of(plugin)?;
+        let seconds = |field: &str, default: f64| {
+            let seconds = config.number(field).unwrap_or(default);
+            Duration::try_from_secs_f64(seconds).map_err(|_| wrong("queue", "a time is out of range"))
+        };
+        let retry_time = match config.number("max_retry_time") {
+            Some(time) if time <= 0.0 => None,
+            _ => Some(seconds("max_retry_time", 60.0)?),
+        };
+        Ok(QueueOptions {
+            instance: Uuid::nil(),
+            entries_max: config.integer("max_entries")?,
+            bytes_max: match config.number("max_bytes") {
+                Some(_) => config.integer("max_bytes")?,
+                None => BYTES_MAX,
+            },
+            batch_max: batch_max(plugin)?,
+            max_delay: match old_value(plugin, &OLD_DELAYS) {
+                Some(delay_s) => {
+                    Duration::from_secs_f64(delay_s.clamp(0.0, f64::from(COALESCING_DELAY_LIMIT_S)))
+                }
+                None => seconds("max_coalescing_delay", 1.0)?,
+            },
+            retry_time,
+            retry_delay_first: seconds("initial_retry_delay", 0.01)?,
+            retry_delay_max: seconds("max_retry_delay", 60.0)?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[track_caller]
+    fn check(old: Value, batch_max: usize, delay_s: u64) {
+        let mut config =
+            json!({"queue": {"max_batch_size": 5, "max_coalescing_delay": 7, "max_entries": 10}});
+        let members = config.as_object_mut().expect("an object");
+        members.extend(old.as_object().cloned().expect("an object"));
+        let options = QueueOptions::configure(members).expect("options");
+        let found = (options.batch_max, options.max_delay);
+        assert_eq!(found, (batch_max, Duration::from_secs(delay_s)), "{old}");
+    }
+
+    #[test]
+    fn former_names_take_precedence_unless_they_have_their_default() {
+        check(json!({"queue_size": null, "flush_timeout": null}), 5, 7);
+        check(json!({"queue_size": 1, "flush_timeout": 2}), 5, 7);
+        check(json!({"queue_size": 20, "flush_timeout": 3}), 20, 3);
+        check(json!({"batch_span_count": 200, "batch_flush_delay": 3.0}), 5, 7);
+        check(json!({"batch_span_count": 1, "batch_flush_delay": 2}), 1, 2);
+    }
+
+    #[test]
+    fn former_names_have_the_limits_of_the_new_ones() {
+        check(json!({"queue_size": -1, "flush_timeout": -1}), 1, 0);
+        check(
+            json!({"queue_size": 9_000_000, "flush_timeout": 1e30}),
+            1_000_000,
+            3_600,
+        );
+    }
+}

@@ -1,0 +1,7 @@
+//! Plugins that protect services without asking who the client is.
+
+pub mod acme;
+pub mod bot_detection;
+pub mod cors;
+pub mod ip_restriction;
+pub mod standard_webhooks;

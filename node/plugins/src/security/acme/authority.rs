@@ -1,0 +1,299 @@
+//! Orders certificates from the authority.
+
+use super::{
+    instance::{Instance, KeyType},
+    known::Message,
+    storage::{PLUGIN, Storage, StoredCertificate, account_key, lock_key},
+};
+use crate::shared::{
+    base64_engines::BASE64_URL,
+    http_client::{HttpClient, Trust},
+};
+use base64::Engine as _;
+use bytes::Bytes;
+use http::Request;
+use http_body_util::{BodyExt as _, Full};
+use instant_acme::{
+    Account, AccountBuilder, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse,
+    ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
+    RetryPolicy,
+};
+use rcgen::{
+    CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
+};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use thiserror::Error;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use troop_plugin_api::{RecordError, Records};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_MAX_BYTES: usize = 1024 * 1024;
+/// The other nodes get the challenge through the log; the authority may ask any of them.
+const SPREAD_TIME: Duration = Duration::from_millis(500);
+/// The authority checks a name from several places, one after the other.
+const RETRIES: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(90));
+/// Making an account takes three calls.
+const ACCOUNT_TIME: Duration = Duration::from_secs(100);
+/// How often an order looks for the account that another one makes.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// RFC 8555, section 6.7
+const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
+
+#[derive(Debug, Error)]
+pub(super) enum OrderError {
+    #[error("the authority refused or failed: {0}")]
+    Authority(#[from] Error),
+    #[error(transparent)]
+    Records(#[from] RecordError),
+    #[error("the key cannot be made: {0}")]
+    Key(#[from] rcgen::Error),
+    #[error("not offered by the authority")]
+    NotOffered,
+    /// With the reason for each challenge.
+    #[error("the authority could not reach the nodes under this name: {0}")]
+    Unproven(String),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+struct Http(Arc<HttpClient>);
+
+impl instant_acme::HttpClient for Http {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+        let http = Arc::clone(&self.0);
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let url = head.uri.clone();
+            let body = body
+                .collect()
+                .await
+                .map_err(|error| Error::Other(error.into()))?
+                .to_bytes();
+            let response = http.send(Request::from_parts(head, body)).await;
+            let response = response.map_err(|error| Error::Other(Box::new(error)))?;
+            let status = response.status();
+            // The authority says in JSON what is wrong. A proxy in front of it, or another server, does not.
+            if (status.is_client_error() || status.is_server_error())
+                && serde_json::from_slice::<IgnoredAny>(response.body()).is_err()
+            {
+                return Err(Error::Other(format!("{url}: status {}", status.as_u16()).into()));
+            }
+            Ok(BytesResponse::from(response.map(Full::new)))
+        })
+    }
+}
+
+/// A certificate for a name. It takes up to some minutes.
+pub(super) async fn order(
+    instance: &Instance,
+    records: &dyn Records,
+    name: &str,
+) -> Result<StoredCertificate, OrderError> {
+    let storage = Storage(records);
+    let known = account(instance, &storage).await?;
+    match certificate(&known, instance, records, name).await {
+        // The authority was set up anew.
+        Err(OrderError::Authority(Error::Api(problem))) if problem.r#type.as_deref() == Some(NO_ACCOUNT) => {
+            forget(&known, instance, &storage).await?;
+            let new = account(instance, &storage).await?;
+            certificate(&new, instance, records, name).await
+        }
+        result => result,
+    }
+}
+
+async fn certificate(
+    account: &Account,
+    instance: &Instance,
+    records: &dyn Records,
+    name: &str,
+) -> Result<StoredCertificate, OrderError> {
+    let names = [Identifier::Dns(name.to_owned())];
+    let mut reasons = Vec::new();
+    // Port 80 may be closed, and port 443 may belong to another server.
+    for (kind, challenge) in [
+        (ChallengeType::Http01, "http-01"),
+        (ChallengeType::TlsAlpn01, "tls-alpn-01"),
+    ] {
+        let mut order = account.new_order(&NewOrder::new(&names)).await?;
+        let reason = match prove(&mut order, &kind, name, records).await {
+            Ok(()) => match order.poll_ready(&RETRIES).await {
+                Ok(OrderStatus::Ready) => return finish(order, instance.key_type, name).await,
+                Ok(status) => refusal(&mut order).await.unwrap_or_else(|| format!("{status:?}")),
+                Err(Error::Api(problem)) => problem.to_string(),
+                Err(error) => return Err(error.into()),
+            },
+            // Some authorities, such as step-ca, check the name at once and respond with the result.
+            Err(OrderError::Authority(Error::Api(problem))) => problem.to_string(),
+            Err(error @ OrderError::NotOffered) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        tracing::warn!(
+            name,
+            challenge,
+            reason,
+            "the authority did not accept a challenge"
+        );
+        reasons.push(format!("{challenge}: {reason}"));
+    }
+    Err(OrderError::Unproven(reasons.join("; ")))
+}
+
+/// Why the authority did not accept a challenge.
+async fn refusal(order: &mut Order) -> Option<String> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let authorization = authorization.ok()?;
+        let mut problems = authorization
+            .challenges
+            .iter()
+            .filter_map(|challenge| challenge.error.as_ref());
+        if let Some(problem) = problems.next() {
+            return Some(problem.to_string());
+        }
+    }
+    None
+}
+
+/// The account in the store, or a new one. Authorities limit new accounts, and some accept an external account once,
+/// so one order makes the account and the others wait for it.
+async fn account(instance: &Instance, storage: &Storage<'_>) -> Result<Account, OrderError> {
+    let client =
+        HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES).map_err(OrderError::Other)?;
+    let builder = Account::builder_with_http(Box::new(Http(Arc::new(client))));
+    let key = account_key(&instance.directory, &instance.email);
+    let (lock, until) = (lock_key(&key), Instant::now() + ACCOUNT_TIME);
+    let mut is_locked = false;
+    let known = loop {
+        // Once more with the lock: another order may have finished before it.
+        let known: Option<AccountCredentials> = storage.get(&key).await?;
+        if known.is_some() || is_locked {
+            break known;
+        }
+        is_locked = storage.create(&lock, &Value::Null, Some(ACCOUNT_TIME)).await?;
+        if !is_locked {
+            if Instant::now() >= until {
+                return Err(OrderError::Other(
+                    "another order takes too long to make the account",
+                ));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    };
+    let account = match known {
+        Some(known) => builder.from_credentials(known).await.map_err(OrderError::from),
+        None => new_account(instance, builder, &key, storage).await,
+    };
+    if is_locked {
+        storage.remove(&lock).await?;
+    }
+    account
+}
+
+async fn new_account(
+    instance: &Instance,
+    builder: AccountBuilder,
+    key: &str,
+    storage: &Storage<'_>,
+) -> Result<Account, OrderError> {
+    let external = match &instance.external {
+        Some((id, key)) => {
+            let key = external_key(key).ok_or(OrderError::Other("eab_hmac_key is not in Base64"))?;
+            Some(ExternalAccountKey::new(id.clone(), &key))
+        }
+        None => None,
+    };
+    let contact = format!("mailto:{}", instance.email);
+    let wanted = NewAccount {
+        contact: &[&contact],
+        terms_of_service_agreed: instance.accepts_terms,
+        only_return_existing: false,
+    };
+    let made = builder
+        .create(&wanted, instance.directory.clone(), external.as_ref())
+        .await?;
+    let (account, credentials) = made;
+    let value =
+        serde_json::to_value(&credentials).map_err(|_| OrderError::Other("the account cannot be stored"))?;
+    // There may be one that this version cannot read.
+    storage.replace(key, &value).await?;
+    Ok(account)
+}
+
+/// Authorities show it in either alphabet of Base64.
+pub(super) fn external_key(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim().replace('+', "-").replace('/', "_");
+    BASE64_URL.decode(text).ok()
+}
+
+/// Removes an account that the authority does not know, unless another order has already replaced it.
+async fn forget(account: &Account, instance: &Instance, storage: &Storage<'_>) -> Result<(), RecordError> {
+    let key = account_key(&instance.directory, &instance.email);
+    let stored: Option<Value> = storage.get(&key).await?;
+    if stored.is_some_and(|stored| stored["id"] == account.id()) {
+        storage.remove(&key).await?;
+    }
+    Ok(())
+}
+
+/// Tells all nodes what to answer, and then the authority that it may ask.
+async fn prove(
+    order: &mut Order,
+    kind: &ChallengeType,
+    name: &str,
+    records: &dyn Records,
+) -> Result<(), OrderError> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        if authorization.status != AuthorizationStatus::Pending {
+            continue;
+        }
+        let challenge = authorization.challenge(kind.clone());
+        let mut challenge = challenge.ok_or(OrderError::NotOffered)?;
+        let message = Message::Challenge {
+            name: name.to_owned(),
+            token: challenge.token.clone(),
+            authorization: challenge.key_authorization().as_str().to_owned(),
+        };
+        let message =
+            serde_json::to_vec(&message).map_err(|_| OrderError::Other("the challenge cannot be sent"))?;
+        records.broadcast(PLUGIN, message.into()).await?;
+        sleep(SPREAD_TIME).await;
+        challenge.set_ready().await?;
+    }
+    Ok(())
+}
+
+async fn finish(mut order: Order, key_type: KeyType, name: &str) -> Result<StoredCertificate, OrderError> {
+    // A large RSA key takes seconds.
+    let key = spawn_blocking(move || match key_type {
+        KeyType::Ecdsa => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
+        KeyType::Rsa(bits) => {
+            let size = match bits {
+                2048 => RsaKeySize::_2048,
+                3072 => RsaKeySize::_3072,
+                _ => RsaKeySize::_4096,
+            };
+            KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, size)
+        }
+    });
+    let key = key.await.map_err(|_| OrderError::Other("this node stops"))??;
+    let mut parameters = CertificateParams::new([name.to_owned()])?;
+    parameters.distinguished_name = DistinguishedName::new();
+    let request = parameters.serialize_request(&key)?;
+    order.finalize_csr(request.der()).await?;
+    Ok(StoredCertificate {
+        certificate: order.poll_certificate(&RETRIES).await?,
+        key: key.serialize_pem(),
+    })
+}

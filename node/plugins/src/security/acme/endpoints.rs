@@ -1,0 +1,174 @@
+//! Endpoints of the Admin API: order a certificate, renew all, show them.
+
+use super::{
+    known::{Known, KnownCertificate, Wish},
+    storage::{Storage, lock_key},
+};
+use crate::shared::clock::now_s;
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Method, Response, StatusCode, header};
+use serde_json::{Value, json};
+use std::{
+    fmt::Write as _,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::time::sleep;
+use troop_plugin_api::{AdminEndpoints, AdminRequest};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+/// An order takes up to some minutes. Clients wait for it.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct AcmeEndpoints {
+    pub known: Arc<Known>,
+}
+
+impl AcmeEndpoints {
+    async fn order(&self, request: &AdminRequest) -> Response<Bytes> {
+        let host = request
+            .fields
+            .get("host")
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        if host.is_empty() || host.contains([',', ' ']) {
+            return message(400, "host must be provided and containing a single domain");
+        }
+        if host.contains(':') {
+            return message(400, "port is not allowed in host");
+        }
+        let host = host.to_ascii_lowercase();
+        if self.known.instance_for(&host).is_none() {
+            return message(400, "host is not included in plugin config.domains");
+        }
+        let until = Instant::now() + ORDER_TIMEOUT;
+        // Until the next attempt may begin, the reason of the last failure is the answer.
+        if !self.is_locked(&host).await {
+            self.known.set_failure(&host, None);
+        }
+        self.known.wish(Wish::Get(host.clone()));
+        while Instant::now() < until {
+            if self.known.certificates.load().contains_key(&host) {
+                return message(201, &format!("certificate for host {host} is created"));
+            }
+            if let Some(reason) = self.known.failure(&host) {
+                return message(500, &format!("failed to update certificate: {reason}"));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        message(
+            500,
+            &format!("no certificate for host {host} yet; another node may have tried it, see its log"),
+        )
+    }
+
+    async fn is_locked(&self, host: &str) -> bool {
+        let Some(records) = self.known.records.get() else {
+            return false;
+        };
+        let lock = Storage(&**records).get::<Value>(&lock_key(host)).await;
+        matches!(lock, Ok(Some(_)))
+    }
+
+    fn show(&self, path: &str, query: &str) -> Response<Bytes> {
+        let certificates = self.known.certificates.load();
+        let name = path.trim_end_matches('/').strip_prefix("/acme/certificates/");
+        if let Some(name) = name {
+            return match certificates.get(name) {
+                Some(certificate) => respond(200, &json!({ "data": described(name, certificate) })),
+                None => message(404, "Certificate for host is not found in storage"),
+            };
+        }
+        let only_invalid = query
+            .split('&')
+            .any(|argument| argument.starts_with("invalid_only"));
+        let mut all: Vec<_> = certificates
+            .iter()
+            .map(|(name, own)| described(name, own))
+            .collect();
+        all.retain(|certificate| !only_invalid || certificate["valid"] == false);
+        all.sort_by_key(|certificate| certificate["host"].to_string());
+        respond(200, &json!({ "data": all }))
+    }
+}
+
+fn described(name: &str, certificate: &KnownCertificate) -> Value {
+    let der = certificate
+        .key
+        .cert
+        .first()
+        .map(AsRef::as_ref)
+        .unwrap_or_default();
+    let Ok((_, parsed)) = X509Certificate::from_der(der) else {
+        return json!({ "host": name, "valid": false });
+    };
+    let mut hash = String::new();
+    for byte in digest(&SHA256, der).as_ref() {
+        write!(hash, "{byte:02x}").expect("invariant: a string takes it");
+    }
+    let issuer = parsed
+        .issuer()
+        .iter_common_name()
+        .next()
+        .and_then(|name| name.as_str().ok());
+    let is_rsa = matches!(
+        parsed.public_key().parsed(),
+        Ok(x509_parser::public_key::PublicKey::RSA(_))
+    );
+    let time = |time: x509_parser::time::ASN1Time| time.to_rfc2822().unwrap_or_default();
+    json!({
+        "host": name,
+        "digest": hash,
+        "issuer_cn": issuer,
+        "not_before": time(parsed.validity().not_before),
+        "not_after": time(parsed.validity().not_after),
+        "valid": certificate.ends_s > now_s(),
+        "serial_number": parsed.raw_serial_as_string(),
+        "pubkey_type": if is_rsa { "rsaEncryption" } else { "id-ecPublicKey" },
+    })
+}
+
+fn respond(status: u16, document: &Value) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::from(document.to_string()));
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let json = HeaderValue::from_static("application/json; charset=utf-8");
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    response
+}
+
+fn message(status: u16, text: &str) -> Response<Bytes> {
+    respond(status, &json!({ "message": text }))
+}
+
+impl AdminEndpoints for AcmeEndpoints {
+    fn paths(&self) -> Vec<String> {
+        let paths = ["/acme", "/acme/certificates", "/acme/certificates/{certificates}"];
+        paths.map(str::to_owned).to_vec()
+    }
+
+    fn methods(&self, path: &str) -> Option<Vec<Method>> {
+        let path = path.trim_end_matches('/');
+        if path == "/acme" {
+            return Some(vec![Method::POST, Method::PATCH]);
+        }
+        let is_list = path == "/acme/certificates" || path.starts_with("/acme/certificates/");
+        is_list.then(|| vec![Method::GET])
+    }
+
+    fn respond(&self, request: AdminRequest) -> BoxFuture<'_, Response<Bytes>> {
+        Box::pin(async move {
+            let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
+            match request.method {
+                Method::POST => self.order(&request).await,
+                Method::PATCH => {
+                    self.known.wish(Wish::CheckAll);
+                    message(202, "Renewal process started successfully")
+                }
+                _ => self.show(path, query),
+            }
+        })
+    }
+}

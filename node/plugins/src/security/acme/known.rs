@@ -1,0 +1,300 @@
+//! What this node knows: instances, certificates, and challenges that the authority may ask for now.
+//! Handshakes and requests read it without a lock.
+
+use super::{instance::Instance, storage::StoredCertificate};
+use arc_swap::ArcSwap;
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
+use rcgen::{CertificateParams, CustomExtension, KeyPair};
+use rustls::{crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::HashMap,
+    ops::Range,
+    sync::{Arc, OnceLock, Weak},
+    time::{Duration, Instant},
+};
+use tokio::sync::mpsc;
+use troop_plugin_api::{CertificateSource, Records};
+
+/// Names that wait for the background task: those of all certificates when a node starts. Beyond it, the next
+/// handshake asks again.
+pub(super) const WISHES_MAX: usize = CERTIFICATES_MAX + 1_024;
+/// Certificates in memory. One takes some KiB.
+pub(super) const CERTIFICATES_MAX: usize = 10_000;
+const CHALLENGES_MAX: usize = 1_024;
+const CHALLENGE_TIME: Duration = Duration::from_secs(600);
+/// Failures that are remembered. With more of them, some are only in the log.
+const FAILURES_MAX: usize = 1_024;
+/// Certificates for less than 42 days, three times the default of `renew_threshold_days`, are not renewed before the last
+/// third of their time. With those for days or hours, each check would order another one.
+const SHORT_S: u64 = 42 * 24 * 3_600;
+
+/// Work for the background task.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Wish {
+    /// The name needs a certificate.
+    Get(String),
+    /// Another node has stored one.
+    Read(String),
+    /// All names have to be looked at again.
+    CheckAll,
+}
+
+pub(super) struct Known {
+    pub certificates: ArcSwap<HashMap<String, Arc<KnownCertificate>>>,
+    challenges: ArcSwap<HashMap<String, Arc<Challenge>>>,
+    /// Why this node got no certificate for a name the last time.
+    failures: ArcSwap<HashMap<String, Arc<str>>>,
+    instances: ArcSwap<Vec<Weak<Instance>>>,
+    wishes: mpsc::Sender<Wish>,
+    /// Taken by the background task.
+    pub inbox: std::sync::Mutex<Option<mpsc::Receiver<Wish>>>,
+    pub records: OnceLock<Arc<dyn Records>>,
+}
+
+/// A certificate in use.
+pub(super) struct KnownCertificate {
+    pub key: Arc<CertifiedKey>,
+    /// Seconds since 1970.
+    pub ends_s: u64,
+    begins_s: u64,
+}
+
+impl KnownCertificate {
+    /// Whether it is time for a new one.
+    pub fn is_due(&self, renew_before_s: u64, now_s: u64) -> bool {
+        let lasts_s = self.ends_s.saturating_sub(self.begins_s);
+        let before_s = if lasts_s < SHORT_S {
+            renew_before_s.min(lasts_s / 3)
+        } else {
+            renew_before_s
+        };
+        self.ends_s < now_s.saturating_add(before_s)
+    }
+}
+
+struct Challenge {
+    authorization: String,
+    key: Option<Arc<CertifiedKey>>,
+    since: Instant,
+}
+
+/// What the node that orders a certificate tells all nodes.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Message {
+    Challenge {
+        name: String,
+        token: String,
+        authorization: String,
+    },
+    Certificate(String),
+}
+
+impl Default for Known {
+    fn default() -> Self {
+        let (wishes, inbox) = mpsc::channel(WISHES_MAX);
+        Known {
+            certificates: ArcSwap::default(),
+            challenges: ArcSwap::default(),
+            failures: ArcSwap::default(),
+            instances: ArcSwap::default(),
+            wishes,
+            inbox: std::sync::Mutex::new(Some(inbox)),
+            records: OnceLock::new(),
+        }
+    }
+}
+
+impl Known {
+    pub fn add(&self, instance: &Arc<Instance>) {
+        self.instances.rcu(|instances| {
+            let alive = instances.iter().filter(|own| own.strong_count() > 0).cloned();
+            alive.chain([Arc::downgrade(instance)]).collect::<Vec<_>>()
+        });
+        self.wish(Wish::CheckAll);
+    }
+
+    pub fn instances(&self) -> Vec<Arc<Instance>> {
+        self.instances.load().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// The newest instance that covers a name.
+    pub fn instance_for(&self, name: &str) -> Option<Arc<Instance>> {
+        self.instances()
+            .into_iter()
+            .rev()
+            .find(|instance| instance.covers(name))
+    }
+
+    pub fn wish(&self, wish: Wish) {
+        // If there are too many, the next handshake or the next check repeats it.
+        _ = self.wishes.try_send(wish);
+    }
+
+    pub fn receive(&self, message: Option<&Bytes>) {
+        let Some(message) = message else {
+            return self.wish(Wish::CheckAll);
+        };
+        match serde_json::from_slice(message) {
+            Ok(Message::Certificate(name)) => self.wish(Wish::Read(name)),
+            Ok(Message::Challenge {
+                name,
+                token,
+                authorization,
+            }) => self.add_challenge(name, token, authorization),
+            // From a newer version.
+            Err(_) => {}
+        }
+    }
+
+    fn add_challenge(&self, name: String, token: String, authorization: String) {
+        let challenge = Arc::new(Challenge {
+            key: challenge_certificate(&name, &authorization),
+            authorization,
+            since: Instant::now(),
+        });
+        self.challenges.rcu(|all| {
+            let current = all.iter().filter(|(_, own)| own.since.elapsed() < CHALLENGE_TIME);
+            let mut next: HashMap<_, _> = current
+                .take(CHALLENGES_MAX)
+                .map(|(key, own)| (key.clone(), Arc::clone(own)))
+                .collect();
+            // Tokens have no dots, and names of hosts have.
+            next.insert(token.clone(), Arc::clone(&challenge));
+            next.insert(name.clone(), Arc::clone(&challenge));
+            next
+        });
+    }
+
+    /// The response to a challenge over HTTP.
+    pub fn authorization(&self, token: &str) -> Option<String> {
+        let found = self.challenges.load().get(token).cloned();
+        found.map(|challenge| challenge.authorization.clone())
+    }
+
+    /// Remembers the result of an order: `None` forgets a failure.
+    pub fn set_failure(&self, name: &str, reason: Option<&str>) {
+        self.failures.rcu(|all| {
+            let mut next = HashMap::clone(all);
+            next.remove(name);
+            if let Some(reason) = reason.filter(|_| next.len() < FAILURES_MAX) {
+                next.insert(name.to_owned(), reason.into());
+            }
+            next
+        });
+    }
+
+    pub fn failure(&self, name: &str) -> Option<Arc<str>> {
+        self.failures.load().get(name).cloned()
+    }
+
+    /// Uses a certificate from now on.
+    ///
+    /// # Errors
+    /// It cannot be used.
+    pub fn put(&self, name: &str, stored: &StoredCertificate) -> Result<(), &'static str> {
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(stored.certificate.as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(|_| "not a certificate in PEM")?;
+        let first = chain.first().ok_or("no certificate")?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| "not a certificate")?;
+        let validity = parsed.validity();
+        let [begins_s, ends_s] = [validity.not_before, validity.not_after]
+            .map(|time| u64::try_from(time.timestamp()).unwrap_or_default());
+        let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes()).map_err(|_| "not a private key")?;
+        let key = default_provider()
+            .key_provider
+            .load_private_key(key)
+            .map_err(|_| "unknown type of key")?;
+        let certificate = Arc::new(KnownCertificate {
+            key: Arc::new(CertifiedKey::new(chain, key)),
+            ends_s,
+            begins_s,
+        });
+        self.certificates.rcu(|all| {
+            let mut next = HashMap::clone(all);
+            if next.len() < CERTIFICATES_MAX || next.contains_key(name) {
+                next.insert(name.to_owned(), Arc::clone(&certificate));
+            }
+            next
+        });
+        Ok(())
+    }
+}
+
+/// RFC 8737: a certificate for the name with the hash of the authorization.
+fn challenge_certificate(name: &str, authorization: &str) -> Option<Arc<CertifiedKey>> {
+    let mut parameters = CertificateParams::new([name.to_owned()]).ok()?;
+    let hash = digest(&SHA256, authorization.as_bytes());
+    parameters.custom_extensions = vec![CustomExtension::new_acme_identifier(hash.as_ref())];
+    let key = KeyPair::generate().ok()?;
+    let certificate = parameters.self_signed(&key).ok()?;
+    let key = PrivateKeyDer::try_from(key.serialize_der()).ok()?;
+    let key = default_provider().key_provider.load_private_key(key).ok()?;
+    Some(Arc::new(CertifiedKey::new(vec![certificate.der().clone()], key)))
+}
+
+impl CertificateSource for Known {
+    fn certificate(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+        if let Some(found) = self.certificates.load().get(name) {
+            return Some(Arc::clone(&found.key));
+        }
+        // An address or a name without a dot gets none.
+        if name.contains('.') && self.instance_for(name).is_some() {
+            self.wish(Wish::Get(name.to_owned()));
+        }
+        None
+    }
+
+    fn validities(&self) -> Vec<(String, Range<u64>)> {
+        let certificates = self.certificates.load();
+        let validities = certificates
+            .iter()
+            .map(|(name, own)| (name.clone(), own.begins_s..own.ends_s));
+        validities.collect()
+    }
+
+    fn challenge(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+        self.challenges.load().get(name)?.key.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::clock::now_s;
+
+    const HOUR_S: u64 = 3_600;
+    const DAY_S: u64 = 24 * HOUR_S;
+
+    /// With the usual `renew_threshold_days`.
+    #[track_caller]
+    fn check(lasts_s: u64, left_s: u64, is_due: bool) {
+        let key = KeyPair::generate().expect("a key");
+        let mut parameters = CertificateParams::new(["a.test".to_owned()]).expect("a name");
+        let now = std::time::SystemTime::now();
+        let ends = now + Duration::from_secs(left_s);
+        parameters.not_before = (ends - Duration::from_secs(lasts_s)).into();
+        parameters.not_after = ends.into();
+        let certificate = parameters.self_signed(&key).expect("a certificate");
+        let known = Known::default();
+        let stored = StoredCertificate {
+            certificate: certificate.pem(),
+            key: key.serialize_pem(),
+        };
+        known.put("a.test", &stored).expect("a certificate");
+        let certificates = known.certificates.load();
+        assert_eq!(certificates["a.test"].is_due(14 * DAY_S, now_s()), is_due);
+    }
+
+    #[test]
+    fn a_short_certificate_is_renewed_in_the_last_third_of_its_time() {
+        check(90 * DAY_S, 15 * DAY_S, false);
+        check(90 * DAY_S, 13 * DAY_S, true);
+        check(DAY_S, 9 * HOUR_S, false);
+        check(DAY_S, 7 * HOUR_S, true);
+    }
+}

@@ -1,0 +1,210 @@
+//! The background task of a node: reads certificates, and orders those that are missing or end soon.
+//! A lock in the store lets one node order at a time for a name.
+
+use super::{
+    authority::{OrderError, order},
+    instance::Instance,
+    known::{CERTIFICATES_MAX, Known, Message, WISHES_MAX, Wish},
+    storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, lock_key},
+};
+use crate::shared::clock::now_s;
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::interval,
+};
+use troop_plugin_api::{BackgroundTasks, RecordError, Records};
+
+/// Certificates that are read at the same time.
+const READS_MAX: usize = 8;
+/// Orders at the same time. An order waits most of its time.
+const ORDERS_MAX: usize = 8;
+/// Certificates last for weeks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// Starts the task, once.
+pub(super) fn start(known: &Arc<Known>, tasks: &Arc<dyn BackgroundTasks>) {
+    let inbox = known.inbox.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let Some(inbox) = inbox else { return };
+    let records = known.records.get_or_init(|| tasks.records());
+    let worker = Worker {
+        known: Arc::clone(known),
+        records: Arc::clone(records),
+        reads: Arc::new(Semaphore::new(READS_MAX)),
+        orders: Arc::new(Semaphore::new(ORDERS_MAX)),
+    };
+    let closing = tasks.closing();
+    let work = async move {
+        tokio::select! {
+            () = worker.work(inbox) => {}
+            () = closing => {}
+        }
+    };
+    tasks.spawn("certificates", Box::pin(work));
+}
+
+#[derive(Clone)]
+struct Worker {
+    known: Arc<Known>,
+    records: Arc<dyn Records>,
+    reads: Arc<Semaphore>,
+    /// Apart from `reads`, so that certificates are used although an authority does not respond.
+    orders: Arc<Semaphore>,
+}
+
+impl Worker {
+    async fn work(self, mut inbox: mpsc::Receiver<Wish>) {
+        let mut ticks = interval(CHECK_INTERVAL);
+        let mut running: FuturesUnordered<BoxFuture<'static, String>> = FuturesUnordered::new();
+        let mut names = HashSet::new();
+        loop {
+            let wish = tokio::select! {
+                Some(name) = running.next() => {
+                    names.remove(&name);
+                    continue;
+                }
+                _ = ticks.tick() => Wish::CheckAll,
+                wish = inbox.recv(), if running.len() < WISHES_MAX => match wish {
+                    Some(wish) => wish,
+                    None => return,
+                },
+            };
+            match wish {
+                Wish::CheckAll => self.check_all().await,
+                Wish::Read(name) => {
+                    if let Err(error) = self.read(&name).await {
+                        tracing::warn!(name, %error, "a new certificate cannot be read");
+                    }
+                }
+                Wish::Get(name) => {
+                    if names.insert(name.clone()) {
+                        let worker = self.clone();
+                        running.push(Box::pin(async move {
+                            worker.get(&name).await;
+                            name
+                        }));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Wishes for all names that are listed or have a certificate.
+    async fn check_all(&self) {
+        let listed = self.remember().await;
+        let mut names = listed.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the list of certificates cannot be read or written");
+            BTreeSet::new()
+        });
+        names.extend(self.known.certificates.load().keys().cloned());
+        for instance in self.known.instances() {
+            names.extend(instance.listed().cloned());
+        }
+        names
+            .into_iter()
+            .for_each(|name| self.known.wish(Wish::Get(name)));
+    }
+
+    /// Whether there is a certificate in the store.
+    async fn read(&self, name: &str) -> Result<bool, RecordError> {
+        let stored: Option<StoredCertificate> = Storage(&*self.records).get(&certificate_key(name)).await?;
+        let Some(stored) = stored else { return Ok(false) };
+        if let Err(reason) = self.known.put(name, &stored) {
+            tracing::warn!(name, reason, "a stored certificate cannot be used");
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    async fn get(&self, name: &str) {
+        let read = {
+            let _turn = self.reads.acquire().await;
+            self.read(name).await
+        };
+        let needs_work = |instance: Arc<Instance>| read.is_err() || self.is_due(name, &instance);
+        if !self.known.instance_for(name).is_some_and(needs_work) {
+            return;
+        }
+        let result = match read {
+            Ok(_) => self.order_in_turn(name).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = result {
+            tracing::warn!(name, %error, "no certificate");
+            self.known.set_failure(name, Some(&error.to_string()));
+        }
+    }
+
+    async fn order_in_turn(&self, name: &str) -> Result<(), OrderError> {
+        let _turn = self.orders.acquire().await;
+        // The plugin may have been removed or changed in the meantime.
+        match self.known.instance_for(name) {
+            // Boxed, because many names may wait for their turn.
+            Some(instance) => Box::pin(self.order(name, &instance)).await,
+            None => Ok(()),
+        }
+    }
+
+    fn is_due(&self, name: &str, instance: &Instance) -> bool {
+        let certificates = self.known.certificates.load();
+        match certificates.get(name) {
+            Some(known) => known.is_due(instance.renew_before_s, now_s()),
+            // This node could not keep it, and would order it again for each handshake.
+            None if certificates.len() >= CERTIFICATES_MAX => {
+                tracing::warn!(
+                    name,
+                    max = CERTIFICATES_MAX,
+                    "no certificate: this node keeps no more"
+                );
+                false
+            }
+            None => true,
+        }
+    }
+
+    async fn order(&self, name: &str, instance: &Instance) -> Result<(), OrderError> {
+        let storage = Storage(&*self.records);
+        let lock = lock_key(name);
+        if !storage
+            .create(&lock, &Value::Null, Some(instance.backoff))
+            .await?
+        {
+            return Ok(());
+        }
+        // Another node may have finished between the look and the lock.
+        if self.read(name).await? && !self.is_due(name, instance) {
+            return Ok(storage.remove(&lock).await?);
+        }
+        // If it fails, the lock stays until the next attempt may begin.
+        let certificate = order(instance, &*self.records, name).await?;
+        self.known.put(name, &certificate).map_err(OrderError::Other)?;
+        let value = json!({ "certificate": certificate.certificate, "key": certificate.key });
+        storage.replace(&certificate_key(name), &value).await?;
+        self.remember().await?;
+        tracing::info!(name, "a new certificate is in use");
+        let message = serde_json::to_vec(&Message::Certificate(name.to_owned()));
+        self.records
+            .broadcast(PLUGIN, message.unwrap_or_default().into())
+            .await?;
+        Ok(storage.remove(&lock).await?)
+    }
+
+    /// Adds the names of the certificates in use to the list of those that are read when a node starts, and returns
+    /// it. If two nodes write at the same time, a name may be lost until the next check.
+    async fn remember(&self) -> Result<BTreeSet<String>, RecordError> {
+        let storage = Storage(&*self.records);
+        let mut names: BTreeSet<String> = storage.get(NAMES_KEY).await?.unwrap_or_default();
+        let listed = names.len();
+        names.extend(self.known.certificates.load().keys().cloned());
+        if names.len() > listed {
+            storage.replace(NAMES_KEY, &json!(names)).await?;
+        }
+        Ok(names)
+    }
+}

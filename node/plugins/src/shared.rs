@@ -1,0 +1,25 @@
+//! What plugins of several families use. Nothing here imports a plugin.
+
+pub(crate) mod arguments;
+pub(crate) mod aws;
+pub(crate) mod base64_engines;
+pub(crate) mod client_certificate;
+pub(crate) mod clock;
+pub(crate) mod config;
+pub(crate) mod edits;
+pub(crate) mod form;
+pub(crate) mod headers_json;
+pub(crate) mod http_client;
+pub(crate) mod http_proxy;
+pub(crate) mod json_object;
+pub(crate) mod log_fields;
+pub(crate) mod named_file;
+pub(crate) mod query;
+pub(crate) mod redis_client;
+pub(crate) mod redis_fields;
+pub(crate) mod renewed;
+pub(crate) mod response_headers;
+pub(crate) mod secret_cache;
+pub(crate) mod server_connection;
+pub(crate) mod shared_calls;
+pub(crate) mod stop;

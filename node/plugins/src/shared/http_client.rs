@@ -1,0 +1,450 @@
+//! HTTP/1.1 requests to servers that a plugin depends on, such as identity providers.
+//! A call ends within a time limit, responses have a size limit, and redirects are not followed.
+
+use crate::shared::{
+    client_certificate::ClientCertificate,
+    http_proxy::Proxies,
+    server_connection::{ServerStream, client_config, connect, secure_with, shared_config, with_certificate},
+};
+use bytes::Bytes;
+use http::{
+    HeaderValue, Request, Response, StatusCode, Uri,
+    header::{HOST, USER_AGENT},
+    response::Parts,
+};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use rustls::{ClientConfig, RootCertStore, sign::CertifiedKey};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use std::{
+    error::Error,
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+use thiserror::Error;
+use tokio::time::timeout;
+use troop_runtime::TrustGeneration;
+use uuid::Uuid;
+
+/// Idle connections that are kept. Calls are cached, so few run at the same time.
+const IDLE_MAX: usize = 8;
+/// Servers usually close idle connections after a minute or more.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+
+/// Firewalls often refuse requests that do not name their program.
+const PROGRAM: &str = concat!("troop/", env!("CARGO_PKG_VERSION"));
+
+/// How the certificate of a server is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Trust<'a> {
+    /// With the authorities that the node trusts.
+    System,
+    /// With these authorities, in PEM.
+    Own(&'a str),
+    /// Not at all.
+    Nothing,
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum HttpError {
+    #[error("not a URL of http or https")]
+    Url,
+    #[error("cannot connect: {0}")]
+    Connect(#[source] io::Error),
+    #[error("no valid response: {0}")]
+    Protocol(#[source] hyper::Error),
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
+}
+
+/// What distinguishes clients: those with equal settings may stand for each other.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct HttpSettings {
+    verifies: bool,
+    /// In PEM.
+    authorities: Option<String>,
+    certificate: Option<Uuid>,
+    proxies: Proxies,
+    /// For everything: connecting, sending and reading the response.
+    timeout: Duration,
+    connect_timeout: Duration,
+    idle_time: Duration,
+    response_max_bytes: usize,
+}
+
+/// A client for one or a few servers.
+pub(crate) struct HttpClient {
+    settings: HttpSettings,
+    /// With own authorities.
+    own_tls: Option<Arc<ClientConfig>>,
+    certificate: Option<ClientCertificate>,
+    idle: Mutex<Vec<Idle>>,
+}
+
+struct Idle {
+    key: ConnectionKey,
+    sender: SendRequest<Full<Bytes>>,
+    since: Instant,
+}
+
+/// Connections with equal keys are interchangeable.
+#[derive(PartialEq, Eq)]
+struct ConnectionKey {
+    server: Server,
+    /// `None` without TLS.
+    generation: Option<TrustGeneration>,
+    /// The chain that the server was shown.
+    certificate: Option<Vec<CertificateDer<'static>>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Server {
+    host: String,
+    port: u16,
+    tls: bool,
+}
+
+/// A response whose body may be unusable.
+struct Received {
+    head: Parts,
+    body: Result<Bytes, HttpError>,
+}
+
+impl Received {
+    fn whole(self) -> Result<Response<Bytes>, HttpError> {
+        Ok(Response::from_parts(self.head, self.body?))
+    }
+}
+
+impl HttpClient {
+    /// # Errors
+    /// The authorities are not certificates.
+    pub fn new(trust: Trust<'_>, timeout: Duration, response_max_bytes: usize) -> Result<Self, &'static str> {
+        let (mut own_tls, mut authorities) = (None, None);
+        if let Trust::Own(pem) = trust {
+            let mut roots = RootCertStore::empty();
+            let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok);
+            if roots.add_parsable_certificates(certificates).0 == 0 {
+                return Err("no certificate in PEM");
+            }
+            own_tls = Some(client_config(roots));
+            authorities = Some(pem.to_owned());
+        }
+        Ok(HttpClient {
+            settings: HttpSettings {
+                verifies: trust != Trust::Nothing,
+                authorities,
+                certificate: None,
+                proxies: Proxies::default(),
+                timeout,
+                connect_timeout: timeout,
+                idle_time: IDLE_TIME,
+                response_max_bytes,
+            },
+            own_tls,
+            certificate: None,
+            idle: Mutex::default(),
+        })
+    }
+
+    /// Sends requests through these proxies.
+    pub fn through(mut self, proxies: Proxies) -> Self {
+        self.settings.proxies = proxies;
+        self
+    }
+
+    /// Shows this certificate to servers that ask for one.
+    pub fn identified_by(mut self, certificate: ClientCertificate) -> Self {
+        self.settings.certificate = Some(certificate.id);
+        self.certificate = Some(certificate);
+        self
+    }
+
+    pub fn connecting_within(mut self, limit: Duration) -> Self {
+        self.settings.connect_timeout = limit;
+        self
+    }
+
+    pub fn keeping_idle_for(mut self, limit: Duration) -> Self {
+        self.settings.idle_time = limit;
+        self
+    }
+
+    pub fn settings(&self) -> &HttpSettings {
+        &self.settings
+    }
+
+    /// The longest time for a call.
+    pub fn timeout(&self) -> Duration {
+        self.settings.timeout
+    }
+
+    /// Sends a request over a new connection, so that it arrives once at most.
+    pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        self.within_limit(self.send_over_new(&request)).await?.whole()
+    }
+
+    /// As [`HttpClient::send`], over an idle connection if there is one. The request is sent again only if that
+    /// was closed before anything was written.
+    pub async fn send_over_idle(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let is_unsent = |error: &hyper::Error| error.is_canceled() || error.is_closed();
+        let sent = self.within_limit(self.send_over_any(&request, is_unsent));
+        sent.await?.whole()
+    }
+
+    /// Sends a request that may arrive twice: an idle connection is used if there is one, and a new one if the
+    /// server has closed it in the meantime.
+    pub async fn send_repeatable(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let sent = self.within_limit(self.send_over_any(&request, |_| true));
+        sent.await?.whole()
+    }
+
+    /// As [`HttpClient::send_repeatable`], for the status alone: the body may have any size.
+    pub async fn status_of_repeatable(&self, request: Request<Bytes>) -> Result<StatusCode, HttpError> {
+        let sent = self.within_limit(self.send_over_any(&request, |_| true));
+        Ok(sent.await?.head.status)
+    }
+
+    async fn within_limit(
+        &self,
+        sending: impl Future<Output = Result<Received, HttpError>>,
+    ) -> Result<Received, HttpError> {
+        let limit = self.settings.timeout;
+        let sent = timeout(limit, sending).await;
+        sent.map_err(|_| HttpError::Timeout(limit))?
+    }
+
+    /// `is_repeated` gets the error of an idle connection.
+    async fn send_over_any(
+        &self,
+        request: &Request<Bytes>,
+        is_repeated: impl Fn(&hyper::Error) -> bool,
+    ) -> Result<Received, HttpError> {
+        let (key, _) = self.connection_key(request).await?;
+        if let Some(sender) = self.take_idle(&key) {
+            match self.send_over(key, sender, request).await {
+                Err(HttpError::Protocol(error)) if is_repeated(&error) => {}
+                result => return result,
+            }
+        }
+        self.send_over_new(request).await
+    }
+
+    /// With the client certificate as it is now.
+    async fn connection_key(
+        &self,
+        request: &Request<Bytes>,
+    ) -> Result<(ConnectionKey, Option<CertifiedKey>), HttpError> {
+        let server = Server::of(request.uri())?;
+        let certificate = match self.certificate.as_ref().filter(|_| server.tls) {
+            Some(certificate) => Some(certificate.read().await.map_err(HttpError::Connect)?),
+            None => None,
+        };
+        let key = ConnectionKey {
+            generation: server.tls.then(TrustGeneration::current),
+            certificate: certificate.as_ref().map(|own| own.cert.clone()),
+            server,
+        };
+        Ok((key, certificate))
+    }
+
+    async fn send_over_new(&self, request: &Request<Bytes>) -> Result<Received, HttpError> {
+        let (key, certificate) = self.connection_key(request).await?;
+        let limit = self.settings.connect_timeout;
+        let stream = timeout(limit, self.connect(&key.server, certificate)).await;
+        let stream = stream.map_err(|_| HttpError::Timeout(limit))?;
+        let stream = stream.map_err(HttpError::Connect)?;
+        let (sender, connection) = handshake(TokioIo::new(stream))
+            .await
+            .map_err(HttpError::Protocol)?;
+        // Ends when the sender is dropped.
+        tokio::spawn(connection);
+        self.send_over(key, sender, request).await
+    }
+
+    async fn send_over(
+        &self,
+        key: ConnectionKey,
+        mut sender: SendRequest<Full<Bytes>>,
+        request: &Request<Bytes>,
+    ) -> Result<Received, HttpError> {
+        sender.ready().await.map_err(HttpError::Protocol)?;
+        let mut sent = in_origin_form(request)?;
+        if !key.server.tls && self.settings.proxies.http.is_some() {
+            // RFC 9112 §3.2.2: proxies need the whole URL.
+            *sent.uri_mut() = request.uri().clone();
+        }
+        let response = sender.send_request(sent).await;
+        let (head, body) = response.map_err(HttpError::Protocol)?.into_parts();
+        let body = Limited::new(body, self.settings.response_max_bytes)
+            .collect()
+            .await;
+        let body = match body {
+            Ok(body) => {
+                self.keep(key, sender);
+                Ok(body.to_bytes())
+            }
+            Err(error) => Err(self.body_error(error)),
+        };
+        Ok(Received { head, body })
+    }
+
+    fn body_error(&self, error: Box<dyn Error + Send + Sync>) -> HttpError {
+        if error.is::<LengthLimitError>() {
+            return HttpError::TooLarge(self.settings.response_max_bytes);
+        }
+        match error.downcast::<hyper::Error>() {
+            Ok(error) => HttpError::Protocol(*error),
+            Err(error) => HttpError::Connect(io::Error::other(error)),
+        }
+    }
+
+    async fn connect(
+        &self,
+        server: &Server,
+        certificate: Option<CertifiedKey>,
+    ) -> io::Result<Box<dyn ServerStream>> {
+        let proxies = &self.settings.proxies;
+        let stream = match (&proxies.http, &proxies.https) {
+            (Some(proxy), _) if !server.tls => return proxy.connect().await,
+            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port).await?,
+            _ => connect(&server.host, server.port, None).await?,
+        };
+        if !server.tls {
+            return Ok(stream);
+        }
+        let config = self.own_tls.clone();
+        let config = config.unwrap_or_else(|| shared_config(self.settings.verifies));
+        let config = match certificate {
+            Some(certificate) => with_certificate(&config, certificate),
+            None => config,
+        };
+        secure_with(stream, &server.host, &config).await
+    }
+
+    fn take_idle(&self, key: &ConnectionKey) -> Option<SendRequest<Full<Bytes>>> {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|idle| idle.since.elapsed() < self.settings.idle_time && !idle.sender.is_closed());
+        let at = idle.iter().position(|idle| idle.key == *key)?;
+        Some(idle.swap_remove(at).sender)
+    }
+
+    fn keep(&self, key: ConnectionKey, sender: SendRequest<Full<Bytes>>) {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if idle.len() < IDLE_MAX && !sender.is_closed() {
+            idle.push(Idle {
+                key,
+                sender,
+                since: Instant::now(),
+            });
+        }
+    }
+}
+
+impl Server {
+    fn of(url: &Uri) -> Result<Self, HttpError> {
+        let tls = match url.scheme_str() {
+            Some("http") => false,
+            Some("https") => true,
+            _ => return Err(HttpError::Url),
+        };
+        let host = url.host().ok_or(HttpError::Url)?.trim_matches(['[', ']']);
+        Ok(Server {
+            host: host.to_owned(),
+            port: url.port_u16().unwrap_or(if tls { 443 } else { 80 }),
+            tls,
+        })
+    }
+}
+
+/// The request with path and query as its target, and with the headers `Host` and `User-Agent`.
+fn in_origin_form(request: &Request<Bytes>) -> Result<Request<Full<Bytes>>, HttpError> {
+    let url = request.uri();
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+    let mut sent = Request::new(Full::new(request.body().clone()));
+    *sent.method_mut() = request.method().clone();
+    let target = url.path_and_query().map_or("/", |target| target.as_str());
+    *sent.uri_mut() = target.parse().map_err(|_| HttpError::Url)?;
+    *sent.headers_mut() = request.headers().clone();
+    let host = HeaderValue::from_str(host).map_err(|_| HttpError::Url)?;
+    sent.headers_mut().entry(HOST).or_insert(host);
+    let program = HeaderValue::from_static(PROGRAM);
+    sent.headers_mut().entry(USER_AGENT).or_insert(program);
+    Ok(sent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
+    /// Sends `response` to each connection and reads whatever comes.
+    async fn server(response: &'static str, connections: usize) -> (String, tokio::task::JoinHandle<usize>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}/a?b=1", listener.local_addr().expect("an address"));
+        let served = tokio::spawn(async move {
+            for _ in 0..connections {
+                let (mut stream, _) = listener.accept().await.expect("a connection");
+                let mut read = vec![0; 4096];
+                let bytes = stream.read(&mut read).await.expect("a request");
+                let request = String::from_utf8_lossy(&read[..bytes]).into_owned();
+                assert!(request.starts_with("GET /a?b=1 HTTP/1.1\r\n"), "{request}");
+                assert!(request.contains("host: 127.0.0.1:"), "{request}");
+                assert!(request.contains("user-agent: troop/"), "{request}");
+                stream.write_all(response.as_bytes()).await.expect("sent");
+            }
+            connections
+        });
+        (url, served)
+    }
+
+    fn client(timeout_ms: u64) -> HttpClient {
+        HttpClient::new(Trust::System, Duration::from_millis(timeout_ms), 8).expect("a client")
+    }
+
+    fn get(url: &str) -> Request<Bytes> {
+        Request::get(url).body(Bytes::new()).expect("a request")
+    }
+
+    #[tokio::test]
+    async fn a_response_larger_than_the_limit_is_an_error() {
+        let (url, _) = server("HTTP/1.1 200 x\r\ncontent-length: 8\r\n\r\n12345678", 1).await;
+        let response = client(5_000).send(get(&url)).await.expect("a response");
+        assert_eq!(response.body(), "12345678");
+        let (url, _) = server("HTTP/1.1 200 x\r\n\r\n123456789", 1).await;
+        let error = client(5_000).send(get(&url)).await.expect_err("too large");
+        assert!(matches!(error, HttpError::TooLarge(8)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_silent_server_is_given_up_in_time() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}/", listener.local_addr().expect("an address"));
+        let error = client(50).send_repeatable(get(&url)).await.expect_err("silence");
+        assert!(matches!(error, HttpError::Timeout(_)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_repeatable_request_gets_through_after_the_server_closed_the_connection() {
+        let (url, served) = server("HTTP/1.1 200 x\r\ncontent-length: 1\r\n\r\n1", 2).await;
+        let client = client(5_000);
+        for _ in 0..2 {
+            let response = client.send_repeatable(get(&url)).await.expect("a response");
+            assert_eq!(response.body(), "1");
+        }
+        assert_eq!(served.await.expect("served"), 2);
+    }
+
+    #[test]
+    fn own_authorities_must_be_certificates() {
+        assert!(HttpClient::new(Trust::Own("x"), Duration::ZERO, 1).is_err());
+    }
+}

@@ -1,0 +1,10 @@
+//! Plugins that limit, cache, redirect or end requests. `limits/` has the counters of rate limits, on one node and in
+//! a cluster.
+
+pub(crate) mod limits;
+pub mod proxy_cache;
+pub mod rate_limiting;
+pub mod redirect;
+pub mod request_size_limiting;
+pub mod request_termination;
+pub mod response_ratelimiting;

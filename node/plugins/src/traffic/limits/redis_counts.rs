@@ -1,0 +1,232 @@
+//! Counters in a Redis server, under Kong's names, so that both gateways can share a server.
+//! Either each request asks the server, in one round trip, or the requests are counted on this node and the
+//! counts are exchanged with the server from time to time.
+
+use super::{
+    Count,
+    counters::Counters,
+    pending_counts::{PendingCount, PendingCounts, seconds_left},
+};
+use crate::shared::{
+    config::Config,
+    redis_client::{RedisClient, RedisClients, RedisFailure, RedisServer},
+};
+use futures_util::future::try_join_all;
+use std::{slice, sync::Arc, time::Duration};
+use troop_plugin_api::{Misconfigured, Setup};
+use uuid::Uuid;
+
+/// Counts a request in all periods, unless one of them is used up. Returns the counts, and the number of the
+/// period that is.
+const COUNT: &str = "\
+local counts, full = {}, 0
+for i, key in ipairs(KEYS) do
+  counts[i] = tonumber(redis.call('GET', key) or 0)
+  if full == 0 and counts[i] + 1 > tonumber(ARGV[2 * i - 1]) then full = i end
+end
+if full == 0 then
+  for i, key in ipairs(KEYS) do
+    counts[i] = redis.call('INCR', key)
+    if counts[i] == 1 then redis.call('EXPIRE', key, ARGV[2 * i]) end
+  end
+end
+return {full, counts}";
+
+pub(crate) struct RedisCounts {
+    client: Arc<RedisClient>,
+    /// The names of the counters without identifier and period.
+    prefix: String,
+    pending: PendingCounts,
+    is_synced: bool,
+}
+
+/// What remains in each period, and the first period that is used up.
+pub(crate) type Counted = (Vec<f64>, Option<usize>);
+
+/// What the script returns.
+type Reply = (usize, Vec<u64>);
+
+impl RedisCounts {
+    /// Reads `redis` and `sync_rate`. `counters` has the counts of this node if they are exchanged.
+    pub fn configure(
+        setup: &Setup<'_>,
+        clients: &RedisClients,
+        plugin: &str,
+        counters: &Arc<Counters>,
+    ) -> Result<Self, Misconfigured> {
+        let client = clients.client(RedisServer::configure(setup.config)?, setup.background_tasks);
+        // Kong: -1 stands for no exchange.
+        let sync_rate = Config(setup.config)
+            .number("sync_rate")
+            .filter(|rate| *rate > 0.0);
+        let interval = sync_rate.and_then(|rate| Duration::try_from_secs_f64(rate).ok());
+        let totals = interval.map(|_| Arc::clone(counters));
+        let id = |id: Option<Uuid>| id.unwrap_or(Uuid::nil());
+        let (route, service) = (id(setup.scope.route), id(setup.scope.service));
+        let prefix = format!("{plugin}:{route}:{service}:");
+        Ok(RedisCounts {
+            pending: PendingCounts::start(
+                setup.background_tasks,
+                &client,
+                &prefix,
+                interval.unwrap_or_default(),
+                totals,
+            ),
+            prefix,
+            is_synced: interval.is_some(),
+            client,
+        })
+    }
+
+    /// Whether requests are counted on this node.
+    pub fn is_synced(&self) -> bool {
+        self.is_synced
+    }
+
+    /// Whether the server could not be reached the last time.
+    pub fn is_down(&self) -> bool {
+        self.client.is_down()
+    }
+
+    /// Kong's name of a counter. `limit` is empty for plugins that have one limit.
+    fn name(&self, identifier: &[u8], limit: &str, count: &Count<'_>) -> Vec<u8> {
+        let mut name = Vec::with_capacity(self.prefix.len() + identifier.len() + limit.len() + 24);
+        name.extend_from_slice(self.prefix.as_bytes());
+        name.extend_from_slice(identifier);
+        name.extend_from_slice(format!(":{}:", count.key.window * 1_000).as_bytes());
+        if !limit.is_empty() {
+            name.extend_from_slice(limit.as_bytes());
+            name.push(b':');
+        }
+        name.extend_from_slice(count.allowance.period.name().as_bytes());
+        name
+    }
+
+    /// Counts a request in all periods, unless that exceeds a limit.
+    pub async fn count(
+        &self,
+        identifier: &[u8],
+        counts: &[Count<'_>],
+        now_s: u64,
+    ) -> Result<Counted, RedisFailure> {
+        let names: Vec<_> = counts
+            .iter()
+            .map(|count| self.name(identifier, "", count))
+            .collect();
+        let (full, used) = self.count_named(&names, counts, now_s).await?;
+        let left = counts.iter().zip(used).map(|(count, used)| count.left(used));
+        let mut left: Vec<f64> = left.collect();
+        let full = full.checked_sub(1).filter(|full| *full < left.len());
+        if let Some(full) = full {
+            left[full] = 0.0;
+        }
+        Ok((left, full))
+    }
+
+    async fn count_together(
+        &self,
+        names: &[Vec<u8>],
+        counts: &[Count<'_>],
+        now_s: u64,
+    ) -> Result<Reply, RedisFailure> {
+        let mut command = redis::cmd("EVAL");
+        command.arg(COUNT).arg(names.len());
+        for name in names {
+            command.arg(name);
+        }
+        for count in counts {
+            command
+                .arg(count.allowance.limit)
+                .arg(seconds_left(count.key.ends_s, now_s));
+        }
+        self.client.query(&command).await
+    }
+
+    async fn count_named(
+        &self,
+        names: &[Vec<u8>],
+        counts: &[Count<'_>],
+        now_s: u64,
+    ) -> Result<Reply, RedisFailure> {
+        if !self.client.keeps_keys_apart() {
+            let together = self.count_together(names, counts, now_s).await;
+            if together.is_ok() || !self.client.keeps_keys_apart() {
+                return together;
+            }
+        }
+        // One command per period. If one is used up, the others take the request back.
+        let mut counting = Vec::with_capacity(names.len());
+        for (name, count) in names.iter().zip(counts) {
+            counting.push(self.count_together(slice::from_ref(name), slice::from_ref(count), now_s));
+        }
+        let replies = try_join_all(counting).await?;
+        let full = replies.iter().position(|(full, _)| *full > 0);
+        let mut all_used = Vec::with_capacity(replies.len());
+        for ((own_full, used), name) in replies.into_iter().zip(names) {
+            let mut used = used.first().copied().unwrap_or_default();
+            if full.is_some() && own_full == 0 {
+                let mut command = redis::cmd("DECR");
+                command.arg(name);
+                self.client.query::<i64>(&command).await?;
+                used = used.saturating_sub(1);
+            }
+            all_used.push(used);
+        }
+        Ok((full.map_or(0, |full| full + 1), all_used))
+    }
+
+    /// The counts of several limits in one round trip.
+    pub async fn read(&self, names: &[Vec<u8>]) -> Result<Vec<u64>, RedisFailure> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        if !self.client.keeps_keys_apart() {
+            let together = self.read_together(names).await;
+            if together.is_ok() || !self.client.keeps_keys_apart() {
+                return together;
+            }
+        }
+        let mut reading = Vec::with_capacity(names.len());
+        for name in names {
+            reading.push(self.read_together(slice::from_ref(name)));
+        }
+        Ok(try_join_all(reading).await?.concat())
+    }
+
+    async fn read_together(&self, names: &[Vec<u8>]) -> Result<Vec<u64>, RedisFailure> {
+        let mut command = redis::cmd("MGET");
+        for name in names {
+            command.arg(name);
+        }
+        let counts: Vec<Option<u64>> = self.client.query(&command).await?;
+        Ok(counts.into_iter().map(Option::unwrap_or_default).collect())
+    }
+
+    /// The names of the counters of a limit.
+    pub fn names<'a>(
+        &self,
+        identifier: &[u8],
+        limit: &str,
+        counts: impl Iterator<Item = Count<'a>>,
+    ) -> impl Iterator<Item = Vec<u8>> {
+        counts.map(move |count| self.name(identifier, limit, &count))
+    }
+
+    /// Sends counts to the server later.
+    pub fn send(&self, name: Vec<u8>, count: PendingCount) {
+        self.pending.add(name, count);
+    }
+
+    /// Sends a request to the server later that was counted on this node.
+    pub fn send_request<'a>(&self, identifier: &[u8], counts: impl Iterator<Item = Count<'a>>) {
+        for count in counts {
+            self.send(
+                self.name(identifier, "", &count),
+                PendingCount {
+                    key: count.key,
+                    by: 1,
+                },
+            );
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! `request-transformer`: changes the request that is sent to the upstream.
+
+mod body;
+mod fields;
+mod handler;
+mod template;
+
+use crate::shared::{config::is_header_name, edits::split};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
+use troop_schema::{Field, FieldError, Masking, PluginSchema, typedef};
+
+pub struct RequestTransformer {
+    /// Runs expressions in templates.
+    pub scripts: Arc<dyn Scripts>,
+}
+
+#[cfg(test)]
+impl RequestTransformer {
+    /// Templates can only read values.
+    pub fn without_lua() -> Self {
+        RequestTransformer {
+            scripts: Arc::new(troop_plugin_api::NoScripts),
+        }
+    }
+}
+
+impl Plugin for RequestTransformer {
+    fn name(&self) -> &'static str {
+        "request-transformer"
+    }
+
+    fn priority(&self) -> i32 {
+        801
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema(&self.scripts)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let scripts = &*self.scripts;
+        Ok(Arc::new(handler::Transformer::configure(setup, scripts)?))
+    }
+}
+
+/// Kong: a name, a colon, a value.
+const NAMED: &str = r"^[^:]+:.*$";
+
+/// Kong's fields and rules.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    PluginSchema::new(
+        "request-transformer",
+        vec![
+            (
+                "http_method",
+                Field::string()
+                    .matches(r"^[A-Z]+$")
+                    .describe("Method of the request to the service; null for the original one."),
+            ),
+            ("remove", removed()),
+            ("rename", renamed(scripts)),
+            ("replace", replaced(scripts)),
+            ("add", added(scripts)),
+            ("append", appended(scripts)),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+}
+
+fn list(elements: Field) -> Field {
+    Field::array(elements).required().default(json!([]))
+}
+
+fn removed() -> Field {
+    Field::record(vec![
+        ("body", list(Field::string()).describe("Names of body fields.")),
+        ("headers", list(removed_header()).describe("Names of headers.")),
+        (
+            "querystring",
+            list(Field::string()).describe("Names of query arguments."),
+        ),
+    ])
+    .describe("What to remove from the request.")
+}
+
+fn renamed(scripts: &Arc<dyn Scripts>) -> Field {
+    Field::record(vec![
+        (
+            "body",
+            list(value(scripts)).describe("Body fields, as `old:new`."),
+        ),
+        (
+            "headers",
+            list(renamed_header())
+                .masked(Masking::Never)
+                .describe("Headers, as `old:new`."),
+        ),
+        (
+            "querystring",
+            list(value(scripts)).describe("Query arguments, as `old:new`."),
+        ),
+    ])
+    .describe("What to rename.")
+}
+
+fn replaced(scripts: &Arc<dyn Scripts>) -> Field {
+    let mut members = members(scripts);
+    let checker = Arc::clone(scripts);
+    let uri = Field::string().custom(move |value| check_template(text(value), &*checker));
+    members.push((
+        "uri",
+        uri.describe("Path of the request to the service; null for the default."),
+    ));
+    Field::record(members).describe("What to replace, if the request has it.")
+}
+
+fn added(scripts: &Arc<dyn Scripts>) -> Field {
+    Field::record(members(scripts)).describe("What to add, unless the request has it.")
+}
+
+fn appended(scripts: &Arc<dyn Scripts>) -> Field {
+    Field::record(members(scripts)).describe("What to add, even if the request has it.")
+}
+
+fn members(scripts: &Arc<dyn Scripts>) -> Vec<(&'static str, Field)> {
+    vec![
+        (
+            "body",
+            list(value(scripts))
+                .masked(Masking::AfterNameInBody)
+                .describe("Body fields, as `name:value`."),
+        ),
+        (
+            "headers",
+            list(header(scripts)).describe("Headers, as `name:value`."),
+        ),
+        (
+            "querystring",
+            list(value(scripts))
+                .masked(Masking::AfterName)
+                .describe("Query arguments, as `name:value`."),
+        ),
+    ]
+}
+
+fn value(scripts: &Arc<dyn Scripts>) -> Field {
+    let scripts = Arc::clone(scripts);
+    Field::string().custom(move |value| has_template(value, &*scripts))
+}
+
+fn header(scripts: &Arc<dyn Scripts>) -> Field {
+    let scripts = Arc::clone(scripts);
+    Field::string().matches(NAMED).custom(move |value| {
+        is_header_name(split(text(value)).0)?;
+        has_template(value, &*scripts)
+    })
+}
+
+fn renamed_header() -> Field {
+    Field::string().matches(NAMED).custom(is_renamed_header)
+}
+
+fn removed_header() -> Field {
+    Field::string().custom(|value| is_header_name(split(text(value)).0))
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn is_renamed_header(value: &Value) -> Result<(), FieldError> {
+    let (old, new) = split(text(value));
+    is_header_name(old)?;
+    is_header_name(new.unwrap_or_default())
+}
+
+fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> {
+    let template = split(text(value)).1;
+    template.map_or(Ok(()), |template| check_template(template, scripts))
+}
+
+fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
+    template::check(text, scripts)
+        .map_err(|why| format!("value '{text}' is not in supported format, error:{why}").into())
+}

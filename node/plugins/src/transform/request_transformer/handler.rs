@@ -1,0 +1,194 @@
+//! Changes path, method, headers, body and query, in this order.
+
+use super::{
+    body,
+    fields::HeaderChanges,
+    template::{Owner, RequestValues, Template, split_query},
+};
+use crate::shared::{
+    arguments::{Arguments, NOT_IN_QUERIES},
+    config::wrong,
+    edits::Changes,
+};
+use http::{HeaderName, HeaderValue, Method};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use std::cell::RefCell;
+use troop_plugin_api::{
+    AccessResult, Action, BodyError, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+    Scripts, Setup,
+};
+
+/// Characters that must be encoded in a path. `%` is not one of them, so that encoded characters are not
+/// encoded twice.
+const NOT_IN_PATHS: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+
+pub(super) struct Transformer {
+    path: Option<Template>,
+    /// Arguments that are configured together with the path.
+    path_query: Option<Template>,
+    method: Option<Method>,
+    headers: Changes<Template>,
+    /// The names in `headers`.
+    header_names: Vec<HeaderName>,
+    body: Changes<Template>,
+    query: Changes<Template>,
+}
+
+impl Transformer {
+    pub fn configure(setup: &Setup<'_>, scripts: &dyn Scripts) -> Result<Self, Misconfigured> {
+        let (config, instance) = (setup.config, setup.id);
+        let template = |text: &str| Template::new(text, Owner { scripts, instance });
+        let changes = |kind| Changes::configure(config, kind, |_, text, _| Ok(template(text)));
+        let headers = changes("headers")?;
+        let header_names = headers.names().map(HeaderName::try_from);
+        let header_names = header_names.collect::<Result<_, _>>();
+        let path = config
+            .get("replace")
+            .and_then(|replace| replace.get("uri")?.as_str());
+        let (path, path_query) = path.map(split_query).unzip();
+        let method = config.get("http_method").and_then(|m| m.as_str());
+        Ok(Transformer {
+            path: path.map(template),
+            path_query: path_query.flatten().map(template),
+            method: method
+                .map(|name| name.parse().map_err(|_| wrong("http_method", "not a method")))
+                .transpose()?,
+            headers,
+            header_names: header_names.map_err(|_| wrong("headers", "not a header name"))?,
+            body: changes("body")?,
+            query: changes("querystring")?,
+        })
+    }
+
+    /// Changes path, method and headers, which do not need the body. Returns the arguments of the path.
+    fn change(&self, values: &mut RequestValues<'_, '_>) -> Result<Option<String>, PluginError> {
+        let path = self.path.as_ref().map(|template| path(template, values));
+        let path = path.transpose()?;
+        let path_query = self.path_query.as_ref().map(|template| template.render(values));
+        let path_query = path_query.transpose()?;
+        let (edits, host) = self.changed_headers(values)?;
+        let request = &mut values.exchange.request;
+        request.change_headers(edits);
+        if let Some(path) = path {
+            request.set_path(path);
+        }
+        if let Some(method) = &self.method {
+            request.set_method(method.clone());
+        }
+        if let Some(host) = host {
+            request.set_host(host);
+        }
+        Ok(path_query.map(|query| percent_encode(&query, NOT_IN_QUERIES).to_string()))
+    }
+
+    /// Header edits, and a new `Host`.
+    fn changed_headers(
+        &self,
+        values: &mut RequestValues<'_, '_>,
+    ) -> Result<(Edits, Option<HeaderValue>), PluginError> {
+        // Templates in Lua need the whole request, in between.
+        let values = RefCell::new(values);
+        let read = |name: &str, visit: &mut dyn FnMut(&[u8])| {
+            values.borrow().exchange.request.each_header(name, visit);
+        };
+        let mut fields = HeaderChanges::of(&read, &self.header_names);
+        self.headers
+            .apply(&mut fields, |template| template.render(&mut values.borrow_mut()))?;
+        fields.finish()
+    }
+
+    fn change_query(
+        &self,
+        values: &mut RequestValues<'_, '_>,
+        from_body: Option<Arguments>,
+        path_query: Option<String>,
+    ) -> Result<(), PluginError> {
+        if self.query.is_empty() && from_body.is_none() && path_query.is_none() {
+            return Ok(());
+        }
+        let mut arguments = Arguments::read(values.exchange.request.query().as_bytes());
+        arguments.merge(from_body.unwrap_or_default());
+        self.query
+            .apply(&mut arguments, |template| template.render(values))?;
+        let parts = [path_query.unwrap_or_default(), arguments.write_query()];
+        let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        values.exchange.request.set_query(parts.join("&"));
+        Ok(())
+    }
+
+    /// Kong: if the new method has no body, a web form is also added to the query.
+    fn moves_form(&self) -> bool {
+        matches!(self.method, Some(Method::GET | Method::HEAD | Method::TRACE))
+    }
+
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let mut values = RequestValues::of(exchange);
+        let path_query = self.change(&mut values)?;
+        let request = &mut values.exchange.request;
+        let content_type = request.header("content-type").unwrap_or_default();
+        let content_type = String::from_utf8_lossy(&content_type).into_owned();
+        if !body::is_known(&content_type) {
+            self.change_query(&mut values, None, path_query)?;
+            return Ok(Action::Continue);
+        }
+        let raw = match request.body().read().await {
+            Ok(raw) => raw,
+            Err(BodyError::TooLarge { .. }) => return Ok(Reply::error(413, "Payload too large").into()),
+            Err(error) => return Err(PluginError::caused_by("request body cannot be read", error)),
+        };
+        let moved = self
+            .moves_form()
+            .then(|| body::form_arguments(&content_type, &raw))
+            .flatten();
+        if !self.body.is_empty() {
+            let changed = body::changed(&content_type, &raw, |target| {
+                self.body.apply(target, |template| template.render(&mut values))
+            })?;
+            if let Some(changed) = changed {
+                values.exchange.request.body().replace(changed);
+            }
+        }
+        self.change_query(&mut values, moved, path_query)?;
+        Ok(Action::Continue)
+    }
+}
+
+fn path(template: &Template, values: &mut RequestValues<'_, '_>) -> Result<String, PluginError> {
+    let path = template.render(values)?;
+    if !path.starts_with(b"/") {
+        return Err(PluginError::new("the upstream path must begin with a slash"));
+    }
+    Ok(percent_encode(&path, NOT_IN_PATHS).to_string())
+}
+
+impl Handler for Transformer {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if !self.body.is_empty() || self.moves_form() {
+            return AccessResult::later(self.run(exchange));
+        }
+        let mut values = RequestValues::of(exchange);
+        let changed = self
+            .change(&mut values)
+            .and_then(|path_query| self.change_query(&mut values, None, path_query));
+        AccessResult::Done(changed.map(|()| Action::Continue))
+    }
+}
+
+#[cfg(test)]
+mod tests;

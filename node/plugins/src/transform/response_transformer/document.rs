@@ -1,0 +1,62 @@
+//! Changes members of a JSON object, with values of configured types.
+
+use crate::shared::{
+    edits::{Changes, Target},
+    json_object::JsonObject,
+};
+use bytes::Bytes;
+use serde_json::{Number, Value};
+use std::convert::Infallible;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Type {
+    Text,
+    Number,
+    Flag,
+}
+
+/// Converts a configured text; `None` if it is not a value of this type.
+pub(super) fn value(text: &str, kind: Type) -> Option<Value> {
+    match kind {
+        Type::Text => Some(text.into()),
+        // Kong: everything but `true` is false.
+        Type::Flag => Some((text == "true").into()),
+        Type::Number => match text.parse::<i64>() {
+            Ok(whole) => Some(whole.into()),
+            Err(_) => Number::from_f64(text.parse().ok()?).map(Value::Number),
+        },
+    }
+}
+
+/// The changed document; `None` if it is not a JSON object.
+pub(super) fn changed(document: &Bytes, changes: &Changes<Option<Value>>) -> Option<Bytes> {
+    let mut object = JsonObject::read(document)?;
+    let Ok(()) = changes.apply(&mut object, |value| Ok::<_, Infallible>(value.clone()));
+    Some(object.write())
+}
+
+impl Target<Option<Value>> for JsonObject {
+    fn has(&self, name: &str) -> bool {
+        self.value(name).is_some()
+    }
+
+    fn remove(&mut self, name: &str) {
+        JsonObject::remove(self, name);
+    }
+
+    fn rename(&mut self, old: &str, new: &str) {
+        JsonObject::rename(self, old, new);
+    }
+
+    fn set(&mut self, name: &str, value: Option<Value>) {
+        if let Some(value) = value {
+            JsonObject::set(self, name, &value);
+        }
+    }
+
+    fn append(&mut self, name: &str, value: Option<Value>) {
+        if let Some(value) = value {
+            JsonObject::append(self, name, &value);
+        }
+    }
+}
