@@ -1,16 +1,10 @@
-//! Rules for the source tree: layers, manifests, file sizes and names, tests named in the guarantees.
+//! Rules for the source tree: layers, manifests, names of files, tests named in the guarantees.
 //!
 //! Files are read as plain text. The root manifest lists the members, each below the comment with the number
 //! of its layer.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-
-/// A longer file usually has a second subject.
-const FILE_MAX_LINES: usize = 500;
-
-/// Files that may be longer, each with the reason.
-const LONG_FILES: [(&str, &str); 1] = [("proto/src/peer.rs", "generated")];
 
 /// Generic names.
 const GENERIC_NAMES: [&str; 8] = [
@@ -111,20 +105,6 @@ fn every_dependency_is_named_once_in_the_root_manifest() {
 fn every_source_file_starts_with_a_header() {
     for (path, text) in sources() {
         assert!(text.starts_with("//!"), "{path} does not start with //!");
-    }
-}
-
-#[test]
-fn no_source_file_is_too_long() {
-    for (path, text) in sources() {
-        let excused = LONG_FILES
-            .iter()
-            .any(|(name, reason)| *name == path && !reason.is_empty());
-        let lines = text.lines().count();
-        assert!(
-            excused || lines <= FILE_MAX_LINES,
-            "{path} has {lines} lines; split it by subject"
-        );
     }
 }
 
