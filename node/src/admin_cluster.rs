@@ -1,7 +1,7 @@
 //! Gives the Admin API access to the cluster: status, tokens, membership, health.
 
 use crate::{
-    backups::NodeBackups,
+    backups::AdminBackups,
     certificate_expiry::CertificateExpiry,
     encryption::NodeEncryption,
     flavor_check,
@@ -42,7 +42,7 @@ pub struct AdminCluster {
     served: watch::Receiver<Revision>,
     staleness_max: Option<Duration>,
     shutdown: Shutdown,
-    backups: OnceLock<Arc<NodeBackups>>,
+    backups: OnceLock<Arc<AdminBackups>>,
     pub(crate) encryption: OnceLock<Arc<NodeEncryption>>,
     certificates: OnceLock<Arc<CertificateExpiry>>,
 }
@@ -66,7 +66,7 @@ impl AdminCluster {
         })
     }
 
-    pub fn set_backups(&self, backups: Arc<NodeBackups>) {
+    pub fn set_backups(&self, backups: Arc<AdminBackups>) {
         // Set once by the program.
         let _ = self.backups.set(backups);
     }

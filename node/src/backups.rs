@@ -1,30 +1,13 @@
-//! Backups by schedule, and snapshots for the Admin API. [`backup_duty`] says who makes them. Each is read back
-//! and verified before older ones are removed. The last one is a row of the cluster, so that every node knows it
-//! and the next leader continues the schedule.
+//! Connects backups with the cluster, the store and the Admin API.
 
-use crate::{
-    backup_duty,
-    snapshot_response::{PIECE_TIMEOUT, pass_on},
-};
-use futures_util::{FutureExt as _, future::BoxFuture};
-use std::{
-    io,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
-use tokio::{
-    sync::{Semaphore, mpsc, oneshot},
-    task::{JoinHandle, spawn_blocking},
-    time::{Instant, timeout},
-};
+use crate::backup_duty;
+use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use std::{io, sync::Arc};
 use troop_admin::{BackupInfo, BackupStatus, SnapshotFile};
 use troop_backup::{
-    BackupName, Contents, Head, SnapshotWriter, Target,
-    format::FORMAT,
-    pipe::{self, Piece},
+    Backups, Target,
+    rows::Rows,
+    schedule::{LastBackup, Node, last_key},
 };
 use troop_cluster::{
     cluster::Cluster,
@@ -32,449 +15,104 @@ use troop_cluster::{
     writer::{Writer, now_ms},
 };
 use troop_raft_store::{Backup, RaftStore};
-use troop_runtime::{Shutdown, TaskSet};
-use troop_settings::Settings;
-use troop_store::{Guard, Key, Op, Outcome, Store, read};
-use troop_telemetry::{Exposition, metric};
-
-/// How often the leader checks whether a backup is due.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A failed backup is tried again after this time, or after that of the schedule if it is shorter.
-const RETRY_PAUSE: Duration = Duration::from_secs(300);
-/// Longest backup with its verification: 4 GB at 10 Mbit/s.
-const BACKUP_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
-/// How long a requested backup waits for one that is being made.
-const TURN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Snapshots that clients read at once. Each keeps old files of the store on disk.
-const SNAPSHOTS_MAX: usize = 2;
-
-pub struct NodeBackups {
-    store: Arc<RaftStore>,
-    writer: Writer,
-    target: Option<Target>,
-    schedule: Duration,
-    keep: usize,
-    router_flavor: &'static str,
-    snapshots: Arc<Semaphore>,
-    /// One backup at a time.
-    turn: tokio::sync::Mutex<()>,
-    last_attempt: Mutex<Option<Attempt>>,
-    failures: AtomicU64,
-    tasks: TaskSet,
-    shutdown: Shutdown,
-}
-
-struct Attempt {
-    at: Instant,
-    at_ms: u64,
-    /// No other one is due before.
-    pause: Duration,
-    failure: Option<String>,
-    /// The backup, if the cluster could not be told of it.
-    unrecorded: Option<BackupInfo>,
-    /// What else failed after that.
-    later_failure: Option<String>,
-}
-
-impl Attempt {
-    /// The cluster knows the backup, or a newer one.
-    fn recorded(&mut self) {
-        self.unrecorded = None;
-        self.failure = self.later_failure.take();
-    }
-}
-
-impl NodeBackups {
-    /// `target` is that of the settings.
-    pub fn new(
-        store: Arc<RaftStore>,
-        settings: &Settings,
-        target: Option<Target>,
-        (tasks, shutdown): (&TaskSet, &Shutdown),
-    ) -> Arc<Self> {
-        let port: Arc<dyn Store> = store.clone();
-        Arc::new(NodeBackups {
-            writer: Writer::new(port, format!("node {}", store.node_id())),
-            store,
-            target,
-            schedule: settings.backup_schedule,
-            keep: settings.backup_keep as usize,
-            router_flavor: settings.router_flavor.as_str(),
-            snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
-            turn: tokio::sync::Mutex::default(),
-            last_attempt: Mutex::default(),
-            failures: AtomicU64::new(0),
-            tasks: tasks.clone(),
-            shutdown: shutdown.clone(),
-        })
-    }
-
-    /// Makes backups while that is the duty of this node, until Raft stops. Also records those that could not be recorded when they
-    /// were made.
-    pub async fn keep_schedule(self: Arc<Self>, cluster: Arc<Cluster>) {
-        if self.target.is_none() {
-            return;
-        }
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let raft = self.store.status();
-            if raft.stopped.is_some() {
-                return;
-            }
-            if !raft.quorum {
-                continue;
-            }
-            self.record_again().await;
-            if self.has_schedule() && self.is_due() && backup_duty::is_own(&cluster).await {
-                // The failure is kept for the status.
-                let _ = self.make_one().await;
-            }
-        }
-    }
-
-    pub fn has_schedule(&self) -> bool {
-        self.target.is_some() && !self.schedule.is_zero()
-    }
-
-    fn is_due(&self) -> bool {
-        let attempt = self.last_attempt();
-        if attempt
-            .as_ref()
-            .is_some_and(|attempt| attempt.at.elapsed() < attempt.pause)
-        {
-            return false;
-        }
-        let schedule_ms = u64::try_from(self.schedule.as_millis()).unwrap_or(u64::MAX);
-        match self.last() {
-            // In the future, if the clock of the node that made it was ahead.
-            Ok(Some(last)) => now_ms().abs_diff(last.taken_at_ms) >= schedule_ms,
-            Ok(None) => true,
-            // The store reports its errors itself.
-            Err(_) => false,
-        }
-    }
-
-    async fn make_one(&self) -> Result<BackupInfo, String> {
-        let Some(target) = &self.target else {
-            return Err("backup_target is not set on this node".to_owned());
-        };
-        let Ok(_turn) = timeout(TURN_TIMEOUT, self.turn.lock()).await else {
-            return Err("a backup is being made already".to_owned());
-        };
-        let (mut has_backup, mut unrecorded, mut removed) = (false, None, None);
-        let making = async {
-            let made = self.write_and_verify(target).await?;
-            has_backup = true;
-            let recorded = self.record(&made, Vec::new()).await;
-            if recorded.is_err() {
-                unrecorded = Some(made.clone());
-            }
-            // In any case, or the place would fill up.
-            let name = &made.name;
-            let removal = target.remove_old(self.store.cluster(), self.keep).await;
-            let removal = removal.map_err(|e| format!("{name} was made, but older backups stay: {e}"));
-            removed = Some(removal.clone());
-            recorded.map_err(|e| format!("{name} was made, but not recorded: {e}"))?;
-            removal?;
-            Ok::<_, String>(made)
-        };
-        let made = match timeout(BACKUP_TIMEOUT, making).await {
-            Ok(made) => made,
-            Err(_) => Err(format!("it took longer than {BACKUP_TIMEOUT:?}")),
-        };
-        let failure = made.as_ref().err().cloned();
-        match &made {
-            Ok(made) => {
-                tracing::info!(name = made.name, %target, bytes = made.bytes, revision = made.revision, "backup made and verified");
-            }
-            Err(reason) => {
-                self.failures.fetch_add(1, Ordering::Relaxed);
-                tracing::error!(reason, %target, "backup failed; retrying later");
-            }
-        }
-        let attempt = Attempt {
-            at: Instant::now(),
-            at_ms: now_ms(),
-            // Backups that are not recorded, as on a nearly full disk, must not replace all older ones within hours.
-            pause: if has_backup && failure.is_some() {
-                self.schedule
-            } else {
-                self.schedule.min(RETRY_PAUSE)
-            },
-            later_failure: match removed {
-                Some(removed) => removed.err(),
-                // The time was over before.
-                None => failure.clone(),
-            },
-            failure,
-            unrecorded,
-        };
-        *self.last_attempt() = Some(attempt);
-        made
-    }
-
-    async fn write_and_verify(&self, target: &Target) -> Result<BackupInfo, String> {
-        let Snapshot {
-            head,
-            pieces,
-            written,
-        } = self.begin_snapshot().await?;
-        let name = BackupName::new(&head);
-        target.write(&name, pieces).await.map_err(|e| e.to_string())?;
-        let written = joined(written.await).map_err(|e| e.to_string())?;
-        let read = match target.verify(&name).await {
-            Ok(read) => read,
-            Err(error) => {
-                // It must not count as one of those that are kept.
-                let _ = target.remove(&name).await;
-                return Err(error.to_string());
-            }
-        };
-        if read != written {
-            return Err(format!(
-                "{name} in {target} was replaced by another backup of the same second"
-            ));
-        }
-        Ok(BackupInfo {
-            name: name.to_string(),
-            target: target.to_string(),
-            node: self.store.node_id(),
-            revision: head.revision,
-            bytes: read.bytes,
-            taken_at_ms: head.taken_at_ms,
-        })
-    }
-
-    /// Tells the cluster of a new backup.
-    async fn record(&self, made: &BackupInfo, guards: Vec<Guard>) -> Result<Outcome, String> {
-        let value = serde_json::to_vec(made).map_err(|e| e.to_string())?;
-        let op = Op::Put {
-            key: last_key(),
-            value: value.into(),
-        };
-        let written = self.writer.write(guards, vec![op]).await;
-        written.map_err(|e| e.to_string())
-    }
-
-    /// Records the last backup if that failed, as during an election. The next check tries again.
-    async fn record_again(&self) {
-        // Otherwise a newer one is being made.
-        let Ok(_turn) = self.turn.try_lock() else {
-            return;
-        };
-        let unrecorded = self
-            .last_attempt()
-            .as_ref()
-            .and_then(|attempt| attempt.unrecorded.clone());
-        let Some(made) = unrecorded else {
-            return;
-        };
-        let Ok(row) = read(&*self.store, |view| view.get(&last_key())) else {
-            return;
-        };
-        let last = row
-            .as_ref()
-            .and_then(|row| serde_json::from_slice::<BackupInfo>(&row.value).ok());
-        // Another node may have made one since. Not by time: the clock of an older one may have been ahead.
-        if last.is_none_or(|last| last.revision < made.revision) {
-            let key = last_key();
-            let guard = match row {
-                Some(row) => Guard::RevisionIs {
-                    key,
-                    revision: row.modified,
-                },
-                None => Guard::Absent(key),
-            };
-            let recorded = self.record(&made, vec![guard]).await;
-            if !matches!(recorded, Ok(Outcome::Applied(_))) {
-                return;
-            }
-            tracing::info!(name = made.name, "backup recorded");
-        }
-        if let Some(attempt) = self.last_attempt().as_mut() {
-            attempt.recorded();
-        }
-    }
-
-    fn last_attempt(&self) -> MutexGuard<'_, Option<Attempt>> {
-        self.last_attempt.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn begin_snapshot(&self) -> Result<Snapshot, String> {
-        let store = Arc::clone(&self.store);
-        let backup =
-            joined(spawn_blocking(move || store.backup(is_kept)).await).map_err(|e| e.to_string())?;
-        let head = head(self.store.cluster(), &backup, self.router_flavor);
-        let (mut writer, pieces) = pipe::writer();
-        let writing = head.clone();
-        Ok(Snapshot {
-            head,
-            pieces,
-            written: spawn_blocking(move || {
-                let written = write_snapshot(backup, writing, &mut writer).map(|(_, contents)| contents);
-                match written {
-                    Ok(contents) => writer.complete().map(|()| contents),
-                    Err(error) => {
-                        writer.fail(&error);
-                        Err(error)
-                    }
-                }
-            }),
-        })
-    }
-
-    /// The last backup that any node made.
-    fn last(&self) -> Result<Option<BackupInfo>, String> {
-        let row = read(&*self.store, |view| view.get(&last_key())).map_err(|e| e.to_string())?;
-        row.map(|row| serde_json::from_slice(&row.value).map_err(|e| e.to_string()))
-            .transpose()
-    }
-
-    /// Why the last attempt of this node failed, unless another node made a backup since.
-    fn failure(&self, last: Option<&BackupInfo>) -> Option<String> {
-        let attempt = self.last_attempt();
-        let attempt = attempt.as_ref()?;
-        let is_newest = last.is_none_or(|last| !is_made_between(last.taken_at_ms, attempt.at_ms, now_ms()));
-        attempt.failure.clone().filter(|_| is_newest)
-    }
-
-    /// For `troop status`.
-    pub fn warning(&self) -> Option<String> {
-        let last = self.last().ok().flatten();
-        let reason = self.failure(last.as_ref())?;
-        let newest = last.map_or("There is none yet".to_owned(), |last| {
-            format!("The newest one is {}", last.name)
-        });
-        Some(format!("the last backup failed: {reason}. {newest}"))
-    }
-
-    pub fn report(&self, text: &mut Exposition) {
-        if self.target.is_none() {
-            return;
-        }
-        text.number(
-            metric::BACKUP_FAILURES_TOTAL,
-            self.failures.load(Ordering::Relaxed),
-        );
-        if let Ok(Some(last)) = self.last() {
-            text.number(metric::BACKUP_LAST_SECONDS, last.taken_at_ms / 1_000);
-        }
-    }
-}
-
-/// A snapshot that is being written.
-struct Snapshot {
-    head: Head,
-    pieces: mpsc::Receiver<Piece>,
-    written: JoinHandle<io::Result<Contents>>,
-}
-
-impl troop_admin::Backups for NodeBackups {
-    fn snapshot(&self) -> BoxFuture<'_, Result<SnapshotFile, String>> {
-        async move {
-            let permit = Arc::clone(&self.snapshots).try_acquire_owned();
-            let permit = permit.map_err(|_| {
-                format!("{SNAPSHOTS_MAX} snapshots of this node are being read, which is the limit")
-            })?;
-            let Snapshot { head, pieces, .. } = self.begin_snapshot().await?;
-            let (passing_on, pieces) = pass_on(pieces, permit, PIECE_TIMEOUT);
-            let passing_on = self.shutdown.clone().run_until_stopped(passing_on);
-            self.tasks.spawn("snapshot for a client", passing_on);
-            Ok(SnapshotFile {
-                name: BackupName::new(&head).to_string(),
-                pieces,
-            })
-        }
-        .boxed()
-    }
-
-    fn status(&self) -> Result<BackupStatus, String> {
-        let last = self.last()?;
-        Ok(BackupStatus {
-            target: self.target.as_ref().map(Target::to_string),
-            failure: self.failure(last.as_ref()),
-            last,
-        })
-    }
-
-    fn make(self: Arc<Self>) -> BoxFuture<'static, Result<BackupInfo, String>> {
-        let (tasks, shutdown) = (self.tasks.clone(), self.shutdown.clone());
-        let (sender, made) = oneshot::channel();
-        // A task of its own: a request ends when its client stops waiting, and large backups take long.
-        let making = async move {
-            // The client may be gone.
-            let _ = sender.send(self.make_one().await);
-        };
-        tasks.spawn("backup for a client", shutdown.run_until_stopped(making));
-        let ended = "the backup ended early: this node stops, or its log says why";
-        async move { made.await.unwrap_or_else(|_| Err(ended.to_owned())) }.boxed()
-    }
-}
-
-/// Whether a backup is newer than a time. One from the future is not: the clock of its node was ahead.
-fn is_made_between(taken_at_ms: u64, after_ms: u64, now_ms: u64) -> bool {
-    taken_at_ms > after_ms && taken_at_ms <= now_ms
-}
-
-pub fn head(cluster: &str, backup: &Backup, router_flavor: &str) -> Head {
-    Head {
-        format: FORMAT,
-        cluster: cluster.to_owned(),
-        revision: backup.summary().revision.get(),
-        taken_at_ms: now_ms(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        router_flavor: router_flavor.to_owned(),
-    }
-}
-
-/// Writes a whole snapshot file.
-pub fn write_snapshot<W: io::Write>(mut backup: Backup, head: Head, out: W) -> io::Result<(W, Contents)> {
-    let mut writer = SnapshotWriter::new(out, head, &backup.summary())?;
-    while let Some((table, pairs)) = backup.next_pairs()? {
-        writer.add(table, &pairs)?;
-    }
-    writer.finish()
-}
+use troop_store::{Guard, Key, Op, Outcome, ProposeError, Table, state::Pair, state_machine::StateSummary};
 
 /// What a snapshot has: all rows but those about this cluster's members and its backups.
 pub fn is_kept(key: &Key) -> bool {
     !member_records::is_of_this_cluster(key) && *key != last_key()
 }
 
-fn last_key() -> Key {
-    Key::system("backup", b"last")
+pub struct BackupNode {
+    cluster: Arc<Cluster>,
+    store: Arc<RaftStore>,
+    writer: Writer,
 }
 
-fn joined<T>(joined: Result<T, tokio::task::JoinError>) -> T {
-    joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+impl BackupNode {
+    pub fn new(cluster: &Arc<Cluster>, store: &Arc<RaftStore>) -> Arc<Self> {
+        Arc::new(BackupNode {
+            cluster: Arc::clone(cluster),
+            store: Arc::clone(store),
+            writer: Writer::new(store.clone(), format!("node {}", store.node_id())),
+        })
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_backup_that_is_recorded_later_hides_no_other_failure() {
-        for later_failure in [None, Some("older backups stay".to_owned())] {
-            let mut attempt = Attempt {
-                at: Instant::now(),
-                at_ms: 1,
-                pause: RETRY_PAUSE,
-                failure: Some("not recorded".to_owned()),
-                unrecorded: None,
-                later_failure: later_failure.clone(),
-            };
-            attempt.recorded();
-            assert_eq!(attempt.failure, later_failure);
-        }
+impl Node for BackupNode {
+    fn id(&self) -> u64 {
+        self.store.node_id()
     }
 
-    #[test]
-    fn a_backup_from_the_future_hides_no_failure() {
-        let (failed_at, now) = (1_000, 2_000);
-        assert!(is_made_between(1_500, failed_at, now));
-        for taken_at in [500, 1_000, 90_000_000] {
-            assert!(!is_made_between(taken_at, failed_at, now), "{taken_at}");
-        }
+    fn cluster_id(&self) -> &str {
+        self.store.cluster()
+    }
+
+    fn now_ms(&self) -> u64 {
+        now_ms()
+    }
+
+    fn has_quorum(&self) -> Option<bool> {
+        let raft = self.store.status();
+        raft.stopped.is_none().then_some(raft.quorum)
+    }
+
+    fn is_on_duty(&self) -> BoxFuture<'_, bool> {
+        backup_duty::is_own(&self.cluster).boxed()
+    }
+
+    fn rows(&self) -> io::Result<Box<dyn Rows>> {
+        Ok(Box::new(StoredRows(self.store.backup(is_kept)?)))
+    }
+
+    fn write(&self, guards: Vec<Guard>, ops: Vec<Op>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.writer.write(guards, ops).boxed()
+    }
+}
+
+pub struct StoredRows(pub Backup);
+
+impl Rows for StoredRows {
+    fn summary(&self) -> StateSummary {
+        self.0.summary()
+    }
+
+    fn next_pairs(&mut self) -> io::Result<Option<(Table, Vec<Pair>)>> {
+        Ok(self.0.next_pairs()?)
+    }
+}
+
+pub struct AdminBackups(pub Arc<Backups>);
+
+impl troop_admin::Backups for AdminBackups {
+    fn snapshot(&self) -> BoxFuture<'_, Result<SnapshotFile, String>> {
+        let file = self.0.snapshot().map_ok(|(name, pieces)| SnapshotFile {
+            name: name.to_string(),
+            pieces,
+        });
+        file.boxed()
+    }
+
+    fn status(&self) -> Result<BackupStatus, String> {
+        let last = self.0.last()?;
+        Ok(BackupStatus {
+            target: self.0.target().map(Target::to_string),
+            failure: self.0.failure(last.as_ref()),
+            last: last.map(info),
+        })
+    }
+
+    fn make(self: Arc<Self>) -> BoxFuture<'static, Result<BackupInfo, String>> {
+        Arc::clone(&self.0).make().map_ok(info).boxed()
+    }
+}
+
+fn info(backup: LastBackup) -> BackupInfo {
+    BackupInfo {
+        name: backup.name,
+        target: backup.target,
+        node: backup.node,
+        revision: backup.revision,
+        bytes: backup.bytes,
+        taken_at_ms: backup.taken_at_ms,
     }
 }

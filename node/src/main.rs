@@ -41,7 +41,6 @@ mod recover;
 mod request_logs;
 mod run;
 mod snapshot_files;
-mod snapshot_response;
 mod stop;
 
 use std::process::ExitCode;

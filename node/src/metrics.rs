@@ -4,8 +4,9 @@
 //! Label values never come from clients, so the number of series is bounded. Only those for the `prometheus` plugin
 //! have labels with entity names.
 
-use crate::{backups::NodeBackups, certificate_expiry::CertificateExpiry, kong_metrics};
+use crate::{certificate_expiry::CertificateExpiry, kong_metrics};
 use std::sync::Arc;
+use troop_backup::Backups;
 use troop_cluster::cluster::Cluster;
 use troop_gateway::{CounterSnapshot, Exporter, GatewayStatus, ResponseTimes};
 use troop_plugin_api::Node;
@@ -24,7 +25,7 @@ pub struct Metrics {
     pub store: Arc<RaftStore>,
     pub tasks: TaskSet,
     pub exporter: Option<Arc<Exporter>>,
-    pub backups: Arc<NodeBackups>,
+    pub backups: Arc<Backups>,
     pub certificates: Arc<CertificateExpiry>,
 }
 

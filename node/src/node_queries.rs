@@ -1,11 +1,11 @@
 //! Answers queries of other nodes.
 
 use crate::{
-    admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, backups::NodeBackups, encryption::NodeEncryption,
-    flavor_check::FLAVOR,
+    admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, encryption::NodeEncryption, flavor_check::FLAVOR,
 };
 use std::{sync::Arc, time::SystemTime};
 use troop_admin::NodeInfo;
+use troop_backup::Backups;
 use troop_cluster::cluster::QueryHandler;
 use troop_expression::Flavor;
 use troop_plugins::ClusterCounters;
@@ -27,7 +27,7 @@ pub struct NodeQueries {
     pub node_info: Arc<AdminNode>,
     pub cluster_counters: Arc<ClusterCounters>,
     pub flavor: Flavor,
-    pub backups: Arc<NodeBackups>,
+    pub backups: Arc<Backups>,
     pub encryption: Arc<NodeEncryption>,
 }
 

@@ -13,7 +13,7 @@ use crate::{
     admin_node::{AdminNode, effective},
     api_servers::{Api, ApiServers, HeldSockets, apis, traced},
     api_tls::ApiTls,
-    backups::NodeBackups,
+    backups::{AdminBackups, BackupNode},
     cluster_tasks, counter_sync,
     declarative_config::DeclarativeConfig,
     encryption::NodeEncryption,
@@ -30,7 +30,7 @@ use anyhow::{Context, Result, anyhow};
 use std::{process::ExitCode, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use troop_admin::Service;
-use troop_backup::Target;
+use troop_backup::{Backups, Target};
 use troop_cli::{StartArgs, Starter, environment};
 use troop_cluster::{
     bootstrap::{self, BootstrapError, Bootstrapped, JoinOptions},
@@ -305,11 +305,17 @@ async fn run_parts(
 
     let staleness_max = settings.ready_max_staleness.get();
     let admin_cluster = AdminCluster::new(Arc::clone(&cluster), served, staleness_max, shutdown.clone());
-    let backups = NodeBackups::new(Arc::clone(&store), settings, backup_target, (tasks, &shutdown));
-    admin_cluster.set_backups(Arc::clone(&backups));
+    let backups = Backups::new(
+        BackupNode::new(&cluster, &store),
+        store.clone(),
+        settings,
+        backup_target,
+        (tasks, &shutdown),
+    );
+    admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&backups))));
     admin_cluster.set_encryption(Arc::clone(&encryption));
     admin_cluster.set_certificates(Arc::clone(&certificates));
-    let keeping = Arc::clone(&backups).keep_schedule(Arc::clone(&cluster));
+    let keeping = Arc::clone(&backups).keep_schedule();
     tasks.spawn("backups", shutdown.clone().run_until_stopped(keeping));
     let log_level = LogLevel::new(log_level_handle, effective(loaded, "log_level"));
     tasks.spawn(

@@ -5,7 +5,8 @@
 //! The identity is written last: a directory without one does not start.
 
 use crate::{
-    backups, part_options,
+    backups::{StoredRows, is_kept},
+    part_options,
     recover::{address_of, print},
     run::{report_error, runtime},
 };
@@ -16,12 +17,13 @@ use std::{
     path::Path,
     process::ExitCode,
 };
-use troop_backup::{BackupName, SnapshotReader, Target, target::write_private, verify};
+use troop_backup::{BackupName, SnapshotReader, Target, rows, target::write_private, verify};
 use troop_cli::{StartArgs, environment};
 use troop_cluster::{
     bootstrap::{JoinOptions, create_cluster},
     data_dir::DataDir,
     member_records::FIRST_NODE_ID,
+    writer::now_ms,
 };
 use troop_raft_store::{Backup, Restore};
 use troop_runtime::hostname;
@@ -174,11 +176,11 @@ fn salvage_with(file: &Path, settings: &Settings) -> Result<()> {
     let identity = dir.load_identity().ok().flatten();
     let cluster = identity.map_or("unknown".to_owned(), |identity| identity.cluster_id().to_string());
     let options = part_options::store_options(settings, dir.path().to_owned(), FIRST_NODE_ID);
-    let backup = Backup::of_stopped(&options, backups::is_kept)?;
-    let head = backups::head(&cluster, &backup, settings.router_flavor.as_str());
+    let mut stored = StoredRows(Backup::of_stopped(&options, is_kept)?);
+    let head = rows::head(&cluster, &stored, settings.router_flavor.as_str(), now_ms());
     let revision = head.revision;
     write_private(file, |out| -> Result<()> {
-        backups::write_snapshot(backup, head, out)?;
+        rows::write_snapshot(&mut stored, head, out)?;
         Ok(())
     })
     .with_context(|| file.display().to_string())?;

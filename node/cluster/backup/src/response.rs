@@ -1,6 +1,7 @@
 //! A snapshot as the body of a response. A task passes the pieces on, because nobody polls the response to a client
 //! that does not read. When the task ends, so does the thread that writes the snapshot.
 
+use crate::pipe::Piece;
 use bytes::Bytes;
 use futures_util::{
     StreamExt as _,
@@ -12,7 +13,6 @@ use tokio::sync::{
     mpsc::{self, error::SendTimeoutError},
     oneshot,
 };
-use troop_backup::pipe::Piece;
 
 /// How long a piece of a snapshot waits for a client that does not read. Then the response ends early, and another
 /// client can have a snapshot.
