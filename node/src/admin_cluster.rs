@@ -3,7 +3,7 @@
 use crate::{
     backups::AdminBackups,
     certificate_expiry::CertificateExpiry,
-    encryption::NodeEncryption,
+    encryption::AdminEncryption,
     flavor_check,
     node_queries::{HEALTH, TRAFFIC},
 };
@@ -43,7 +43,7 @@ pub struct AdminCluster {
     staleness_max: Option<Duration>,
     shutdown: Shutdown,
     backups: OnceLock<Arc<AdminBackups>>,
-    pub(crate) encryption: OnceLock<Arc<NodeEncryption>>,
+    pub(crate) encryption: OnceLock<Arc<AdminEncryption>>,
     certificates: OnceLock<Arc<CertificateExpiry>>,
 }
 
@@ -71,7 +71,7 @@ impl AdminCluster {
         let _ = self.backups.set(backups);
     }
 
-    pub fn set_encryption(&self, encryption: Arc<NodeEncryption>) {
+    pub fn set_encryption(&self, encryption: Arc<AdminEncryption>) {
         // Set once by the program.
         let _ = self.encryption.set(encryption);
     }

@@ -1,12 +1,11 @@
 //! Answers queries of other nodes.
 
-use crate::{
-    admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, encryption::NodeEncryption, flavor_check::FLAVOR,
-};
+use crate::{admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, flavor_check::FLAVOR};
 use std::{sync::Arc, time::SystemTime};
 use troop_admin::NodeInfo;
 use troop_backup::Backups;
 use troop_cluster::cluster::QueryHandler;
+use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
 use troop_plugins::ClusterCounters;
 use uuid::Uuid;
@@ -28,7 +27,7 @@ pub struct NodeQueries {
     pub cluster_counters: Arc<ClusterCounters>,
     pub flavor: Flavor,
     pub backups: Arc<Backups>,
-    pub encryption: Arc<NodeEncryption>,
+    pub encryption: Arc<Rewriter>,
 }
 
 impl QueryHandler for NodeQueries {

@@ -16,7 +16,7 @@ use crate::{
     backups::{AdminBackups, BackupNode},
     cluster_tasks, counter_sync,
     declarative_config::DeclarativeConfig,
-    encryption::NodeEncryption,
+    encryption::{self, AdminEncryption},
     error_pages, expiry, flavor_check, kong_configuration, kong_database, kong_listeners, listeners,
     log_level::LogLevel,
     lua_plugins::LuaPlugins,
@@ -242,7 +242,7 @@ async fn run_parts(
     );
     let background = cluster_tasks::start(&cluster, bound.peer, settings, &shutdown, tasks, raft)?;
     let tasks = &background.tasks;
-    let (encryption, records) = NodeEncryption::start(settings, &cluster, &store, (tasks, &shutdown));
+    let (encryption, records) = encryption::start(settings, &cluster, store.clone(), (tasks, &shutdown));
     let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
     tasks.spawn_on(
         "registration",
@@ -313,7 +313,7 @@ async fn run_parts(
         (tasks, &shutdown),
     );
     admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&backups))));
-    admin_cluster.set_encryption(Arc::clone(&encryption));
+    admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&encryption))));
     admin_cluster.set_certificates(Arc::clone(&certificates));
     let keeping = Arc::clone(&backups).keep_schedule();
     tasks.spawn("backups", shutdown.clone().run_until_stopped(keeping));

@@ -9,6 +9,7 @@ mod conversion;
 mod data_key;
 mod key_ring;
 mod operator_key;
+pub mod rewriter;
 mod store;
 mod stored_row;
 mod transaction;

@@ -1,0 +1,260 @@
+//! Encryption at rest on this node. At the start it checks that the configuration can be read. The leader turns
+//! encryption on in a new cluster, and does the work that follows a change: it rewrites rows, some hundred at a time,
+//! while the cluster is used. Any leader can continue.
+
+use crate::{
+    change::{Change, ChangeError, Step},
+    conversion::Conversion,
+    key_ring::{Keys, Status, is_decided},
+};
+use futures_util::future::BoxFuture;
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use thiserror::Error;
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep, timeout},
+};
+use troop_store::{Guard, Outcome, ProposeError, Revision, Store, ViewError, read, store::wait_applied};
+
+/// Pause between two looks for work.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The same in a new cluster, whose first node waits for it.
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a node of a new cluster waits for encryption before it opens the Admin API: the others start meanwhile.
+const FIRST_WAIT: Duration = Duration::from_secs(10);
+/// Longest wait until this node has applied what it wrote: the next step depends on it.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node that cannot read its state waits for changes that it has missed. They may be readable.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// An operator who only sets the key would believe that it is used.
+const LEFT_OUT: &str = "encryption_key is set, but the configuration is not encrypted: run `troop encryption on`, or remove the key";
+
+/// What the work needs of the node that does it.
+pub trait Node: Send + Sync + 'static {
+    /// Whether this node leads a quorum. `None` once Raft has stopped.
+    fn is_leader(&self) -> Option<bool>;
+
+    /// The guard that all nodes can read encrypted values, or why they cannot.
+    fn require_support(&self) -> Result<Guard, String>;
+
+    /// The name of each member and edge with the fingerprints of its keys; none for a node that does not respond.
+    fn keys_of_nodes(&self) -> BoxFuture<'_, Vec<(String, Vec<String>)>>;
+
+    fn write(&self, step: Step) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+}
+
+/// Why a change did not begin.
+#[derive(Debug, Error)]
+pub enum BeginError {
+    /// Keys or versions of the nodes do not allow it.
+    #[error("{0}")]
+    Conflict(String),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+pub struct Rewriter {
+    node: Arc<dyn Node>,
+    /// With the values as they are stored.
+    store: Arc<dyn Store>,
+    keys: Arc<Keys>,
+    /// Why the work of this leader does not go on.
+    problem: Mutex<Option<String>>,
+}
+
+impl Rewriter {
+    /// `store` has the values as they are stored. [`Rewriter::lead`] must be run.
+    pub fn new(node: Arc<dyn Node>, store: Arc<dyn Store>, keys: Arc<Keys>) -> Arc<Self> {
+        Arc::new(Rewriter {
+            node,
+            store,
+            keys,
+            problem: Mutex::default(),
+        })
+    }
+
+    pub fn status(&self) -> Result<Status, ViewError> {
+        read(&*self.store, |view| self.keys.status(view))
+    }
+
+    /// Waits until the configuration of a new cluster is encrypted, if this node has a key.
+    ///
+    /// # Errors
+    /// This node cannot read the configuration. The message says what to do.
+    pub async fn check(&self) -> Result<(), ViewError> {
+        if self.readable().is_err() {
+            // An error means that the cluster has no quorum: what is here counts.
+            let _ = self.store.linearize(CATCH_UP_TIMEOUT).await;
+            self.readable()?;
+        }
+        let until = Instant::now() + FIRST_WAIT;
+        while self.is_expected()? && Instant::now() < until {
+            sleep(FIRST_INTERVAL).await;
+        }
+        if self.is_left_out()? {
+            tracing::warn!("{LEFT_OUT}");
+        }
+        Ok(())
+    }
+
+    fn readable(&self) -> Result<(), ViewError> {
+        read(&*self.store, |view| self.keys.check(view))
+    }
+
+    /// Whether encryption will be turned on without a command: this node has a key, and the cluster was never
+    /// configured.
+    fn is_expected(&self) -> Result<bool, ViewError> {
+        let has_key = !self.keys.fingerprints().is_empty();
+        Ok(has_key && self.store.unchanged_since(Revision::ZERO)? && !read(&*self.store, is_decided)?)
+    }
+
+    /// Whether this node has a key that nothing needs.
+    fn is_left_out(&self) -> Result<bool, ViewError> {
+        Ok(self.status()?.operator_key.is_none() && !self.keys.fingerprints().is_empty())
+    }
+
+    /// Runs until Raft stops.
+    pub async fn lead(self: Arc<Self>) {
+        let (mut conversion, started) = (Conversion::default(), Instant::now());
+        loop {
+            let is_first = self.is_expected().unwrap_or(false);
+            let is_awaited = is_first && started.elapsed() < FIRST_WAIT;
+            sleep(if is_awaited {
+                FIRST_INTERVAL
+            } else {
+                CHECK_INTERVAL
+            })
+            .await;
+            let Some(is_leader) = self.node.is_leader() else {
+                return;
+            };
+            if !is_leader {
+                conversion = Conversion::default();
+                self.set_problem(None);
+                continue;
+            }
+            if is_first {
+                let begun = self.begin(Change::On).await;
+                // At first, entries of the new cluster may be missing, or a node starts.
+                let problem = begun.err().filter(|_| !is_awaited);
+                self.set_problem(problem.map(|error| error.to_string()));
+                continue;
+            }
+            let done = self.work(&mut conversion).await;
+            self.set_problem(done.err());
+        }
+    }
+
+    fn set_problem(&self, problem: Option<String>) {
+        let mut last = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(reason) = problem.as_ref().filter(|_| *last != problem) {
+            tracing::warn!(reason, "encryption of the stored configuration waits; retrying");
+        }
+        *last = problem;
+    }
+
+    async fn work(&self, conversion: &mut Conversion) -> Result<(), String> {
+        // First of all: a new operator's key may have to wait for a node.
+        self.rewrite(conversion).await?;
+        let renewed = read(&*self.store, |view| self.keys.change_operator_key(view));
+        if let Some(step) = renewed.map_err(|error| error.to_string())? {
+            let lacking = self.nodes_without_key().await.join(", ");
+            if !lacking.is_empty() {
+                return Err(format!(
+                    "these nodes do not respond or do not have the new encryption_key yet: {lacking}"
+                ));
+            }
+            self.apply(step).await?;
+        }
+        Ok(())
+    }
+
+    /// Does what is left of the last change.
+    async fn rewrite(&self, conversion: &mut Conversion) -> Result<(), String> {
+        loop {
+            let step = read(&*self.store, |view| self.keys.next_step(view, conversion));
+            let Some(step) = step.map_err(|error| error.to_string())? else {
+                return Ok(());
+            };
+            if !step.ops.is_empty() && !self.apply(step).await? {
+                // Somebody else changed the keys.
+                return Ok(());
+            }
+            conversion.confirm();
+            // A step that found nothing to write has not waited for anything.
+            yield_now().await;
+        }
+    }
+
+    /// Returns whether its conditions held.
+    async fn apply(&self, step: Step) -> Result<bool, String> {
+        let written = self.node.write(step).await;
+        match written.map_err(|error| error.to_string())? {
+            Outcome::Applied(revision) => {
+                let applied = timeout(APPLY_TIMEOUT, wait_applied(&*self.store, revision)).await;
+                let applied = applied.map_err(|_| "this node does not keep up with the log".to_owned())?;
+                applied.map_err(|error| error.to_string())?;
+                Ok(true)
+            }
+            Outcome::Refused { .. } => Ok(false),
+        }
+    }
+
+    /// Begins a change. Returns before the rows are rewritten.
+    pub async fn begin(&self, change: Change) -> Result<(), BeginError> {
+        let level = self.node.require_support().map_err(BeginError::Conflict)?;
+        let unavailable = |error: ViewError| BeginError::Unavailable(error.to_string());
+        let plan = || read(&*self.store, |view| self.keys.change(view, change));
+        let needs_keys = change != Change::Off && matches!(plan(), Ok(Some(_)) | Err(ChangeError::NoKey));
+        if needs_keys {
+            let lacking = self.nodes_without_key().await;
+            if !lacking.is_empty() {
+                return Err(BeginError::Conflict(format!(
+                    "every node needs the same encryption_key, and these do not respond, have none or have another one: {}. Set it there and restart them, or remove them",
+                    lacking.join(", ")
+                )));
+            }
+        }
+        // Read again: the state may have changed while the nodes were asked.
+        let step = plan().map_err(|error| match error {
+            ChangeError::View(error) => unavailable(error),
+            error => BeginError::Conflict(error.to_string()),
+        })?;
+        let Some(mut step) = step else { return Ok(()) };
+        step.guards.push(level);
+        if self.apply(step).await.map_err(BeginError::Unavailable)? {
+            return Ok(());
+        }
+        Err(BeginError::Unavailable(
+            "nothing was changed, because others changed the configuration with a large file or the keys: try again"
+                .to_owned(),
+        ))
+    }
+
+    /// Names of members and edges that do not have the current key of this node, or do not respond.
+    pub async fn nodes_without_key(&self) -> Vec<String> {
+        let fingerprints = self.keys.fingerprints();
+        let own = fingerprints.first();
+        let has = |keys: &[String]| own.is_some_and(|own| keys.contains(own));
+        let nodes = self.node.keys_of_nodes().await.into_iter();
+        nodes
+            .filter(|(_, keys)| !has(keys))
+            .map(|(name, _)| name)
+            .collect()
+    }
+
+    /// For `troop status`.
+    pub fn warning(&self) -> Option<String> {
+        let problem = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
+        let problem = problem
+            .as_ref()
+            .map(|problem| format!("encryption waits: {problem}"));
+        match self.is_left_out() {
+            Err(error) => Some(error.to_string()),
+            Ok(is_left_out) => problem.or_else(|| is_left_out.then(|| LEFT_OUT.to_owned())),
+        }
+    }
+}
