@@ -21,6 +21,10 @@ const STATUS_FILE_MODE: u32 = 0o666;
 /// Bound listeners of the peer port and the APIs.
 pub struct BoundListeners {
     pub peer: TcpListener,
+    pub apis: ApiListeners,
+}
+
+pub struct ApiListeners {
     pub admin: Vec<ApiListener>,
     pub status: Vec<ApiListener>,
     /// Each with its entry in the setting.
@@ -64,9 +68,11 @@ pub fn bind(settings: &Settings) -> Result<BoundListeners> {
     }
     Ok(BoundListeners {
         peer: bind_peer(settings.peer_listen)?,
-        admin: bind_all("admin_listen", &settings.admin_listen, ADMIN_FILE_MODE)?,
-        status: bind_all("status_listen", &settings.status_listen, STATUS_FILE_MODE)?,
-        console: bind_console(settings),
+        apis: ApiListeners {
+            admin: bind_all("admin_listen", &settings.admin_listen, ADMIN_FILE_MODE)?,
+            status: bind_all("status_listen", &settings.status_listen, STATUS_FILE_MODE)?,
+            console: bind_console(settings),
+        },
     })
 }
 

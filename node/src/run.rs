@@ -5,50 +5,39 @@
 //! A restarted node serves its stored configuration at once, also alone. A new node catches up with the
 //! cluster first.
 
+mod control;
+mod duties;
+mod identity;
+mod installed_plugins;
+mod member;
+mod process;
+mod proxy;
+
 use crate::{
-    address,
-    admin_access::AdminAccess,
-    admin_cluster::AdminCluster,
-    admin_logins::AdminLogins,
-    admin_node::{AdminNode, effective},
-    api_servers::{Api, ApiServers, HeldSockets, apis, traced},
+    address::{self, BoundListeners},
+    api_servers::{ApiServers, HeldSockets},
     api_tls::ApiTls,
-    backups::{AdminBackups, BackupNode},
-    cluster_tasks, counter_sync,
     declarative_config::DeclarativeConfig,
-    encryption::{self, AdminEncryption},
-    error_pages, expiry, flavor_check, kong_configuration, kong_database, kong_listeners, listeners,
-    log_level::LogLevel,
-    lua_plugins::LuaPlugins,
-    metrics::Metrics,
-    node_queries::NodeQueries,
-    open_files, part_options, plugins,
-    request_logs::{RequestLogs, make_log_directories},
+    error_pages, kong_listeners, part_options,
+    request_logs::RequestLogs,
     stop::{DrainTimes, STOP_TIMEOUT, end, stop},
 };
 use anyhow::{Context, Result, anyhow};
-use std::{process::ExitCode, sync::Arc, time::Duration};
+use control::Control;
+use identity::Identity;
+use installed_plugins::InstalledPlugins;
+use member::Member;
+use process::{ExitReason, Process};
+use proxy::Proxy;
+use std::{process::ExitCode, time::Duration};
 use tokio::runtime::{Builder, Runtime};
-use troop_admin::Service;
-use troop_backup::{Backups, Target};
+use troop_admin::StatusApi;
+use troop_backup::Target;
 use troop_cli::{StartArgs, Starter, environment};
-use troop_cluster::{
-    bootstrap::{self, BootstrapError, Bootstrapped, JoinOptions},
-    cluster::{Cluster, ClusterAddresses, Departure},
-    cluster_secret::ClusterSecret,
-    connect::PeerConnector,
-    data_dir::{DataDir, DataDirError},
-    retention,
-    token::JoinToken,
-};
+use troop_cluster::{bootstrap::BootstrapError, data_dir::DataDirError, token::JoinToken};
 use troop_gateway::{ErrorPages, Gateway};
-use troop_plugin_api::Node;
-use troop_raft_store::RaftStore;
-use troop_runtime::{Shutdown, TaskSet, hostname, listen_to_signals};
-use troop_schema::Registry;
 use troop_settings::{Loaded, Settings};
-use troop_telemetry::{LogLevelHandle, trace::Spans};
-use uuid::Uuid;
+use troop_telemetry::LogLevelHandle;
 
 /// Threads of the control runtime: Admin requests are short and mostly wait for the log.
 const CONTROL_THREADS: usize = 2;
@@ -147,12 +136,6 @@ fn join_token(settings: &Settings) -> Result<Option<JoinToken>> {
     token.transpose().map_err(|error| anyhow!("token: {error}"))
 }
 
-enum ExitReason {
-    Stopped,
-    Removed,
-    Duplicate,
-}
-
 pub fn runtime(name: &str, threads: usize) -> Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(threads)
@@ -169,301 +152,89 @@ async fn run_parts(
     declarative_config: Option<DeclarativeConfig>,
     raft: &Runtime,
 ) -> Result<(ExitReason, HeldSockets)> {
-    let settings = &loaded.settings;
-    let Prepared {
-        token,
-        request_logs,
-        error_pages,
-        starter,
-    } = prepared;
-    let shutdown = Shutdown::new();
-    let tasks = TaskSet::new();
-    listen_to_signals(shutdown.clone())?;
-
-    let bound = address::bind(settings)?;
+    let process = &Process::new(loaded, raft)?;
+    let settings = process.settings;
+    let BoundListeners { peer, apis } = address::bind(settings)?;
     let api_tls = ApiTls::read(settings)?;
     let backup_target = Target::of(settings)?;
-    let hostname = hostname();
-    let advertise = address::advertise(settings, &bound.peer, &settings.join)?;
-    let dir = crate::full_disk::open_data_dir(&settings.data_dir)?;
-    make_log_directories(settings)?;
-    let join_options = JoinOptions {
-        name: settings.node_name.clone().unwrap_or_else(|| hostname.clone()),
-        advertise: advertise.clone(),
-        join: settings.join.iter().map(ToString::to_string).collect(),
-        token,
-        cluster_secret: settings
-            .cluster_secret
-            .as_ref()
-            .map(|secret| ClusterSecret::new(secret.expose())),
-        role: part_options::join_role(settings),
+    let Some(identity) = Identity::find(process, &peer, prepared.token).await? else {
+        return Ok((ExitReason::Stopped, HeldSockets::default()));
     };
-    let bootstrapped = tokio::select! {
-        found = bootstrap::load_or_create_identity(&dir, &join_options, &bound.peer, raft.handle()) => found?,
-        () = shutdown.draining() => return Ok((ExitReason::Stopped, HeldSockets::default())),
-    };
-
-    let counts = counter_sync::new_counters(&bootstrapped);
-    let node_uuid = node_uuid(&bootstrapped);
-    let node = Node {
-        id: node_uuid.to_string(),
-        hostname: hostname.clone(),
-    };
-    let lua = troop_lua::Runtime::new(part_options::lua_options(
-        settings,
-        kong_configuration::all(loaded),
-        node.clone(),
-    ));
-    let allowed = plugins::allowed(&settings.plugins, &counts, &lua)?;
-    let schemas = allowed.plugins.iter().map(|plugin| plugin.schema()).collect();
-    let registry = Registry::of_flavor(settings.router_flavor, schemas)
-        .context("the plugins' schemas contradict each other")?;
-    let plugins = plugins::with_stored(Arc::new(registry), allowed, &lua);
-    let (store, connector) = open_store(settings, &dir, &bootstrapped, raft).await?;
-    let advertise = address::keep_known(settings, advertise, &store)?;
-    let Bootstrapped {
-        identity,
-        new_authority,
-        seeds,
-    } = bootstrapped;
-    tracing::info!(node_id = identity.node_id(), cluster = %identity.cluster_id(), advertise, "node starting");
-    let is_joining = !seeds.is_empty();
-    let addresses = ClusterAddresses {
-        advertise,
-        join: join_options.join,
-    };
-    let cluster = Cluster::new(
-        dir,
-        Arc::clone(&store),
-        connector,
-        addresses,
-        join_options.cluster_secret,
-        raft.handle().clone(),
-    );
-    let background = cluster_tasks::start(&cluster, bound.peer, settings, &shutdown, tasks, raft)?;
-    let tasks = &background.tasks;
-    let (encryption, records) = encryption::start(settings, &cluster, store.clone(), (tasks, &shutdown));
-    let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
-    tasks.spawn_on(
-        "registration",
-        raft.handle(),
-        shutdown.clone().run_until_stopped(registering),
-    );
-    let announcing = Arc::clone(&cluster);
-    let announcing = async move { announcing.keep_announcing().await };
-    tasks.spawn_on(
-        "announce",
-        raft.handle(),
-        shutdown.clone().run_until_stopped(announcing),
-    );
-    if is_joining && let Some(exit_reason) = catch_up(&cluster, &shutdown).await? {
-        end(&store, background, &shutdown).await;
+    let plugins = &InstalledPlugins::load(process, &identity)?;
+    let member = Member::start(process, identity, peer).await?;
+    if let Some(exit_reason) = member
+        .configure(process, &plugins.all, declarative_config)
+        .await?
+    {
+        end(&member.store, member.background, &process.shutdown).await;
         return Ok((exit_reason, HeldSockets::default()));
     }
 
-    let configuring = async {
-        encryption.check().await?;
-        plugins::refresh(&plugins, &records).await?;
-        let catalog = plugins.catalog().load();
-        kong_database::import_once(settings, &cluster, &records, &catalog, &shutdown).await?;
-        if let Some(declarative_config) = declarative_config
-            && let Some(reloader) = declarative_config.apply(&records, &plugins, is_joining).await?
-        {
-            reloader.spawn(shutdown.clone(), tasks);
-        }
-        anyhow::Ok(None)
-    };
-    let exit_reason = tokio::select! {
-        configured = configuring => configured?,
-        exit_reason = wait_for_exit(&cluster, &shutdown) => Some(exit_reason),
-    };
-    if let Some(exit_reason) = exit_reason {
-        end(&store, background, &shutdown).await;
-        return Ok((exit_reason, HeldSockets::default()));
-    }
-
-    let background_work = (tasks, &shutdown);
-    crate::full_disk::reserve_space(settings, background_work);
-    let lua_plugins =
-        LuaPlugins::connect(&lua, settings, &records, plugins.catalog(), background_work).await?;
-    let exporter = request_logs.exporter(&node, tasks, &shutdown);
-    let spans = exporter.clone().map(|exporter| exporter as Arc<dyn Spans>);
-    let mut options = part_options::gateway_options(settings, request_logs.line, spans.clone(), node.clone());
-    options.error_pages = error_pages;
-    options.session_log_format = request_logs.session_line;
-    open_files::raise_limit(&mut options.limits.connections_per_worker_max, options.workers);
-    let gateway = Gateway::start(options, Arc::clone(&records), Arc::clone(&plugins)).await?;
-    lua.set_names(gateway.host_names());
-    listeners::report(settings, &gateway);
-    let certificates = api_tls.follow_files(&gateway, &request_logs.authorities, background_work)?;
-    let served = lua_plugins.served(gateway.served(), tasks);
-    cluster.set_served(served.clone());
-    let expiring = expiry::remove_expired(Arc::clone(&cluster), records.clone(), plugins.catalog().load());
-    tasks.spawn("expiry", shutdown.clone().run_until_stopped(expiring));
-    let retaining = retention::run(Arc::clone(&cluster), part_options::retention(settings));
-    tasks.spawn("history retention", shutdown.clone().run_until_stopped(retaining));
-
-    let staleness_max = settings.ready_max_staleness.get();
-    let admin_cluster = AdminCluster::new(Arc::clone(&cluster), served, staleness_max, shutdown.clone());
-    let backups = Backups::new(
-        BackupNode::new(&cluster, &store),
-        store.clone(),
+    crate::full_disk::reserve_space(settings, process.background());
+    let proxy = Proxy::start(
+        process,
+        &member,
+        plugins,
+        prepared.request_logs,
+        prepared.error_pages,
+        &api_tls,
+    )
+    .await?;
+    duties::start_upkeep(process, &member, plugins);
+    let listeners = &kong_listeners::all(
         settings,
-        backup_target,
-        (tasks, &shutdown),
+        &proxy.gateway,
+        [&apis.admin, &apis.status],
+        &apis.console,
     );
-    admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&backups))));
-    admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&encryption))));
-    admin_cluster.set_certificates(Arc::clone(&certificates));
-    let keeping = Arc::clone(&backups).keep_schedule();
-    tasks.spawn("backups", shutdown.clone().run_until_stopped(keeping));
-    let log_level = LogLevel::new(log_level_handle, effective(loaded, "log_level"));
-    tasks.spawn(
-        "log level reset",
-        Arc::clone(&log_level).reset_when_due(shutdown.clone()),
-    );
-    let listening = Arc::clone(&log_level).listen(gateway.broadcasts(), shutdown.clone());
-    tasks.spawn("log level broadcasts", listening);
-    let metrics = Metrics {
-        node,
-        gateway: gateway.status(),
-        cluster: Arc::clone(&cluster),
-        store: Arc::clone(&store),
-        tasks: tasks.clone(),
-        exporter,
-        backups: Arc::clone(&backups),
-        certificates,
+    let control = Control {
+        process,
+        member: &member,
+        plugins,
+        proxy: &proxy,
+        backups: duties::start_backups(process, &member, backup_target),
+        log_level: duties::follow_log_level(process, log_level_handle, &proxy.gateway),
+        listeners,
     };
-    let mut api_options = part_options::admin_options(settings, &hostname);
-    api_options.logins = AdminLogins::of(settings, background_work)?;
-    let listeners = kong_listeners::all(settings, &gateway, [&bound.admin, &bound.status], &bound.console);
-    let node_info = AdminNode::new(loaded, listeners.clone(), node_uuid, hostname, metrics, log_level);
-    let syncing = counter_sync::sync_counters(Arc::clone(&cluster), Arc::clone(&counts), shutdown.clone());
-    tasks.spawn("counter sync", syncing);
-    cluster.set_query_handler(Arc::new(NodeQueries {
-        node_info: node_info.clone(),
-        cluster_counters: counts,
-        flavor: settings.router_flavor,
-        backups,
-        encryption,
-    }));
-    let checking = flavor_check::watch(Arc::clone(&cluster), settings.router_flavor, shutdown.clone());
-    tasks.spawn("flavor check", checking);
-    cluster.wait_ready_if_only_voter(staleness_max).await;
-    let mut api_servers = ApiServers::new();
-    let (admin, status_api) = apis(
-        api_options,
-        Arc::clone(&records),
-        plugins.catalog(),
-        Arc::clone(&admin_cluster),
-        node_info,
-    );
-    api_servers.open(
-        Api::Status,
-        &(Arc::clone(&status_api) as Arc<dyn Service>),
-        bound.status,
-        api_tls.status.as_ref(),
-    )?;
-    // Opened last: a client that gets an answer here may rely on all other parts.
-    let admin_access = AdminAccess::start(settings, &admin, records, background_work);
-    let service = lua_plugins.serve(plugins::with_endpoints(&plugins, admin.clone()));
-    let admin = traced(settings, &admin, service, spans);
-    let console = (&admin, &admin_cluster);
-    admin_access.open_console(
-        &mut api_servers,
-        settings,
-        console,
-        bound.console,
-        api_tls.console.as_ref(),
-        background_work,
-    )?;
-    admin_access.open(
-        &mut api_servers,
-        settings,
-        &admin,
-        bound.admin,
-        api_tls.admin.as_ref(),
-    )?;
-    if let Err(warning) = starter.tell_ready(settings, &listeners) {
+    let (api_servers, status_api) = control.open(apis, &api_tls).await?;
+    if let Err(warning) = prepared.starter.tell_ready(settings, listeners) {
         tracing::warn!("{warning}");
     }
+    Ok(serve(process, member, proxy.gateway, api_servers, &status_api).await)
+}
 
-    let exit_reason = wait_for_exit(&cluster, &shutdown).await;
+/// Waits until the node has to end, and stops its parts.
+async fn serve(
+    process: &Process<'_>,
+    member: Member,
+    gateway: Gateway,
+    api_servers: ApiServers,
+    status_api: &StatusApi,
+) -> (ExitReason, HeldSockets) {
+    let exit_reason = member.wait_for_exit(process).await;
     if matches!(exit_reason, ExitReason::Duplicate) {
         // The other process votes for this node.
-        store.stop().await;
+        member.store.stop().await;
     }
     let has_readiness_checks = status_api.was_requested_within(READINESS_RECENT);
     let times = DrainTimes {
         notice: if has_readiness_checks {
-            settings.drain_notice
+            process.settings.drain_notice
         } else {
             Duration::ZERO
         },
-        timeout: settings.drain_timeout,
+        timeout: process.settings.drain_timeout,
     };
+    let (cluster, store) = (&member.cluster, &member.store);
     let held = stop(
         times,
-        &cluster,
-        &store,
+        cluster,
+        store,
         gateway,
         api_servers,
-        background,
-        &shutdown,
+        member.background,
+        &process.shutdown,
     )
     .await;
-    Ok((exit_reason, held))
-}
-
-/// A new node opens no listener before it has the configuration: it would answer each request with "no route".
-async fn catch_up(cluster: &Cluster, shutdown: &Shutdown) -> Result<Option<ExitReason>> {
-    tokio::select! {
-        caught_up = cluster.catch_up() => caught_up?,
-        exit_reason = wait_for_exit(cluster, shutdown) => return Ok(Some(exit_reason)),
-    }
-    cluster.needs_nobody();
-    Ok(None)
-}
-
-async fn open_store(
-    settings: &Settings,
-    dir: &DataDir,
-    bootstrapped: &Bootstrapped,
-    raft: &Runtime,
-) -> Result<(Arc<RaftStore>, Arc<PeerConnector>)> {
-    let identity = bootstrapped.identity.clone();
-    let cluster_id = identity.cluster_id().to_string();
-    let mut options = part_options::store_options(settings, dir.path().to_owned(), identity.node_id());
-    options.is_edge = identity.peer_identity().is_edge;
-    let connector = Arc::new(PeerConnector::new(identity, raft.handle().clone()));
-    let opening = RaftStore::open(options, cluster_id, connector.clone());
-    let store = raft.spawn(opening).await.context("opening the store")??;
-    Ok((store, connector))
-}
-
-async fn wait_for_exit(cluster: &Cluster, shutdown: &Shutdown) -> ExitReason {
-    let mut departure = cluster.departure();
-    let departed = async {
-        match departure.wait_for(Option::is_some).await {
-            Ok(why) => *why,
-            Err(_) => None,
-        }
-    };
-    tokio::select! {
-        () = shutdown.draining() => ExitReason::Stopped,
-        why = departed => {
-            let (reason, exit_reason) = match why {
-                Some(Departure::Duplicate) => ("another process runs as this node", ExitReason::Duplicate),
-                Some(Departure::Removed) | None => ("this node was removed from the cluster", ExitReason::Removed),
-            };
-            shutdown.drain(reason);
-            exit_reason
-        }
-    }
-}
-
-/// The node's UUID: the cluster id plus the node id. Stable, and different for each node.
-fn node_uuid(bootstrapped: &Bootstrapped) -> Uuid {
-    let cluster = bootstrapped.identity.cluster_id().as_u128();
-    Uuid::from_u128(cluster.wrapping_add(u128::from(bootstrapped.identity.node_id())))
+    (exit_reason, held)
 }

@@ -1,0 +1,122 @@
+//! The control plane: the Admin API, the status API, the console, and the answers to other nodes' queries.
+
+use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, proxy::Proxy};
+use crate::{
+    address::ApiListeners,
+    admin_access::AdminAccess,
+    admin_cluster::AdminCluster,
+    admin_logins::AdminLogins,
+    admin_node::AdminNode,
+    api_servers::{Api, ApiServers, apis, traced},
+    api_tls::ApiTls,
+    backups::AdminBackups,
+    encryption::AdminEncryption,
+    log_level::LogLevel,
+    metrics::Metrics,
+    node_queries::NodeQueries,
+    part_options, plugins,
+};
+use anyhow::Result;
+use serde_json::{Map, Value};
+use std::sync::Arc;
+use troop_admin::{Service, StatusApi};
+use troop_backup::Backups;
+use troop_telemetry::trace::Spans;
+
+/// The parts that the APIs show and control.
+pub struct Control<'a> {
+    pub process: &'a Process<'a>,
+    pub member: &'a Member,
+    pub plugins: &'a InstalledPlugins,
+    pub proxy: &'a Proxy,
+    pub backups: Arc<Backups>,
+    pub log_level: Arc<LogLevel>,
+    /// As Kong's configuration shows them.
+    pub listeners: &'a Map<String, Value>,
+}
+
+impl Control<'_> {
+    pub async fn open(self, sockets: ApiListeners, tls: &ApiTls) -> Result<(ApiServers, Arc<StatusApi>)> {
+        let (settings, background) = (self.process.settings, self.process.background());
+        let (cluster, records) = (&self.member.cluster, &self.member.records);
+        let mut options = part_options::admin_options(settings, &self.process.hostname);
+        options.logins = AdminLogins::of(settings, background)?;
+        let (admin_cluster, node_info) = (self.admin_cluster(), self.node_info());
+        cluster.set_query_handler(Arc::new(NodeQueries {
+            node_info: node_info.clone(),
+            cluster_counters: Arc::clone(&self.plugins.counters),
+            flavor: settings.router_flavor,
+            backups: Arc::clone(&self.backups),
+            encryption: Arc::clone(&self.member.encryption),
+        }));
+        cluster
+            .wait_ready_if_only_voter(settings.ready_max_staleness.get())
+            .await;
+
+        let catalog = self.plugins.all.catalog();
+        let (admin, status_api) = apis(
+            options,
+            Arc::clone(records),
+            catalog,
+            Arc::clone(&admin_cluster),
+            node_info,
+        );
+        let mut servers = ApiServers::new();
+        let status = Arc::clone(&status_api) as Arc<dyn Service>;
+        servers.open(Api::Status, &status, sockets.status, tls.status.as_ref())?;
+        // Opened last: a client that gets an answer here may rely on all other parts.
+        let access = AdminAccess::start(settings, &admin, Arc::clone(records), background);
+        let service = plugins::with_endpoints(&self.plugins.all, admin.clone());
+        let spans = self
+            .proxy
+            .exporter
+            .clone()
+            .map(|exporter| exporter as Arc<dyn Spans>);
+        let admin = traced(settings, &admin, self.proxy.lua_plugins.serve(service), spans);
+        let console = (&admin, &admin_cluster);
+        access.open_console(
+            &mut servers,
+            settings,
+            console,
+            sockets.console,
+            tls.console.as_ref(),
+            background,
+        )?;
+        access.open(&mut servers, settings, &admin, sockets.admin, tls.admin.as_ref())?;
+        Ok((servers, status_api))
+    }
+
+    fn admin_cluster(&self) -> Arc<AdminCluster> {
+        let admin_cluster = AdminCluster::new(
+            Arc::clone(&self.member.cluster),
+            self.proxy.served.clone(),
+            self.process.settings.ready_max_staleness.get(),
+            self.process.shutdown.clone(),
+        );
+        admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&self.backups))));
+        admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&self.member.encryption))));
+        admin_cluster.set_certificates(Arc::clone(&self.proxy.certificates));
+        admin_cluster
+    }
+
+    fn node_info(&self) -> Arc<AdminNode> {
+        let metrics = Metrics {
+            node: self.plugins.node.clone(),
+            gateway: self.proxy.gateway.status(),
+            cluster: Arc::clone(&self.member.cluster),
+            store: Arc::clone(&self.member.store),
+            tasks: self.process.tasks.clone(),
+            exporter: self.proxy.exporter.clone(),
+            backups: Arc::clone(&self.backups),
+            certificates: Arc::clone(&self.proxy.certificates),
+        };
+        AdminNode::new(
+            self.process.loaded,
+            self.listeners.clone(),
+            self.plugins.node_uuid,
+            self.process.hostname.clone(),
+            metrics,
+            Arc::clone(&self.log_level),
+        )
+    }
+}

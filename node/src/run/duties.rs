@@ -1,0 +1,55 @@
+//! Work in the background that begins once the node serves.
+
+use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
+use crate::{
+    admin_node::effective, backups::BackupNode, counter_sync, expiry, flavor_check, log_level::LogLevel,
+    part_options,
+};
+use std::sync::Arc;
+use troop_backup::{Backups, Target};
+use troop_cluster::retention;
+use troop_gateway::Gateway;
+use troop_telemetry::LogLevelHandle;
+
+pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledPlugins) {
+    let (settings, shutdown) = (process.settings, &process.shutdown);
+    let cluster = || Arc::clone(&member.cluster);
+    let catalog = plugins.all.catalog().load();
+    process.spawn(
+        "expiry",
+        expiry::remove_expired(cluster(), member.records.clone(), catalog),
+    );
+    process.spawn(
+        "history retention",
+        retention::run(cluster(), part_options::retention(settings)),
+    );
+    let syncing = counter_sync::sync_counters(cluster(), Arc::clone(&plugins.counters), shutdown.clone());
+    process.tasks.spawn("counter sync", syncing);
+    let checking = flavor_check::watch(cluster(), settings.router_flavor, shutdown.clone());
+    process.tasks.spawn("flavor check", checking);
+}
+
+pub fn start_backups(process: &Process<'_>, member: &Member, target: Option<Target>) -> Arc<Backups> {
+    let node = BackupNode::new(&member.cluster, &member.store);
+    let backups = Backups::new(
+        node,
+        member.store.clone(),
+        process.settings,
+        target,
+        process.background(),
+    );
+    process.spawn("backups", Arc::clone(&backups).keep_schedule());
+    backups
+}
+
+pub fn follow_log_level(process: &Process<'_>, handle: LogLevelHandle, gateway: &Gateway) -> Arc<LogLevel> {
+    let (tasks, shutdown) = process.background();
+    let log_level = LogLevel::new(handle, effective(process.loaded, "log_level"));
+    tasks.spawn(
+        "log level reset",
+        Arc::clone(&log_level).reset_when_due(shutdown.clone()),
+    );
+    let listening = Arc::clone(&log_level).listen(gateway.broadcasts(), shutdown.clone());
+    tasks.spawn("log level broadcasts", listening);
+    log_level
+}

@@ -1,0 +1,45 @@
+//! The plugins that this node may run, and what they share.
+
+use super::{identity::Identity, process::Process};
+use crate::{counter_sync, kong_configuration, part_options, plugins};
+use anyhow::{Context, Result};
+use std::sync::Arc;
+use troop_gateway::Plugins;
+use troop_plugin_api::Node;
+use troop_plugins::ClusterCounters;
+use troop_schema::Registry;
+use uuid::Uuid;
+
+pub struct InstalledPlugins {
+    pub all: Arc<Plugins>,
+    pub lua: Arc<troop_lua::Runtime>,
+    pub counters: Arc<ClusterCounters>,
+    /// This node as plugins see it.
+    pub node: Node,
+    pub node_uuid: Uuid,
+}
+
+impl InstalledPlugins {
+    pub fn load(process: &Process<'_>, identity: &Identity) -> Result<Self> {
+        let settings = process.settings;
+        let counters = counter_sync::new_counters(&identity.bootstrapped);
+        let node_uuid = identity.node_uuid();
+        let node = Node {
+            id: node_uuid.to_string(),
+            hostname: process.hostname.clone(),
+        };
+        let configuration = kong_configuration::all(process.loaded);
+        let lua = troop_lua::Runtime::new(part_options::lua_options(settings, configuration, node.clone()));
+        let allowed = plugins::allowed(&settings.plugins, &counters, &lua)?;
+        let schemas = allowed.plugins.iter().map(|plugin| plugin.schema()).collect();
+        let registry = Registry::of_flavor(settings.router_flavor, schemas)
+            .context("the plugins' schemas contradict each other")?;
+        Ok(InstalledPlugins {
+            all: plugins::with_stored(Arc::new(registry), allowed, &lua),
+            lua,
+            counters,
+            node,
+            node_uuid,
+        })
+    }
+}

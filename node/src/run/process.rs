@@ -1,0 +1,53 @@
+//! What all parts of a running node share: settings, background tasks and the signal to stop.
+
+use anyhow::Result;
+use tokio::runtime::Runtime;
+use troop_runtime::{Shutdown, TaskSet, hostname, listen_to_signals};
+use troop_settings::{Loaded, Settings};
+
+pub struct Process<'a> {
+    pub loaded: &'a Loaded,
+    pub settings: &'a Settings,
+    pub hostname: String,
+    pub shutdown: Shutdown,
+    pub tasks: TaskSet,
+    /// The runtime of Raft and the peer port.
+    pub raft: &'a Runtime,
+}
+
+pub enum ExitReason {
+    Stopped,
+    Removed,
+    Duplicate,
+}
+
+impl<'a> Process<'a> {
+    pub fn new(loaded: &'a Loaded, raft: &'a Runtime) -> Result<Self> {
+        let shutdown = Shutdown::new();
+        listen_to_signals(shutdown.clone())?;
+        Ok(Process {
+            loaded,
+            settings: &loaded.settings,
+            hostname: hostname(),
+            shutdown,
+            tasks: TaskSet::new(),
+            raft,
+        })
+    }
+
+    /// For parts that spawn tasks of their own.
+    pub fn background(&self) -> (&TaskSet, &Shutdown) {
+        (&self.tasks, &self.shutdown)
+    }
+
+    /// Runs a task until the node stops.
+    pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let task = self.shutdown.clone().run_until_stopped(task);
+        self.tasks.spawn(name, task);
+    }
+
+    pub fn spawn_on_raft(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let task = self.shutdown.clone().run_until_stopped(task);
+        self.tasks.spawn_on(name, self.raft.handle(), task);
+    }
+}

@@ -1,0 +1,57 @@
+//! The data plane: the gateway with its Lua plugins, logs, spans and certificates.
+
+use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
+use crate::{
+    api_tls::ApiTls, certificate_expiry::CertificateExpiry, listeners, lua_plugins::LuaPlugins, open_files,
+    part_options, request_logs::RequestLogs,
+};
+use anyhow::Result;
+use std::sync::Arc;
+use tokio::sync::watch;
+use troop_gateway::{ErrorPages, Exporter, Gateway};
+use troop_store::Revision;
+use troop_telemetry::trace::Spans;
+
+pub struct Proxy {
+    pub gateway: Gateway,
+    pub lua_plugins: LuaPlugins,
+    pub exporter: Option<Arc<Exporter>>,
+    pub certificates: Arc<CertificateExpiry>,
+    /// The revision that requests get.
+    pub served: watch::Receiver<Revision>,
+}
+
+impl Proxy {
+    pub async fn start(
+        process: &Process<'_>,
+        member: &Member,
+        plugins: &InstalledPlugins,
+        request_logs: RequestLogs,
+        error_pages: ErrorPages,
+        api_tls: &ApiTls,
+    ) -> Result<Self> {
+        let (settings, background, records) = (process.settings, process.background(), &member.records);
+        let catalog = plugins.all.catalog();
+        let lua_plugins = LuaPlugins::connect(&plugins.lua, settings, records, catalog, background).await?;
+        let exporter = request_logs.exporter(&plugins.node, &process.tasks, &process.shutdown);
+        let spans = exporter.clone().map(|exporter| exporter as Arc<dyn Spans>);
+        let mut options =
+            part_options::gateway_options(settings, request_logs.line, spans, plugins.node.clone());
+        options.error_pages = error_pages;
+        options.session_log_format = request_logs.session_line;
+        open_files::raise_limit(&mut options.limits.connections_per_worker_max, options.workers);
+        let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
+        plugins.lua.set_names(gateway.host_names());
+        listeners::report(settings, &gateway);
+        let certificates = api_tls.follow_files(&gateway, &request_logs.authorities, background)?;
+        let served = lua_plugins.served(gateway.served(), &process.tasks);
+        member.cluster.set_served(served.clone());
+        Ok(Proxy {
+            gateway,
+            lua_plugins,
+            exporter,
+            certificates,
+            served,
+        })
+    }
+}
