@@ -4,9 +4,11 @@
 use crate::{
     access::{Role, VisibleStore, VisibleView},
     author::Author,
-    backend_traits::{NodeInfo, Serving},
     change_sets::ChangeSets,
-    member_control::MemberControl,
+    node::{
+        members::MemberControl,
+        traits::{NodeInfo, Serving},
+    },
     options::Options,
     request_ids::RequestIds,
     search::SearchIndex,

@@ -8,9 +8,11 @@ use crate::{
     context::ApiContext,
     error::ApiResult,
     idempotency::IdempotencyKey,
-    payload::Payload,
-    query::{self, Query},
-    request_options::RequestOptions,
+    parsing::{
+        payload::Payload,
+        query::{self, Query},
+        request_options::RequestOptions,
+    },
 };
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method};

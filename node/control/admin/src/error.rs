@@ -3,7 +3,7 @@
 //! that Kong does not know (no quorum, unknown outcome) say what happened to the change.
 
 use crate::{
-    backend_traits::{ControlError, Served},
+    node::traits::{ControlError, Served},
     response::{self, Response},
 };
 use http::{Method, StatusCode};

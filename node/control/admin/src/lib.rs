@@ -9,36 +9,27 @@ mod admin;
 mod audit_log;
 mod authenticated;
 mod author;
-mod backend_traits;
-mod backups;
 mod batch;
 mod change_sets;
 mod context;
 mod custom;
 mod document;
-mod encryption_control;
 mod endpoint;
 mod entities;
 mod error;
-mod form;
 mod hint;
 mod history;
 mod idempotency;
-mod log_level_change;
 mod logged_path;
-mod logins;
-mod member_control;
-mod multipart;
+mod node;
 pub mod openapi;
 mod options;
 mod page;
-mod payload;
+mod parsing;
 mod plugin_endpoints;
-mod query;
 mod read;
 pub mod reference;
 mod request_ids;
-mod request_options;
 mod response;
 mod response_headers;
 mod search;
@@ -54,26 +45,26 @@ pub use access::{AdminToken, BUILT_IN_ROLES, Caller, Rights, Role, TokenUses};
 pub use admin::Admin;
 pub use audit_log::AuditLog;
 pub use authenticated::{AccessControl, Authenticated, TentativeRead};
-pub use backend_traits::{
+pub use context::AdminParts;
+pub use document::{DocumentResult, DocumentWriter};
+pub use error::ApiError;
+pub use idempotency::stale_rows;
+pub use node::backups::{BackupInfo, BackupStatus, Backups, SnapshotFile};
+pub use node::encryption::{EncryptionChange, EncryptionControl, EncryptionStatus};
+pub use node::log_level::LogLevelChange;
+pub use node::logins::{Login, Logins};
+pub use node::members::{
+    AuthorityInfo, AuthorityReplacement, Certificates, MemberControl, NodeCertificate, VoterChange,
+};
+pub use node::traits::{
     AddressHealth, ClusterControl, ClusterStatus, CompiledPlugin, Connections, ControlError, Health,
     HealthOverrideError, HostHealth, Identity, MemberRole, MemberStatus, NewToken, NodeHealthView, NodeId,
     NodeInfo, NodeRole, NodeTraffic, PluginInfo, Served, Serving, TokenInfo, TokenRequest, Traffic,
     UpstreamHealth, WaitScope, Weights,
 };
-pub use backups::{BackupInfo, BackupStatus, Backups, SnapshotFile};
-pub use context::AdminParts;
-pub use document::{DocumentResult, DocumentWriter};
-pub use encryption_control::{EncryptionChange, EncryptionControl, EncryptionStatus};
-pub use error::ApiError;
-pub use idempotency::stale_rows;
-pub use log_level_change::LogLevelChange;
-pub use logins::{Login, Logins};
-pub use member_control::{
-    AuthorityInfo, AuthorityReplacement, Certificates, MemberControl, NodeCertificate, VoterChange,
-};
 pub use options::{Database, Options, RevisionHeaders};
+pub use parsing::query::escape;
 pub use plugin_endpoints::WithPluginEndpoints;
-pub use query::escape;
 pub use response::{Body, Response};
 pub use response_headers::ResponseInfo;
 pub use server::{ListenerProtocol, Service, serve};

@@ -1,6 +1,6 @@
 //! Limits and timeouts of the Admin and status APIs, and how they present the node.
 
-use crate::{access::TokenUses, audit_log::AuditLog, logins::Logins};
+use crate::{access::TokenUses, audit_log::AuditLog, node::logins::Logins};
 use http::HeaderValue;
 use std::{sync::Arc, time::Duration};
 

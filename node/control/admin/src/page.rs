@@ -1,6 +1,6 @@
 //! One page of a list as Kong writes it: `data`, `next`, and `offset` where there is more.
 
-use crate::query::escape;
+use crate::parsing::query::escape;
 use serde_json::{Map, Value, json};
 use troop_catalog::Page;
 use troop_schema::Record;

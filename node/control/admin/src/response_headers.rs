@@ -4,8 +4,8 @@
 //! them, see [`RevisionHeaders`], so that tools that compare responses with Kong's find no difference.
 
 use crate::{
-    backend_traits::{NodeId, Served},
     error::ApiError,
+    node::traits::{NodeId, Served},
     options::{Options, RevisionHeaders},
     response::Response,
     web_pages,

@@ -4,15 +4,14 @@
 //! Kong: `POST /status/ready {"status":"draining"}` takes a node out of rotation before it is stopped.
 
 use crate::{
-    backend_traits::{ClusterControl, NodeInfo, Serving},
     custom::{
         metrics::metrics,
         status::{add_hash, server_document},
     },
     error::{ApiError, ApiResult},
+    node::traits::{ClusterControl, NodeInfo, Serving},
     options::{Database, Options},
-    payload::Payload,
-    query::Query,
+    parsing::{payload::Payload, query::Query},
     response::{self, Response},
     response_headers::{self, Sender},
     server::Service,

@@ -6,13 +6,13 @@
 
 use crate::{
     access::{Approval, masked_write},
-    backend_traits::Served,
     context::ApiContext,
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     idempotency::StoredResponse,
+    node::traits::Served,
+    parsing::request_options::Match,
     request_ids::now_ms,
-    request_options::Match,
     response_headers::ResponseInfo,
 };
 use http::Method;

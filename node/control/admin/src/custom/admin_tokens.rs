@@ -7,7 +7,7 @@ use crate::{
     endpoint::{ApiRequest, EndpointDef},
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
-    payload::check_names,
+    parsing::payload::check_names,
     request_ids::now_ms,
     response,
     response_headers::ResponseInfo,

@@ -2,10 +2,10 @@
 //! backup, and a new one.
 
 use crate::{
-    backups::{BackupInfo, Backups},
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
+    node::backups::{BackupInfo, Backups},
     response,
 };
 use http::{HeaderValue, Method, StatusCode, header};

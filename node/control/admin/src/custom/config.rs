@@ -12,7 +12,7 @@ use crate::{
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{ChangeList, RecordVersions},
-    payload::Payload,
+    parsing::payload::Payload,
     response::{self, Response},
     response_headers::ResponseInfo,
 };

@@ -2,9 +2,9 @@
 
 use crate::{
     context::ApiContext,
-    encryption_control::{EncryptionChange, EncryptionControl},
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
+    node::encryption::{EncryptionChange, EncryptionControl},
     response,
 };
 use http::{Method, StatusCode};

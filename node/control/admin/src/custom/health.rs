@@ -5,12 +5,12 @@
 //! Kong: a mark takes effect elsewhere within seconds.
 
 use crate::{
-    backend_traits::HealthOverrideError,
     context::ApiContext,
     custom::targets::TARGET,
     endpoint::{ApiRequest, EndpointDef},
     entities::{ParentPath, Scope, deleted, read_response},
     error::{ApiError, ApiResult},
+    node::traits::HealthOverrideError,
     page::PageLink,
 };
 use http::Method;

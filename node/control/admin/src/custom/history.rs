@@ -8,7 +8,7 @@ use crate::{
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry},
-    query::escape,
+    parsing::query::escape,
     request_ids::now_ms,
     write::no_change,
 };

@@ -4,7 +4,7 @@ use crate::{
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    log_level_change::LogLevelChange,
+    node::log_level::LogLevelChange,
     response,
 };
 use http::{Method, StatusCode};

@@ -3,13 +3,13 @@
 //! fit the new schema. Whoever may upload code can run it on every node, so a node can refuse uploads.
 
 use crate::{
-    backend_traits::CompiledPlugin,
     context::ApiContext,
     document::joined,
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},
-    payload::Payload,
+    node::traits::CompiledPlugin,
+    parsing::payload::Payload,
     request_ids::now_ms,
     response,
     response_headers::ResponseInfo,

@@ -2,11 +2,13 @@
 //! back to an older version.
 
 use crate::{
-    backend_traits::NodeId,
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    member_control::{Certificates, NodeCertificate, VoterChange},
+    node::{
+        members::{Certificates, NodeCertificate, VoterChange},
+        traits::NodeId,
+    },
     response,
 };
 use http::{Method, StatusCode};

@@ -4,10 +4,10 @@
 
 use super::status::resident_bytes;
 use crate::{
-    backend_traits::{NodeInfo, Serving},
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::ApiResult,
+    node::traits::{NodeInfo, Serving},
     response::{self, Response},
 };
 use futures_util::future::BoxFuture;

@@ -15,7 +15,7 @@ use crate::{
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{Goal, Moment, Rollback, RollbackPlan, RollbackRequest},
-    payload::check_names,
+    parsing::payload::check_names,
     request_ids::now_ms,
     response,
     response_headers::ResponseInfo,

@@ -2,13 +2,13 @@
 //! ([`crate::status_api`]).
 
 use crate::{
-    backend_traits::{ClusterControl, NodeInfo},
     context::ApiContext,
     document::configuration_hash,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
+    node::traits::{ClusterControl, NodeInfo},
     options::Database,
-    query::Query,
+    parsing::query::Query,
     response,
 };
 use http::Method;

@@ -2,10 +2,10 @@
 //! get rates, as `troop top` does.
 
 use crate::{
-    backend_traits::NodeTraffic,
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::ApiResult,
+    node::traits::NodeTraffic,
     response,
 };
 use http::Method;

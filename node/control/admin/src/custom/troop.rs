@@ -2,11 +2,11 @@
 //! endpoints and prints their documents unchanged.
 
 use crate::{
-    backend_traits::{ClusterStatus, MemberRole, MemberStatus, NodeId, TokenInfo, TokenRequest},
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    payload::check_names,
+    node::traits::{ClusterStatus, MemberRole, MemberStatus, NodeId, TokenInfo, TokenRequest},
+    parsing::payload::check_names,
     response,
 };
 use http::{Method, StatusCode};

@@ -3,9 +3,9 @@
 
 use crate::{
     access::roles,
-    backend_traits::{MemberRole, MemberStatus},
     context::ApiContext,
     error::ApiError,
+    node::traits::{MemberRole, MemberStatus},
 };
 use http::StatusCode;
 use troop_catalog::PreparedWrite;

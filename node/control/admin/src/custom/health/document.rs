@@ -2,7 +2,7 @@
 //! as every node sees it. Nodes may disagree: a target that only one node cannot reach points at the network.
 //! So every node's health is listed, with one summary.
 
-use crate::backend_traits::{AddressHealth, HostHealth, NodeHealthView, UpstreamHealth, Weights};
+use crate::node::traits::{AddressHealth, HostHealth, NodeHealthView, UpstreamHealth, Weights};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use troop_catalog::Found;

@@ -2,7 +2,7 @@
 //! `transform`, `dry_run`, `If-Match` and `If-None-Match`. Some endpoints of Kong have an argument `timeout`
 //! of their own, so `timeout` is read only together with another option.
 
-use crate::{author, backend_traits::WaitScope, error::ApiError, options::Options, query::Query};
+use crate::{author, error::ApiError, node::traits::WaitScope, options::Options, parsing::query::Query};
 use http::{HeaderMap, HeaderName, header};
 use std::time::Duration;
 use troop_store::Revision;

@@ -1,7 +1,11 @@
 //! Request bodies: JSON, two kinds of forms, and YAML. Values of forms are text until the schema is known, so
 //! a payload becomes a record only for a given entity ([`Payload::record`]).
 
-use crate::{error::ApiError, form, multipart, options::Options, query};
+use crate::{
+    error::ApiError,
+    options::Options,
+    parsing::{form, multipart, query},
+};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use std::sync::LazyLock;

@@ -1,7 +1,7 @@
 //! `multipart/form-data` (RFC 7578). Only the name of a field and whether its content is JSON are read. File
 //! names and transfer encodings are ignored: Kong takes the content as the value.
 
-use crate::{error::ApiError, query::readable};
+use crate::{error::ApiError, parsing::query::readable};
 use serde_json::Value;
 
 /// Reads the fields of a body whose header is `content_type`; at most `max` of them. Without a boundary, or

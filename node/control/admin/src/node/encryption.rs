@@ -1,6 +1,6 @@
 //! The trait through which the Admin API turns encryption at rest on and off.
 
-use crate::backend_traits::ControlError;
+use crate::node::traits::ControlError;
 use futures_util::future::BoxFuture;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The trait through which the Admin API changes who votes, the certificates of the nodes, the feature level and
 //! encryption at rest.
 
-use crate::{
-    backend_traits::{ClusterControl, ControlError, NodeId},
-    encryption_control::EncryptionControl,
+use crate::node::{
+    encryption::EncryptionControl,
+    traits::{ClusterControl, ControlError, NodeId},
 };
 use futures_util::future::BoxFuture;
 use std::sync::Arc;

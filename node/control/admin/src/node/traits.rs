@@ -3,7 +3,7 @@
 //! implements them; tests have their own implementations. They return plain data. Documents and statuses are
 //! made in this crate.
 
-use crate::backups::Backups;
+use crate::node::backups::Backups;
 use futures_util::future::{BoxFuture, ready};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
