@@ -13,7 +13,6 @@ use std::{
     time::Duration,
 };
 use tokio::{task::spawn_blocking, time::sleep};
-use troop_admin::{ApiError, DocumentResult, DocumentWriter};
 use troop_cli::StartDocument;
 use troop_cluster::member_records;
 use troop_gateway::Plugins;
@@ -21,6 +20,7 @@ use troop_runtime::{Reloads, Shutdown, TaskSet};
 use troop_schema::Registry;
 use troop_settings::{Database, Settings};
 use troop_store::{Store, read};
+use troop_writer::{ChangeError, DocumentResult, DocumentWriter};
 
 /// How long one attempt waits for a leader. Longer than an election; a node with a stored configuration starts
 /// after one attempt.
@@ -196,7 +196,7 @@ fn remember(last: &Path, text: &str) -> Result<()> {
 }
 
 /// Returns a temporary error, or `None` if there is nothing left to do.
-async fn apply_once(writer: &DocumentWriter, name: &str, text: &str) -> Result<Option<ApiError>> {
+async fn apply_once(writer: &DocumentWriter, name: &str, text: &str) -> Result<Option<ChangeError>> {
     match writer.apply(text.to_owned()).await {
         Ok(DocumentResult::Invalid(error)) => bail!("{name} is invalid: {}", error.report()),
         Ok(result) => {

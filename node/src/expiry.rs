@@ -5,11 +5,11 @@
 //! A failed attempt is repeated.
 
 use std::{sync::Arc, time::Duration};
-use troop_admin::stale_rows;
 use troop_catalog::{Catalog, CatalogError, PreparedWrite};
 use troop_cluster::{cluster::Cluster, writer};
 use troop_schema::Record;
 use troop_store::{Op, Outcome, ReadView, RequestId, Store, read, stage};
+use troop_writer::stale_rows;
 
 /// A record may stay this long after it expired; it is hidden meanwhile.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,11 +9,10 @@ use crate::{
     endpoint::{ApiRequest, Endpoint, Endpoints},
     entities,
     error::{ApiError, ApiResult},
-    idempotency::IdempotencyKey,
     logged_path::logged_path,
     openapi,
     options::Options,
-    parsing::{payload::Payload, query::Query, request_options::RequestOptions},
+    parsing::{idempotency_key, payload::Payload, query::Query, request_options::RequestOptions},
     response::{self, Response},
     response_headers::{self, Sender},
     server::Service,
@@ -160,7 +159,7 @@ impl Schemas {
         endpoint_rules::check_secrets(&caller.role, query.is_on("secrets"))?;
         let actor = actor(&caller, head.extensions.get());
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
-        let idempotency_key = IdempotencyKey::of(&method, target, &head.headers, body, caller.id())?;
+        let idempotency_key = idempotency_key::parse(&method, target, &head.headers, body, caller.id())?;
         if idempotency_key.is_some() && !custom::has_idempotency_key(&pattern) {
             return Err(ApiError::without_option("Idempotency-Key", &method, &pattern));
         }

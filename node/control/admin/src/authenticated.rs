@@ -3,14 +3,13 @@
 //! where one is needed, only `GET /troop/health` and `OPTIONS` are answered; bodies are not even read.
 
 use crate::{
-    access::{AdminToken, Caller, Role, StoredToken, TokenError},
+    access::{AdminToken, Caller, StoredToken, TokenError},
     admin::Admin,
     audit_log::AuditLog,
     error::ApiError,
     node::logins::Logins,
     options::Options,
     parsing::query::Query,
-    request_ids::now_ms,
     response::{Body, Response},
     response_headers::ResponseInfo,
     server::Service,
@@ -23,6 +22,7 @@ use std::sync::Arc;
 use troop_stdx::ClientAddr;
 use troop_store::read;
 use troop_telemetry::AuditEntry;
+use troop_writer::{ChangeError, now_ms, roles::Role};
 
 /// Kong Enterprise: clients of Kong can send it, such as decK and Kong Manager.
 const KONG_ADMIN_TOKEN: HeaderName = HeaderName::from_static("kong-admin-token");
@@ -214,7 +214,7 @@ impl Authenticated {
         if writes && let Some(Err(error)) = self.audit_log().map(|log| log.check()) {
             let reason = format!("the audit log of this node cannot be written: {error}");
             line.iter_mut().for_each(|line| line.is_wanted = false);
-            return self.refuse(&head, ApiError::WriteUnavailable(reason));
+            return self.refuse(&head, ChangeError::Unavailable(reason).into());
         }
         // Plugins with endpoints of their own get the headers.
         let token = token(&head.headers)

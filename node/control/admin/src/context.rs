@@ -2,18 +2,12 @@
 //! knows no endpoint.
 
 use crate::{
-    access::{Role, VisibleStore, VisibleView},
-    author::Author,
-    change_sets::ChangeSets,
     node::{
         members::MemberControl,
         traits::{NodeInfo, Serving},
     },
     options::Options,
-    request_ids::RequestIds,
     search::SearchIndex,
-    staging::Staging,
-    write_queues::WriteQueues,
 };
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock};
@@ -21,6 +15,10 @@ use tokio::sync::{Semaphore, watch};
 use troop_catalog::{Catalog, CurrentCatalog};
 use troop_schema::Registry;
 use troop_store::{ReadView, Store};
+use troop_writer::{
+    ChangeSets, RequestIds, WriteQueues, Writer,
+    roles::{Role, VisibleStore, VisibleView},
+};
 
 pub struct AdminParts {
     pub store: Arc<dyn Store>,
@@ -111,13 +109,13 @@ impl ApiContext {
         self.catalog.registry()
     }
 
-    pub(crate) fn staging(&self, author: Author) -> Staging {
-        Staging::new(
-            Arc::clone(&self.whole_store),
-            Arc::clone(&self.request_ids),
-            author,
-            Arc::clone(self.catalog.registry()),
-        )
-        .of_role(&self.role)
+    pub(crate) fn writer(&self) -> Writer {
+        Writer {
+            store: Arc::clone(&self.whole_store),
+            catalog: Arc::clone(&self.catalog),
+            role: Arc::clone(&self.role),
+            request_ids: Arc::clone(&self.request_ids),
+            read_timeout: self.options.read_timeout,
+        }
     }
 }

@@ -3,11 +3,8 @@
 //! "enabled".
 
 use crate::{
-    author::Author,
-    batch::Batch,
     context::ApiContext,
     error::ApiResult,
-    idempotency::IdempotencyKey,
     parsing::{
         payload::Payload,
         query::{self, Query},
@@ -17,6 +14,7 @@ use crate::{
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method};
 use std::{cmp::Reverse, collections::HashMap, fmt, sync::Arc};
+use troop_writer::{Author, Batch, IdempotencyKey};
 
 /// The only workspace, as a prefix of paths.
 const WORKSPACE: &str = "/default";

@@ -10,7 +10,8 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use thiserror::Error;
 use troop_catalog::CatalogError;
-use troop_store::{EventsError, ProposeError, ReadError, RequestId, Revision, ViewError, WriteError};
+use troop_store::{EventsError, ProposeError, ReadError, Revision, ViewError, WriteError};
+use troop_writer::ChangeError;
 
 pub type ApiResult = Result<Response, ApiError>;
 
@@ -81,37 +82,14 @@ pub enum ApiError {
         #[source]
         error: Box<ApiError>,
     },
-    /// One record of a change set cannot be written, so nothing was changed.
-    #[error("{record}: {error}")]
-    Record {
-        /// Index of the change, from zero.
-        at: usize,
-        record: String,
-        #[source]
-        error: Box<ApiError>,
-    },
     /// A linearizable read is not possible without a quorum.
     #[error("this read needs a quorum: {0}; ?consistency=local reads the state of this node")]
     ReadUnavailable(String),
     /// This node has not reached a revision in time.
     #[error("this node did not reach revision {wanted} in time; it is at {applied}")]
     Behind { wanted: Revision, applied: Revision },
-    /// No quorum. Nothing changed.
-    #[error("the change was not made: {0}")]
-    WriteUnavailable(String),
-    /// The change may or may not have been made.
-    #[error("the change was sent to the cluster and its outcome is unknown: {reason}")]
-    WriteUnknown {
-        /// The id to look up the outcome with.
-        request: RequestId,
-        reason: String,
-    },
-    /// The change does not fit one log entry. Nothing changed.
-    #[error("the change was not made: it encodes to {bytes} bytes and one log entry may have {limit}")]
-    WriteTooLarge { bytes: usize, limit: usize },
-    /// Other writes changed the same records again and again. Nothing changed.
-    #[error("write conflict after {attempts} attempts; nothing was written")]
-    Contended { attempts: u32 },
+    #[error(transparent)]
+    Change(#[from] ChangeError),
     /// A strict wait timed out. The change was made.
     #[error("the change is committed at revision {revision} and was not served everywhere in time")]
     NotServed { revision: Revision, served: Served },
@@ -142,24 +120,12 @@ impl ApiError {
         ))
     }
 
-    /// Whether the same write may succeed later, without a change by anybody.
-    pub fn is_temporary(&self) -> bool {
-        matches!(
-            self,
-            ApiError::ReadUnavailable(_)
-                | ApiError::WriteUnavailable(_)
-                | ApiError::WriteUnknown { .. }
-                | ApiError::Contended { .. }
-                | ApiError::Behind { .. }
-                | ApiError::Entity(CatalogError::OtherPlugins(_))
-        )
-    }
-
     /// The revision of plugins that the request needs and that this node does not serve yet.
     pub(crate) fn other_plugins(&self) -> Option<Revision> {
         match self {
             ApiError::Entity(CatalogError::OtherPlugins(revision)) => Some(*revision),
-            ApiError::Operation { error, .. } | ApiError::Record { error, .. } => error.other_plugins(),
+            ApiError::Operation { error, .. } => error.other_plugins(),
+            ApiError::Change(error) => error.other_plugins(),
             _ => None,
         }
     }
@@ -181,9 +147,7 @@ impl ApiError {
 
     fn status(&self) -> StatusCode {
         match self {
-            ApiError::Entity(catalog_error) => {
-                StatusCode::from_u16(catalog_error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
-            }
+            ApiError::Entity(error) => entity_status(error),
             ApiError::Other { status, .. } => *status,
             ApiError::BadJson | ApiError::TooManyArguments => StatusCode::BAD_REQUEST,
             ApiError::NotFound | ApiError::NotFoundNumbered(_) => StatusCode::NOT_FOUND,
@@ -194,18 +158,15 @@ impl ApiError {
             ApiError::PreconditionFailed { .. } | ApiError::RecordsChanged { .. } => {
                 StatusCode::PRECONDITION_FAILED
             }
-            ApiError::BodyTooLarge | ApiError::WriteTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            ApiError::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ApiError::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ApiError::NotRestored { .. } => StatusCode::CONFLICT,
             ApiError::Storage(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            ApiError::ReadUnavailable(_) | ApiError::WriteUnavailable(_) | ApiError::Contended { .. } => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            ApiError::Behind { .. } | ApiError::WriteUnknown { .. } | ApiError::NotServed { .. } => {
-                StatusCode::GATEWAY_TIMEOUT
-            }
+            ApiError::ReadUnavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            ApiError::Behind { .. } | ApiError::NotServed { .. } => StatusCode::GATEWAY_TIMEOUT,
             ApiError::Control(error) => control_status(error),
-            ApiError::Operation { error, .. } | ApiError::Record { error, .. } => error.status(),
+            ApiError::Change(error) => change_status(error),
+            ApiError::Operation { error, .. } => error.status(),
         }
     }
 
@@ -213,15 +174,13 @@ impl ApiError {
         let message = self.to_string();
         match self {
             ApiError::Entity(catalog_error) => catalog_error.to_json(),
-            ApiError::Operation { at, error } | ApiError::Record { at, error, .. } => {
+            ApiError::Operation { at, error } => {
                 json!({ "message": message, "operation": at, "error": error.document() })
             }
             ApiError::Behind { wanted, applied } => {
                 json!({ "message": message, "wanted": wanted.get(), "applied": applied.get() })
             }
-            ApiError::WriteUnknown { request, .. } => {
-                json!({ "message": message, "request_id": request.to_string() })
-            }
+            ApiError::Change(error) => change_document(error),
             ApiError::NoDatabase { .. } => {
                 json!({ "code": NO_DATABASE_CODE, "name": "operation unsupported", "message": message })
             }
@@ -250,6 +209,41 @@ fn causes(error: &ApiError) -> String {
         cause = error.source();
     }
     text
+}
+
+fn entity_status(error: &CatalogError) -> StatusCode {
+    StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+fn change_status(error: &ChangeError) -> StatusCode {
+    match error {
+        ChangeError::Entity(error) => entity_status(error),
+        ChangeError::Record { error, .. } => change_status(error),
+        ChangeError::Invalid(_) => StatusCode::BAD_REQUEST,
+        ChangeError::Forbidden(_) => StatusCode::FORBIDDEN,
+        ChangeError::NotOpen => StatusCode::NOT_FOUND,
+        ChangeError::Conflict(_) => StatusCode::CONFLICT,
+        ChangeError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        ChangeError::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
+        ChangeError::TooManyChangeSets { .. } => StatusCode::TOO_MANY_REQUESTS,
+        ChangeError::Storage(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        ChangeError::Unavailable(_) | ChangeError::Contended { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        ChangeError::Unknown { .. } => StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+fn change_document(error: &ChangeError) -> Value {
+    let message = error.to_string();
+    match error {
+        ChangeError::Entity(error) => error.to_json(),
+        ChangeError::Record { at, error, .. } => {
+            json!({ "message": message, "operation": at, "error": change_document(error) })
+        }
+        ChangeError::Unknown { request, .. } => {
+            json!({ "message": message, "request_id": request.to_string() })
+        }
+        _ => json!({ "message": message }),
+    }
 }
 
 fn control_status(error: &ControlError) -> StatusCode {
@@ -284,24 +278,13 @@ fn builtin_page(status: StatusCode) -> Response {
 
 impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::TooLarge { bytes, limit } => ApiError::WriteTooLarge { bytes, limit },
-            ProposeError::Unknown { request, reason } => ApiError::WriteUnknown { request, reason },
-            ProposeError::Unavailable(_) | ProposeError::Refused(_) | ProposeError::Stopped(_) => {
-                ApiError::WriteUnavailable(error.to_string())
-            }
-        }
+        ApiError::Change(error.into())
     }
 }
 
 impl From<WriteError> for ApiError {
     fn from(error: WriteError) -> Self {
-        match error {
-            // Nothing was changed.
-            WriteError::NotCurrent(error) => ApiError::WriteUnavailable(error.to_string()),
-            WriteError::Proposed(error) => error.into(),
-            WriteError::Contended { attempts } => ApiError::Contended { attempts },
-        }
+        ApiError::Change(error.into())
     }
 }
 
@@ -326,6 +309,7 @@ impl From<EventsError> for ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use troop_store::RequestId;
 
     fn check(error: impl Into<ApiError>, status: u16, text: &str) {
         let response = error.into().into_response();

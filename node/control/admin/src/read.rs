@@ -3,9 +3,10 @@
 //! waits until it has applied it. `?consistency=local` skips that; `?min_revision=N` waits for revision N
 //! instead.
 
-use crate::{context::ApiContext, endpoint::ApiRequest, error::ApiError, request_ids::now_ms};
+use crate::{context::ApiContext, endpoint::ApiRequest, error::ApiError};
 use tokio::time::timeout;
 use troop_store::{ReadError, ReadView, Revision, read, store::wait_applied};
+use troop_writer::now_ms;
 
 impl ApiContext {
     pub(crate) async fn ready_to_read(&self, request: &ApiRequest) -> Result<(), ApiError> {

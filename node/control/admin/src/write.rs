@@ -5,14 +5,11 @@
 //! outcome is never retried; the client gets its id.
 
 use crate::{
-    access::{Approval, masked_write},
     context::ApiContext,
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
-    idempotency::StoredResponse,
     node::traits::Served,
     parsing::request_options::Match,
-    request_ids::now_ms,
     response_headers::ResponseInfo,
 };
 use http::Method;
@@ -23,7 +20,11 @@ use std::{
 use tokio::time::timeout;
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
-use troop_store::{Prepared, ReadError, ReadView, Revision, Txn, read};
+use troop_store::{Prepared, ReadView, Revision, Txn, read};
+use troop_writer::{
+    StoredResponse, no_change, now_ms,
+    roles::{Approval, masked_write},
+};
 
 #[derive(Debug)]
 pub(crate) struct WriteResult {
@@ -262,11 +263,6 @@ fn prepare_once(
         idempotency_key.store_with(prepared, context.now_ms());
     }
     Ok(prepared.map(KeyedWrite::New))
-}
-
-/// The read before the write failed, so nothing was changed.
-pub(crate) fn no_change(error: ReadError) -> ApiError {
-    ApiError::WriteUnavailable(error.to_string())
 }
 
 /// Checks `If-Match` and `If-None-Match` against the entity. The guards of the write ensure that it stays so

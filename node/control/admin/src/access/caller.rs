@@ -1,7 +1,7 @@
 //! Who sends a request: an extension of the request. It is found out before the request reaches the endpoints.
 
-use crate::access::role::{Rights, Role};
 use std::sync::Arc;
+use troop_writer::roles::{Rights, Role};
 
 #[derive(Clone, Debug)]
 pub struct Caller {

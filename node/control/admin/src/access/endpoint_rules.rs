@@ -1,11 +1,9 @@
 //! What a role needs for each endpoint. An endpoint without a rule needs the role `admin`, so a new one is not
 //! open by mistake.
 
-use crate::{
-    access::role::{ADMIN, Rights, Role},
-    error::ApiError,
-};
+use crate::error::ApiError;
 use http::{Method, StatusCode};
+use troop_writer::roles::{ADMIN, Rights, Role};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Needs {

@@ -1,10 +1,7 @@
 //! When tokens were last used. Each node remembers it in memory and writes it to the cluster at most once an
 //! hour per token ([`PRECISION_MS`]), so that reading requests cause no writes.
 
-use crate::{
-    access::token::token_key,
-    request_ids::{RequestIds, now_ms},
-};
+use crate::access::token::token_key;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
@@ -13,6 +10,7 @@ use std::{
 };
 use tokio::time::sleep;
 use troop_store::{Guard, Key, Op, ReadView, Store, Txn, ViewError, read};
+use troop_writer::{RequestIds, now_ms};
 
 /// How old the stored time may get while a token is in use.
 const PRECISION_MS: u64 = 60 * 60 * 1_000;

@@ -4,12 +4,8 @@
 mod level;
 
 use crate::{
-    access::{
-        BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, conflicts, is_role_name, refuse_overlap,
-        roles, tokens,
-    },
+    access::tokens,
     context::ApiContext,
-    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
@@ -24,6 +20,13 @@ use tokio::task::spawn_blocking;
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
 use troop_store::{Guard, Op, ReadView, Revision, read};
+use troop_writer::{
+    joined,
+    roles::{
+        BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, conflicts, is_role_name, refuse_overlap,
+        roles,
+    },
+};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/troop/admin-roles", Method::GET, |api, request| {

@@ -2,13 +2,12 @@
 //! stores its hash. An expired token is kept for a while, so that its users learn why it is refused.
 
 use crate::{
-    access::{AdminToken, Role, StoredRole, StoredToken, is_role_name, last_use_key, token_key, tokens},
+    access::{AdminToken, StoredToken, last_use_key, token_key, tokens},
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
     parsing::payload::check_names,
-    request_ids::now_ms,
     response,
     response_headers::ResponseInfo,
     write::WriteResult,
@@ -18,6 +17,10 @@ use serde_json::{Value, json};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
 use troop_store::{Guard, Op, ReadView};
+use troop_writer::{
+    now_ms,
+    roles::{Role, StoredRole, is_role_name},
+};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/troop/admin-tokens", Method::GET, |api, request| {

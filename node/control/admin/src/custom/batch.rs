@@ -1,24 +1,19 @@
 //! `POST /troop/batch`: several writes at one revision, all of them or none. Operations name an entity (`op`)
 //! or are requests (`method`, `path`). They run through the handlers of single requests, and later ones see
-//! what earlier ones did ([`crate::batch`]). The first error ends the batch and names its operation; nothing
+//! what earlier ones did ([`Batch`]). The first error ends the batch and names its operation; nothing
 //! is changed then. If others change what the batch relied on, all of it is prepared again.
 
 use crate::{
-    batch::{Batch, PendingWrites},
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    idempotency::StoredResponse,
     parsing::{
         payload::{Payload, check_names},
         query::{self, Query},
         request_options::{Match, RequestOptions},
     },
-    request_ids::now_ms,
     response::{self, Response},
     response_headers::ResponseInfo,
-    staging::ENVELOPE_BYTES,
-    write::no_change,
 };
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
@@ -26,6 +21,7 @@ use std::sync::Arc;
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
 use troop_store::{Guard, Outcome, Revision, codec, entry::ENTRY_MAX_BYTES, read};
+use troop_writer::{Batch, ChangeError, ENVELOPE_BYTES, PendingWrites, StoredResponse, no_change, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/batch", Method::POST, |api, request| {
     Box::pin(batch(api, request))
@@ -87,9 +83,10 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             return Ok(response_of(record, api.wait_served(request, revision).await?));
         }
     }
-    Err(ApiError::Contended {
+    Err(ChangeError::Contended {
         attempts: api.options.write_attempts_max,
-    })
+    }
+    .into())
 }
 
 /// The response stored under the same key.
@@ -100,7 +97,7 @@ pub(super) fn earlier_response(
     let Some(idempotency_key) = &request.idempotency_key else {
         return Ok(None);
     };
-    read(&*api.store, |view| idempotency_key.stored_response(view))
+    Ok(read(&*api.store, |view| idempotency_key.stored_response(view))?)
 }
 
 async fn prepare_all(
@@ -165,8 +162,8 @@ async fn commit(
     let parts = txn.guards.len() + txn.ops.len() + txn.ensures.len();
     let bytes = api.whole_store.log_len(codec::packed_len(&txn), parts);
     if bytes + ENVELOPE_BYTES > ENTRY_MAX_BYTES {
-        let staging = api.staging(request.author());
-        return staging.commit_ops(txn.without_note().ops, since).await;
+        let staging = api.writer().staging(request.author());
+        return Ok(staging.commit_ops(txn.without_note().ops, since).await?);
     }
     Ok(
         match api.whole_store.propose(txn, api.options.write_timeout).await? {

@@ -4,17 +4,12 @@
 //! node and is lost with it; the leader removes its chunks later. Any node knows the outcome for an hour.
 
 use crate::{
-    author,
-    change_sets::{OpenChangeSet, Work},
     context::ApiContext,
-    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    idempotency::{applied_at, applied_rows},
     options::Database,
-    request_ids::now_ms,
+    parsing::comment,
     response,
-    write::no_change,
 };
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
@@ -24,6 +19,7 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_catalog::{Catalog, PluginCode};
 use troop_store::{ReadView, Revision, read};
+use troop_writer::{ChangeError, OpenChangeSet, Work, applied_at, applied_rows, joined, no_change, now_ms};
 
 // `GET /troop/records`: lines of JSON: `{"revision": R, "router_flavor": …, "plugins": …}`, then
 // `["services", {…}]` per record.
@@ -67,9 +63,9 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     refuse_future(api, Revision::new(since)).await?;
     let mut author = request.author();
     if let Some(Value::String(text)) = request.payload.fields().get("comment") {
-        author.comment = author::comment(text)?;
+        author.comment = comment::parse(text)?;
     }
-    let staging = api.staging(author);
+    let staging = api.writer().staging(author);
     let id = staging.id().to_string();
     let open = OpenChangeSet::new(Revision::new(since), staging);
     api.change_sets.open(&id, open)?;
@@ -131,7 +127,7 @@ async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         if let Some(work) = unfinished.take() {
             work.staging.discard().await;
         }
-        return Err(api_error);
+        return Err(api_error.into());
     }
     work.count += changes.len();
     Ok(response::ok(&json!({ "changes": work.count })))
@@ -179,7 +175,7 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     };
     if let Err(error) = staged {
         staging.discard().await;
-        return Err(error);
+        return Err(error.into());
     }
     let revision = staging.commit(open.since).await?;
     let revision = revision.ok_or_else(|| changed_meanwhile(open.since))?;
@@ -198,17 +194,21 @@ async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 
 /// An error may result from reading a state that is newer than the one the change set was made for. Then that
 /// is reported instead.
-fn check_unchanged<T>(api: &ApiContext, since: Revision, result: Result<T, ApiError>) -> Result<T, ApiError> {
+fn check_unchanged<T>(
+    api: &ApiContext,
+    since: Revision,
+    result: Result<T, ChangeError>,
+) -> Result<T, ChangeError> {
     match result {
         Err(_) if !api.store.unchanged_since(since)? => Err(changed_meanwhile(since)),
         result => result,
     }
 }
 
-fn changed_meanwhile(since: Revision) -> ApiError {
+fn changed_meanwhile(since: Revision) -> ChangeError {
     let text =
         format!("others changed the configuration after revision {since}; the change set was not applied");
-    ApiError::other(StatusCode::CONFLICT, text)
+    ChangeError::Conflict(text)
 }
 
 async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {

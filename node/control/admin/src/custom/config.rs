@@ -5,9 +5,8 @@
 //! Kong: a node has a database or documents, and says so at `/`. Here both work, unless `database` is off.
 
 use crate::{
-    access::masked,
+    configuration_hash::configuration_hash,
     context::ApiContext,
-    document::{Loaded, Source, configuration_hash, loaded_fingerprint},
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},
@@ -18,9 +17,12 @@ use crate::{
 };
 use http::{HeaderValue, Method, StatusCode, header};
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
+use tokio::task::spawn_blocking;
 use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
 use troop_schema::{NamedChildren, Record, Registry};
+use troop_store::read;
+use troop_writer::{Loaded, Source, joined, loaded_fingerprint, now_ms, records, roles::masked};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/config", Method::GET, |api, request| {
@@ -44,7 +46,14 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if configuration_hash(&*api.store, api.options.database)?.is_none() {
         return Err(ApiError::bad(WITH_A_DATABASE));
     }
-    let (revision, mut records) = api.records(request).await?;
+    let (store, catalog) = (Arc::clone(&api.store), Arc::clone(&api.catalog));
+    let reading = spawn_blocking(move || {
+        read(&*store, |view| {
+            (view.revision(), records(&catalog, view, now_ms()))
+        })
+    });
+    let (revision, records) = joined(reading.await);
+    let mut records = records?;
     records.drop_made_at_run_time(api.registry());
     let text = Export::new(api.registry(), &records).to_yaml();
     Ok(read_response(&json!({ "config": text }), revision))
@@ -66,7 +75,7 @@ async fn load(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             return Ok(response::empty(StatusCode::NOT_MODIFIED));
         }
     }
-    match api.load_document(request, source).await? {
+    match api.writer().apply_document(source, &request.author()).await? {
         Loaded::Refused(error) => refused(api, request, &error),
         Loaded::Applied {
             document,
@@ -133,7 +142,8 @@ fn nested(document: &Document, names: &NamedChildren) -> HashMap<String, Vec<Val
 }
 
 async fn preview(api: &ApiContext, request: &ApiRequest, source: Source) -> ApiResult {
-    let (changes, revision) = match api.compare_document(source).await? {
+    api.store.linearize(api.options.read_timeout).await?;
+    let (changes, revision) = match api.writer().compare_document(source).await? {
         Ok(compared) => compared,
         Err(error) => return refused(api, request, &error),
     };

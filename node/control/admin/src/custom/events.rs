@@ -5,7 +5,6 @@
 //! nodes.
 
 use crate::{
-    access,
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
@@ -28,6 +27,7 @@ use troop_plugin_api::{
 };
 use troop_schema::{Record, Registry};
 use troop_store::{ChangeNote, Event, EventBody, EventPage, EventsError, Op, Revision, Subscription};
+use troop_writer::roles;
 use uuid::Uuid;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
@@ -265,7 +265,7 @@ fn event_document(registry: &Registry, event: &Event) -> (&'static str, Value) {
 fn masked(registry: &Registry, schema: &str, stored: Option<&Bytes>) -> Value {
     let record: Option<Record> = stored.and_then(|bytes| serde_json::from_slice(bytes).ok());
     match (registry.entity(schema), record) {
-        (Some(entity), Some(record)) => Value::Object(access::masked(registry, entity, record)),
+        (Some(entity), Some(record)) => Value::Object(roles::masked(registry, entity, record)),
         // Code has no secrets.
         (None, Some(record)) if schema == PLUGIN_CODE => Value::Object(record),
         _ => Value::Null,

@@ -3,14 +3,11 @@
 
 use crate::{
     context::ApiContext,
-    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry},
     parsing::query::escape,
-    request_ids::now_ms,
-    write::no_change,
 };
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -18,6 +15,7 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_catalog::Catalog;
 use troop_store::{Op, ReadView, Revision, Txn, read, state_machine::COMPACT_MAX_EVENTS};
+use troop_writer::{joined, no_change, now_ms};
 
 // `GET /troop/history?entity=routes/NAME&since=2d&size=20`: revisions, newest first.
 // `GET /troop/history/{revision}`: all that one changed.

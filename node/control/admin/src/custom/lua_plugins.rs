@@ -4,16 +4,13 @@
 
 use crate::{
     context::ApiContext,
-    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},
     node::traits::CompiledPlugin,
     parsing::payload::Payload,
-    request_ids::now_ms,
     response,
     response_headers::ResponseInfo,
-    write::no_change,
 };
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
@@ -22,6 +19,7 @@ use tokio::task::spawn_blocking;
 use troop_catalog::{Catalog, PluginCode, PluginCodeError};
 use troop_schema::WriteContext;
 use troop_store::{Op, ReadView, Revision, read};
+use troop_writer::{ChangeError, joined, no_change, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/troop/plugins", Method::GET, |api, request| {
@@ -305,12 +303,15 @@ async fn write(
         if change.ops.is_empty() || request.options.dry_run {
             return Ok((change, ResponseInfo::at(since)));
         }
-        let (staging, ops) = (api.staging(request.author()), std::mem::take(&mut change.ops));
+        let (staging, ops) = (
+            api.writer().staging(request.author()),
+            std::mem::take(&mut change.ops),
+        );
         if let Some(revision) = staging.commit_ops(ops, since).await? {
             return Ok((change, api.wait_served(request, revision).await?));
         }
     }
-    Err(ApiError::Contended { attempts })
+    Err(ChangeError::Contended { attempts }.into())
 }
 
 #[cfg(test)]

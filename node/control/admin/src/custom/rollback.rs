@@ -9,23 +9,21 @@ use super::{
     history::reading,
 };
 use crate::{
-    author,
     context::ApiContext,
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{Goal, Moment, Rollback, RollbackPlan, RollbackRequest},
-    parsing::payload::check_names,
-    request_ids::now_ms,
+    parsing::{comment, payload::check_names},
     response,
     response_headers::ResponseInfo,
-    write::no_change,
 };
 use http::Method;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_catalog::PreparedWrite;
 use troop_store::{Op, Revision};
+use troop_writer::{ChangeError, no_change, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/history/rollback", Method::POST, |api, request| {
     Box::pin(rollback(api, request))
@@ -41,12 +39,12 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let wanted = Arc::new(wanted(request)?);
     let mut author = request.author();
     if let Some(Value::String(text)) = request.payload.fields().get("comment") {
-        author.comment = author::comment(text)?;
+        author.comment = comment::parse(text)?;
     }
     let mut upto = wanted.if_revision;
-    let mut failure = ApiError::Contended {
+    let mut failure = ApiError::Change(ChangeError::Contended {
         attempts: ATTEMPTS_MAX,
-    };
+    });
     for _ in 0..ATTEMPTS_MAX {
         api.store
             .linearize(api.options.read_timeout)
@@ -66,7 +64,7 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         let since = plan.since;
         let mut author = author.clone();
         author.comment.get_or_insert_with(|| plan.comment());
-        let mut staging = api.staging(author);
+        let mut staging = api.writer().staging(author);
         let mut work = Rollback::new(plan);
         let prepared = loop {
             let (returned, step) = reading(api, move |catalog, view| {
@@ -80,7 +78,7 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 Ok(mut ops) => {
                     ops.extend(key_rows(request, &mut work, since));
                     if let Err(error) = staging.add(ops).await {
-                        break Err(error);
+                        break Err(error.into());
                     }
                 }
                 Err(error) => break Err(error),

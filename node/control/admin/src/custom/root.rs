@@ -3,8 +3,8 @@
 //! them a node is a Kong with a database: writable, and the same everywhere.
 
 use crate::{
+    configuration_hash::configuration_hash,
     context::ApiContext,
-    document::configuration_hash,
     endpoint::{ApiRequest, EndpointDef},
     entities::read_response,
     error::{ApiError, ApiResult},

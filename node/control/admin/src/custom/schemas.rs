@@ -5,12 +5,12 @@ use crate::{
     custom::plugins,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    request_ids::now_ms,
     response,
 };
 use http::{Method, StatusCode};
 use troop_catalog::CatalogError;
 use troop_schema::{Entity, WriteContext};
+use troop_writer::now_ms;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     ("/schemas/{name}", Method::GET, |api, request| {

@@ -3,16 +3,15 @@
 
 use crate::{
     context::ApiContext,
-    document::joined,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
-    request_ids::now_ms,
     response,
     search::SearchQuery,
 };
 use http::Method;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
+use troop_writer::{joined, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/search", Method::GET, |api, request| {
     Box::pin(search(api, request))

@@ -2,8 +2,8 @@
 //! ([`crate::status_api`]).
 
 use crate::{
+    configuration_hash::configuration_hash,
     context::ApiContext,
-    document::configuration_hash,
     endpoint::{ApiRequest, EndpointDef},
     error::{ApiError, ApiResult},
     node::traits::{ClusterControl, NodeInfo},

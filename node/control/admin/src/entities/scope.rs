@@ -2,7 +2,6 @@
 //! the responses.
 
 use crate::{
-    access::refuse_mask,
     context::ApiContext,
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
@@ -17,6 +16,7 @@ use std::borrow::Cow;
 use troop_catalog::{Catalog, CatalogError, Found, Parent, Selector};
 use troop_schema::{Entity, Record, WriteContext};
 use troop_store::{ReadView, Revision};
+use troop_writer::roles::refuse_mask;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {

@@ -1,11 +1,11 @@
 //! Changes as JSON. Secrets are masked unless they are asked for; that one changed is shown all the same.
 
-use crate::access::masked;
 use serde_json::{Value, json};
 use troop_catalog::{Catalog, CatalogError};
 use troop_declarative::{field_changes, record_name};
 use troop_schema::{Entity, Record, Registry};
 use troop_store::ChangeNote;
+use troop_writer::roles::masked;
 use uuid::Uuid;
 
 /// One record before and after a change. At least one of them exists.

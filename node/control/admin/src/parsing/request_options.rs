@@ -2,7 +2,12 @@
 //! `transform`, `dry_run`, `If-Match` and `If-None-Match`. Some endpoints of Kong have an argument `timeout`
 //! of their own, so `timeout` is read only together with another option.
 
-use crate::{author, error::ApiError, node::traits::WaitScope, options::Options, parsing::query::Query};
+use crate::{
+    error::ApiError,
+    node::traits::WaitScope,
+    options::Options,
+    parsing::{comment, query::Query},
+};
 use http::{HeaderMap, HeaderName, header};
 use std::time::Duration;
 use troop_store::Revision;
@@ -68,7 +73,7 @@ impl RequestOptions {
             strict: query.is_on("strict"),
             as_sent: query.get("transform").is_some() && !query.is_on("transform"),
             dry_run: query.is_on("dry_run"),
-            comment: author::comment_in(headers)?,
+            comment: comment::in_headers(headers)?,
             if_match: matching(headers, header::IF_MATCH)?,
             if_none_match: matching(headers, header::IF_NONE_MATCH)?,
             any_used,

@@ -3,10 +3,11 @@
 use crate::test_admin::{TestAdmin, TestResponse};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
-use troop_admin::{Database, DocumentResult, DocumentWriter, Options};
+use troop_admin::{Database, Options};
 use troop_catalog::Catalog;
 use troop_schema::Registry;
 use troop_store::{MemoryStore, Store};
+use troop_writer::{DocumentResult, DocumentWriter};
 
 const YAML: &[(&str, &str)] = &[("content-type", "application/yaml")];
 

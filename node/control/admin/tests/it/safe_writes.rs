@@ -207,7 +207,7 @@ async fn stored_responses_expire_after_an_hour() {
         u64::try_from(since.as_millis()).unwrap()
     };
     let stale = |now_ms| {
-        troop_store::read(&*store, |view| troop_admin::stale_rows(view, now_ms, 10))
+        troop_store::read(&*store, |view| troop_writer::stale_rows(view, now_ms, 10))
             .unwrap()
             .len()
     };

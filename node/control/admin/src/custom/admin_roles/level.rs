@@ -2,7 +2,6 @@
 //! would let other roles write there.
 
 use crate::{
-    access::roles,
     context::ApiContext,
     error::ApiError,
     node::traits::{MemberRole, MemberStatus},
@@ -14,6 +13,7 @@ use troop_store::{
     feature_level::{AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, level_guard, read_level},
     read,
 };
+use troop_writer::roles::roles;
 
 const NEEDS: &str = "a role that owns hosts, paths or upstreams needs feature level";
 

@@ -1,7 +1,6 @@
 //! The writes of entities among the ops of a change, and their refusal.
 
-use crate::{access::role::Role, error::ApiError};
-use http::StatusCode;
+use crate::{error::ChangeError, roles::role::Role};
 use troop_schema::Record;
 use troop_store::{Key, Op};
 
@@ -21,9 +20,6 @@ pub(super) fn write(op: &Op) -> Option<Write> {
     }
 }
 
-pub(super) fn refused(role: &Role, what: &str) -> ApiError {
-    ApiError::other(
-        StatusCode::FORBIDDEN,
-        format!("the role '{}' may not {what}", role.name),
-    )
+pub(super) fn refused(role: &Role, what: &str) -> ChangeError {
+    ChangeError::Forbidden(format!("the role '{}' may not {what}", role.name))
 }

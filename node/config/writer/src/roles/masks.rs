@@ -2,18 +2,18 @@
 //! secrets.
 
 use crate::{
-    access::{
+    error::ChangeError,
+    roles::{
         visible::{masked, stored},
         writes::write,
     },
-    error::ApiError,
 };
 use troop_catalog::Catalog;
 use troop_declarative::{Change, ChangeStep};
 use troop_schema::{Entity, MASK, Record, Registry};
 use troop_store::{Op, ReadView};
 
-pub(super) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ApiError> {
+pub(super) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ChangeError> {
     // Few values have any, and only those are decoded.
     let has_mask = |op: &&Op| match op {
         Op::Put { value, .. } => std::str::from_utf8(value).is_ok_and(|text| text.contains(MASK)),
@@ -30,16 +30,16 @@ pub(super) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op])
 }
 
 /// Refuses asterisks in the place of a secret, unless the stored record has them. Elsewhere they are a text like others.
-pub(crate) fn refuse_mask(
+pub fn refuse_mask(
     registry: &Registry,
     entity: &Entity,
     record: &Record,
     before: Option<&Record>,
-) -> Result<(), ApiError> {
+) -> Result<(), ChangeError> {
     let Some(path) = registry.mask_sent_back(entity, record, before) else {
         return Ok(());
     };
-    Err(ApiError::bad(format!(
+    Err(ChangeError::Invalid(format!(
         "'{MASK}' stands for a secret in {} that was not shown ({path}); send the secret itself, or change only other \
          fields with PATCH",
         entity.name()

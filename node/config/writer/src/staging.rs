@@ -5,10 +5,10 @@
 //! are removed by the leader.
 
 use crate::{
-    access::Role,
     author::Author,
-    error::ApiError,
+    error::ChangeError,
     request_ids::{RequestIds, now_ms},
+    roles::Role,
 };
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -31,7 +31,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 /// seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// What an entry needs besides its ops: guards, names, numbers, the author with a comment.
-pub(crate) const ENVELOPE_BYTES: usize = 4 << 10;
+pub const ENVELOPE_BYTES: usize = 4 << 10;
 /// Chunks deleted by one entry.
 const DISCARDED_PER_ENTRY: u32 = 256;
 /// How often the final entry is proposed while others write tokens and sessions. Each attempt takes some milliseconds.
@@ -39,7 +39,7 @@ const COMMIT_ATTEMPTS_MAX: u32 = 32;
 /// Events read at a time to find out what has changed meanwhile. Each may have two values of up to a megabyte.
 const EVENTS_PER_READ: usize = 16;
 
-pub(crate) struct Staging {
+pub struct Staging {
     store: Arc<dyn Store>,
     request_ids: Arc<RequestIds>,
     stage: StageId,
@@ -83,12 +83,12 @@ impl Staging {
         self
     }
 
-    pub(crate) fn id(&self) -> StageId {
+    pub fn id(&self) -> StageId {
         self.stage
     }
 
     /// Adds ops in order, and writes full chunks.
-    pub(crate) async fn add(&mut self, ops: Vec<Op>) -> Result<(), ApiError> {
+    pub async fn add(&mut self, ops: Vec<Op>) -> Result<(), ChangeError> {
         self.bytes += ops.iter().map(|op| self.log_len(op)).sum::<usize>();
         ops.iter().for_each(|op| self.note_entity(op));
         self.ops.extend(ops);
@@ -101,7 +101,7 @@ impl Staging {
 
     /// Applies the change set at one revision, if nothing that it depends on changed since. `None` if something did;
     /// its chunks are deleted then.
-    pub(crate) async fn commit(mut self, since: Revision) -> Result<Option<Revision>, ApiError> {
+    pub async fn commit(mut self, since: Revision) -> Result<Option<Revision>, ChangeError> {
         if self.chunks == 0 && self.bytes + ENVELOPE_BYTES <= ENTRY_MAX_BYTES {
             let ops = std::mem::take(&mut self.ops);
             return self.propose_after(since, self.txn(Vec::new(), ops.into())).await;
@@ -113,9 +113,9 @@ impl Staging {
         // The note is in the last chunk: an entry with other ops than this one is not applied in chunks.
         self.ops.extend(txn.ops.drain(1..));
         while !self.ops.is_empty() {
-            if let Err(api_error) = self.write_chunk().await {
+            if let Err(error) = self.write_chunk().await {
                 self.discard().await;
-                return Err(api_error);
+                return Err(error);
             }
         }
         txn.guards = self.stage.all_present(self.chunks).collect();
@@ -128,7 +128,11 @@ impl Staging {
 
     /// Proposes an entry until it is applied. `None` if one of its guards fails, or if something that the change set
     /// depends on has changed after `since`.
-    async fn propose_after(&self, mut since: Revision, mut txn: Txn) -> Result<Option<Revision>, ApiError> {
+    async fn propose_after(
+        &self,
+        mut since: Revision,
+        mut txn: Txn,
+    ) -> Result<Option<Revision>, ChangeError> {
         // The history names the change by its first id, so an error does, too.
         let noted = txn.request;
         let as_noted = |error: ProposeError| match error {
@@ -169,7 +173,7 @@ impl Staging {
     }
 
     /// The revision of this node, if the change set depends on nothing that was written after `since`.
-    fn unaffected_until(&self, since: Revision) -> Result<Option<Revision>, ApiError> {
+    fn unaffected_until(&self, since: Revision) -> Result<Option<Revision>, ChangeError> {
         read(&*self.store, |view| {
             let (history, first) = (view.history(), Revision::new(since.get().saturating_add(1)));
             if history.floor()? > first {
@@ -229,25 +233,25 @@ impl Staging {
     }
 
     /// Adds these ops and commits them. If they cannot all be staged, the chunks are deleted.
-    pub(crate) async fn commit_ops(
+    pub async fn commit_ops(
         mut self,
         ops: Vec<Op>,
         since: Revision,
-    ) -> Result<Option<Revision>, ApiError> {
-        if let Err(api_error) = self.add(ops).await {
+    ) -> Result<Option<Revision>, ChangeError> {
+        if let Err(error) = self.add(ops).await {
             self.discard().await;
-            return Err(api_error);
+            return Err(error);
         }
         self.commit(since).await
     }
 
     /// As [`Staging::commit`], but a change set that fits one entry depends on its own conditions only. So it is
     /// applied also while others write all the time.
-    pub(crate) async fn commit_guarded(
+    pub async fn commit_guarded(
         mut self,
         since: Revision,
         conditions: Conditions,
-    ) -> Result<Option<Revision>, ApiError> {
+    ) -> Result<Option<Revision>, ChangeError> {
         let Conditions { guards, ensures } = conditions;
         let conditions = codec::packed_len(&guards) + codec::packed_len(&ensures);
         let bytes = self.bytes + self.store.log_len(conditions, guards.len() + ensures.len());
@@ -262,15 +266,15 @@ impl Staging {
         applied(self.store.propose(txn, COMMIT_TIMEOUT).await?)
     }
 
-    async fn write_chunk(&mut self) -> Result<(), ApiError> {
+    async fn write_chunk(&mut self) -> Result<(), ChangeError> {
         if self.chunks == CHUNKS_MAX {
-            return Err(ApiError::WriteTooLarge {
+            return Err(ChangeError::TooLarge {
                 bytes: CHUNK_BYTES * CHUNKS_MAX as usize + self.bytes,
                 limit: CHUNK_BYTES * CHUNKS_MAX as usize,
             });
         }
         let ops = self.fill_chunk();
-        let value = stage::pack(&ops).map_err(|_| ApiError::WriteTooLarge {
+        let value = stage::pack(&ops).map_err(|_| ChangeError::TooLarge {
             bytes: ops.iter().map(codec::packed_len).sum(),
             limit: ENTRY_MAX_BYTES,
         })?;
@@ -310,7 +314,7 @@ impl Staging {
     }
 
     /// Deletes the written chunks. Those that cannot be deleted now are removed by the leader later.
-    pub(crate) async fn discard(&self) {
+    pub async fn discard(&self) {
         for first in (0..self.chunks).step_by(DISCARDED_PER_ENTRY as usize) {
             let last = (first + DISCARDED_PER_ENTRY).min(self.chunks);
             let keys = (first..last).map(|number| self.stage.chunk_key(number));
@@ -335,7 +339,7 @@ impl Staging {
     }
 }
 
-fn applied(outcome: Outcome) -> Result<Option<Revision>, ApiError> {
+fn applied(outcome: Outcome) -> Result<Option<Revision>, ChangeError> {
     Ok(match outcome {
         Outcome::Applied(revision) => Some(revision),
         Outcome::Refused { .. } => None,

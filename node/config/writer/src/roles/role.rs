@@ -2,14 +2,14 @@
 //! and are about entities only: which ones, whether they may be changed, whether secrets are shown. A stored
 //! role with a member that this program does not know gives no rights: it may be a limit.
 
-use crate::access::claims;
+use crate::roles::claims;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_schema::Record;
 use troop_store::{Key, ReadView, ViewError, scan_all};
 
-pub(crate) const ADMIN: &str = "admin";
+pub const ADMIN: &str = "admin";
 pub(crate) const READ_ONLY: &str = "read-only";
 /// They always exist and cannot be changed.
 pub const BUILT_IN_ROLES: [&str; 2] = [ADMIN, READ_ONLY];
@@ -73,7 +73,7 @@ pub struct EntityRights {
 /// The stored form of a role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct StoredRole {
+pub struct StoredRole {
     version: u8,
     pub(crate) rights: EntityRights,
 }
@@ -87,7 +87,7 @@ impl Role {
     }
 
     /// Without any rights.
-    pub(crate) fn none() -> Arc<Role> {
+    pub fn none() -> Arc<Role> {
         Arc::new(Role {
             name: "none".to_owned(),
             rights: Rights::Entities(EntityRights::default()),
@@ -95,7 +95,7 @@ impl Role {
     }
 
     /// The role of this name; `None` if it does not exist or is of a newer format.
-    pub(crate) fn find(view: &dyn ReadView, name: &str) -> Result<Option<Arc<Role>>, ViewError> {
+    pub fn find(view: &dyn ReadView, name: &str) -> Result<Option<Arc<Role>>, ViewError> {
         if name == ADMIN {
             return Ok(Some(Role::admin()));
         }
@@ -114,7 +114,7 @@ impl Role {
     }
 
     /// The limits of the role; `None` for `admin`.
-    pub(crate) fn limits(&self) -> Option<&EntityRights> {
+    pub fn limits(&self) -> Option<&EntityRights> {
         match &self.rights {
             Rights::Admin => None,
             Rights::Entities(rights) => Some(rights),
@@ -131,7 +131,7 @@ impl EntityRights {
     }
 
     /// Reads the rights that a client wrote. An error names the member.
-    pub(crate) fn parse(body: &Record) -> Result<Self, String> {
+    pub fn parse(body: &Record) -> Result<Self, String> {
         let rights = EntityRights {
             write: switch(body, "write")?,
             secrets: switch(body, "secrets")?,
@@ -168,7 +168,7 @@ impl EntityRights {
         Ok(rights)
     }
 
-    pub(crate) fn owns_something(&self) -> bool {
+    pub fn owns_something(&self) -> bool {
         !(self.hosts.is_empty() && self.paths.is_empty() && self.upstreams.is_empty())
     }
 
@@ -188,18 +188,18 @@ impl EntityRights {
 }
 
 impl StoredRole {
-    pub(crate) fn new(rights: EntityRights) -> Self {
+    pub fn new(rights: EntityRights) -> Self {
         StoredRole {
             version: STORED_VERSION,
             rights,
         }
     }
 
-    pub(crate) fn key(name: &str) -> Key {
+    pub fn key(name: &str) -> Key {
         Key::system("admin-roles", name.as_bytes())
     }
 
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: texts and switches can be written as JSON")
     }
 
@@ -210,7 +210,7 @@ impl StoredRole {
 }
 
 /// The names and rights of all stored roles. One of a newer format has no rights here.
-pub(crate) fn roles(view: &dyn ReadView) -> Result<Vec<(String, Option<EntityRights>)>, ViewError> {
+pub fn roles(view: &dyn ReadView) -> Result<Vec<(String, Option<EntityRights>)>, ViewError> {
     let prefix = StoredRole::key("");
     let mut found = Vec::new();
     for row in scan_all(view, &prefix, ROWS_PER_READ) {
@@ -222,7 +222,7 @@ pub(crate) fn roles(view: &dyn ReadView) -> Result<Vec<(String, Option<EntityRig
 }
 
 /// Names of roles and tokens are parts of paths and of log lines.
-pub(crate) fn is_role_name(name: &str) -> bool {
+pub fn is_role_name(name: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     (1..=NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(plain)
 }

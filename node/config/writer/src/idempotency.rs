@@ -1,22 +1,18 @@
-//! `Idempotency-Key`: a write that is sent twice is applied once, and both requests get the same response.
+//! Idempotency keys: a write that is sent twice is applied once, and both requests get the same response.
 //! Key and response are stored by the transaction of the write, guarded to be absent before. So a retry may
 //! go to any node, after any change of leader. A key belongs to one request; another request with the same
 //! key is refused. Responses are removed after [`KEPT_MS`] ([`stale_rows`]). Errors are not stored: a refused
 //! request changed nothing.
 
-use crate::error::ApiError;
-use http::{HeaderMap, Method, StatusCode};
+use crate::error::ChangeError;
 use serde_json::{Value, json};
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
 use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, key::RESPONSES_TABLE};
 use uuid::Uuid;
 
-const HEADER: &str = "idempotency-key";
 /// The system table with the time of each response, so that the oldest are found first.
 const AGES_TABLE: &str = "idempotency-age";
-/// Longest key: a UUID has 36 characters, and some prefix them.
-const KEY_MAX_BYTES: usize = 255;
 /// How long a response is kept: long enough for any retry by a machine and most by people; at 300 such writes
 /// a second and 500 bytes a response half a gigabyte of disk.
 pub const KEPT_MS: u64 = 60 * 60 * 1_000;
@@ -32,52 +28,28 @@ pub struct IdempotencyKey {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StoredResponse {
-    pub(crate) record: Record,
-    pub(crate) revision: Revision,
+pub struct StoredResponse {
+    pub record: Record,
+    pub revision: Revision,
 }
 
 impl IdempotencyKey {
-    /// The key of a request, if it has one. `sender` is the id of its token, so that nobody gets the response to
-    /// somebody else.
-    pub(crate) fn of(
-        method: &Method,
-        target: &str,
-        headers: &HeaderMap,
-        body: &[u8],
-        sender: &str,
-    ) -> Result<Option<Self>, ApiError> {
-        let writes = matches!(
-            *method,
-            Method::POST | Method::PUT | Method::PATCH | Method::DELETE
-        );
-        let Some(key) = headers.get(HEADER).filter(|_| writes) else {
-            return Ok(None);
-        };
-        if key.is_empty() || key.len() > KEY_MAX_BYTES {
-            return Err(ApiError::bad(format!(
-                "invalid option (Idempotency-Key: expected 1 to {KEY_MAX_BYTES} bytes)"
-            )));
+    /// `request` has everything in which two writes may differ, also who sends them.
+    pub fn new(key: &[u8], request: &[u8]) -> Self {
+        IdempotencyKey {
+            key: Uuid::new_v5(&KEYS, key),
+            request: Uuid::new_v5(&REQUESTS, request),
         }
-        let head = [method.as_str(), " ", target, "\n"].concat();
-        let request = [sender.as_bytes(), head.as_bytes(), body].concat();
-        Ok(Some(IdempotencyKey {
-            key: Uuid::new_v5(&KEYS, key.as_bytes()),
-            request: Uuid::new_v5(&REQUESTS, &request),
-        }))
     }
 
     /// The stored response. Fails if the key was used for another request.
-    pub(crate) fn stored_response(&self, view: &dyn ReadView) -> Result<Option<StoredResponse>, ApiError> {
+    pub fn stored_response(&self, view: &dyn ReadView) -> Result<Option<StoredResponse>, ChangeError> {
         let Some(row) = view.get(&self.row())? else {
             return Ok(None);
         };
         let stored: Value = serde_json::from_slice(&row.value).unwrap_or_default();
         if stored["request"] != json!(self.request.to_string()) {
-            return Err(ApiError::other(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "this Idempotency-Key was used for another request",
-            ));
+            return Err(ChangeError::KeyReused);
         }
         Ok(Some(StoredResponse {
             record: stored["record"].as_object().cloned().unwrap_or_default(),
@@ -86,7 +58,7 @@ impl IdempotencyKey {
     }
 
     /// Adds the key and the response to a write, unless the write stores them already.
-    pub(crate) fn store_with(&self, prepared: &mut PreparedWrite, now_ms: u64) {
+    pub fn store_with(&self, prepared: &mut PreparedWrite, now_ms: u64) {
         prepared.guards.push(Guard::Absent(self.row()));
         let stored_response = json!({ "request": self.request.to_string(), "record": prepared.record });
         prepared.ops.push(Op::Put {
@@ -105,7 +77,7 @@ impl IdempotencyKey {
 }
 
 /// Rows that record for [`KEPT_MS`] that a change set was applied.
-pub(crate) fn applied_rows(change_set: &str, now_ms: u64) -> Vec<Op> {
+pub fn applied_rows(change_set: &str, now_ms: u64) -> Vec<Op> {
     let key = Uuid::new_v5(&CHANGE_SETS, change_set.as_bytes());
     let rows = [row_of(key), age_row(now_ms, key)];
     let put = |key| Op::Put {
@@ -116,7 +88,7 @@ pub(crate) fn applied_rows(change_set: &str, now_ms: u64) -> Vec<Op> {
 }
 
 /// The revision at which a change set was applied.
-pub(crate) fn applied_at(view: &dyn ReadView, change_set: &str) -> Result<Option<Revision>, ViewError> {
+pub fn applied_at(view: &dyn ReadView, change_set: &str) -> Result<Option<Revision>, ViewError> {
     let key = Uuid::new_v5(&CHANGE_SETS, change_set.as_bytes());
     Ok(view.get(&row_of(key))?.map(|row| row.modified))
 }
@@ -152,33 +124,13 @@ pub fn stale_rows(view: &dyn ReadView, now_ms: u64, limit: usize) -> Result<Vec<
 mod tests {
     use super::*;
 
-    fn idempotency_key(key: &str, target: &str, body: &str) -> Result<Option<IdempotencyKey>, String> {
-        let headers = [(http::HeaderName::from_static(HEADER), key.parse().unwrap())];
-        let headers = headers.into_iter().collect();
-        IdempotencyKey::of(&Method::POST, target, &headers, body.as_bytes(), "")
-            .map_err(|error| error.to_string())
-    }
-
     #[test]
     fn a_key_belongs_to_one_request() {
-        let one = idempotency_key("k", "/services", "{}").unwrap().unwrap();
-        assert_eq!(idempotency_key("k", "/services", "{}").unwrap().unwrap(), one);
-        let other = idempotency_key("k", "/services", "{ }").unwrap().unwrap();
+        let one = IdempotencyKey::new(b"k", b"{}");
+        assert_eq!(IdempotencyKey::new(b"k", b"{}"), one);
+        let other = IdempotencyKey::new(b"k", b"{ }");
         assert_eq!(other.key, one.key);
         assert_ne!(other.request, one.request);
-        assert_ne!(
-            idempotency_key("l", "/services", "{}").unwrap().unwrap().key,
-            one.key
-        );
-    }
-
-    #[test]
-    fn an_empty_or_too_long_key_is_refused() {
-        assert!(
-            idempotency_key("", "/", "")
-                .unwrap_err()
-                .contains("1 to 255 bytes")
-        );
-        assert!(idempotency_key(&"x".repeat(256), "/", "").is_err());
+        assert_ne!(IdempotencyKey::new(b"l", b"{}").key, one.key);
     }
 }

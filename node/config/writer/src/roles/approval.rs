@@ -4,7 +4,8 @@
 //! that they are the same when the write is applied.
 
 use crate::{
-    access::{
+    error::ChangeError,
+    roles::{
         masks::refuse_masks,
         ownership::Ownership,
         protected_plugins::ProtectedPlugins,
@@ -12,7 +13,6 @@ use crate::{
         visible::{Parent, includes, is_parent, reference, stored},
         writes::{Write, refused, write},
     },
-    error::ApiError,
 };
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
@@ -22,7 +22,7 @@ use troop_store::{Guard, Key, Op, ReadView, ViewError};
 
 /// One change set of one role.
 #[derive(Debug, Default)]
-pub(crate) struct Approval {
+pub struct Approval {
     /// Records that it has written so far.
     written: HashSet<Key>,
     /// Parents that were not there when their children were written.
@@ -40,12 +40,12 @@ struct Check<'a> {
 
 impl Approval {
     /// Checks a whole write. Returns the guards that it needs.
-    pub(crate) fn of_write(
+    pub fn of_write(
         role: &Role,
         catalog: &Catalog,
         view: &dyn ReadView,
         ops: &[Op],
-    ) -> Result<Vec<Guard>, ApiError> {
+    ) -> Result<Vec<Guard>, ChangeError> {
         let mut approval = Approval::default();
         let guards = approval.check(role, catalog, view, ops)?;
         approval.finish(role)?;
@@ -53,13 +53,13 @@ impl Approval {
     }
 
     /// Checks a part of a change set. `view` is the state without the part.
-    pub(crate) fn check(
+    pub fn check(
         &mut self,
         role: &Role,
         catalog: &Catalog,
         view: &dyn ReadView,
         ops: &[Op],
-    ) -> Result<Vec<Guard>, ApiError> {
+    ) -> Result<Vec<Guard>, ChangeError> {
         let registry = catalog.registry();
         let Some(rights) = role.limits() else {
             refuse_masks(registry, view, ops)?;
@@ -85,7 +85,7 @@ impl Approval {
     }
 
     /// Refuses a change set with a record whose parent it did not write.
-    pub(crate) fn finish(&self, role: &Role) -> Result<(), ApiError> {
+    pub fn finish(&self, role: &Role) -> Result<(), ChangeError> {
         if self.awaited.is_subset(&self.written) {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl Check<'_> {
         after: Option<&Record>,
         approval: &mut Approval,
         guards: &mut HashMap<Key, Guard>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), ChangeError> {
         let schema = key.as_record().map_or("", |(schema, _)| schema);
         let Some(entity) = self.registry.entity(schema).filter(|_| self.rights.write) else {
             return Err(self.refused(&format!("change {schema}")));
@@ -175,7 +175,7 @@ impl Check<'_> {
         after: &Record,
         approval: &Approval,
         awaited: &mut HashSet<Key>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), ChangeError> {
         for foreign in entity.foreigns().filter(|foreign| !is_parent(foreign)) {
             let used = reference(after, &foreign);
             let Some(key) = used
@@ -207,7 +207,12 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn check_values(&self, entity: &Entity, before: Option<&Record>, after: &Record) -> Result<(), ApiError> {
+    fn check_values(
+        &self,
+        entity: &Entity,
+        before: Option<&Record>,
+        after: &Record,
+    ) -> Result<(), ChangeError> {
         if entity.name() == "plugins" {
             let name = after.get("name").and_then(Value::as_str).unwrap_or_default();
             if !self.rights.may_configure(name) {
@@ -236,7 +241,7 @@ impl Check<'_> {
 
     /// Lua in the configuration of any plugin can do what `pre-function` can: read the environment of the node,
     /// and the entities of others.
-    fn check_scripts(&self, before: Option<&Record>, after: &Record) -> Result<(), ApiError> {
+    fn check_scripts(&self, before: Option<&Record>, after: &Record) -> Result<(), ChangeError> {
         let known = before.map(scripts).unwrap_or_default();
         if self.rights.may_configure("pre-function") || scripts(after).is_subset(&known) {
             return Ok(());
@@ -246,9 +251,9 @@ impl Check<'_> {
         ))
     }
 
-    fn text_error(&self, text: &str) -> Option<ApiError> {
+    fn text_error(&self, text: &str) -> Option<ChangeError> {
         if text == MASK && !self.rights.secrets {
-            return Some(ApiError::bad(format!(
+            return Some(ChangeError::Invalid(format!(
                 "'{MASK}' stands for a secret that the role '{}' does not see; send the secret, or change only other \
                  fields with PATCH",
                 self.role.name
@@ -278,7 +283,7 @@ impl Check<'_> {
         format!("write this one of {}: it needs {ways}", entity.name())
     }
 
-    fn refused(&self, what: &str) -> ApiError {
+    fn refused(&self, what: &str) -> ChangeError {
         refused(self.role, what)
     }
 }

@@ -3,7 +3,7 @@
 //! service, a credential to its consumer. It is seen if all of them are, and without a parent if it has a tag
 //! of the role. A plugin without a parent works for everybody's requests, so limited roles never see one.
 
-use crate::access::role::{EntityRights, Role};
+use crate::roles::role::{EntityRights, Role};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use std::{
@@ -114,7 +114,7 @@ fn is_named(rights: &EntityRights, entity: &Entity, record: &Record) -> bool {
 }
 
 /// The record with asterisks for its secrets.
-pub(crate) fn masked(registry: &Registry, entity: &Entity, record: Record) -> Record {
+pub fn masked(registry: &Registry, entity: &Entity, record: Record) -> Record {
     let is_unknown_plugin = entity.name() == PLUGINS
         && record
             .get("name")
@@ -135,7 +135,7 @@ pub(crate) fn masked(registry: &Registry, entity: &Entity, record: Record) -> Re
 }
 
 /// Masks the record that the response to a write shows.
-pub(crate) fn masked_write(registry: &Registry, prepared: &mut PreparedWrite) {
+pub fn masked_write(registry: &Registry, prepared: &mut PreparedWrite) {
     let written = prepared.ops.iter().find_map(|op| {
         let (Op::Put { key, .. } | Op::Delete { key }) = op else {
             return None;
@@ -151,7 +151,7 @@ pub(crate) fn masked_write(registry: &Registry, prepared: &mut PreparedWrite) {
 
 /// A view with the visible records only. Index and system rows are passed on: they lead to records that are not
 /// there.
-pub(crate) struct VisibleView<'a> {
+pub struct VisibleView<'a> {
     view: &'a dyn ReadView,
     registry: &'a Registry,
     rights: &'a EntityRights,
@@ -160,11 +160,7 @@ pub(crate) struct VisibleView<'a> {
 
 impl<'a> VisibleView<'a> {
     /// With secrets, to compare records with new ones.
-    pub(crate) fn with_secrets(
-        view: &'a dyn ReadView,
-        registry: &'a Registry,
-        rights: &'a EntityRights,
-    ) -> Self {
+    pub fn with_secrets(view: &'a dyn ReadView, registry: &'a Registry, rights: &'a EntityRights) -> Self {
         VisibleView {
             view,
             registry,
@@ -258,7 +254,7 @@ impl ReadView for VisibleView<'_> {
 
 /// A store with the visible records only. It accepts no writes: those are checked before they are proposed to
 /// the store itself.
-pub(crate) struct VisibleStore {
+pub struct VisibleStore {
     store: Arc<dyn Store>,
     catalog: Arc<Catalog>,
     rights: EntityRights,
@@ -266,7 +262,7 @@ pub(crate) struct VisibleStore {
 
 impl VisibleStore {
     /// The store as a role sees it.
-    pub(crate) fn of(store: &Arc<dyn Store>, catalog: &Arc<Catalog>, role: &Role) -> Arc<dyn Store> {
+    pub fn of(store: &Arc<dyn Store>, catalog: &Arc<Catalog>, role: &Role) -> Arc<dyn Store> {
         match role.limits() {
             None => Arc::clone(store),
             Some(rights) => Arc::new(VisibleStore {

@@ -59,7 +59,7 @@ impl Store for Recorder {
     }
 }
 
-async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revision>, ApiError> {
+async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revision>, ChangeError> {
     let author = Author {
         actor: "admin".to_owned(),
         comment: Some("rollout".to_owned()),
@@ -71,7 +71,7 @@ async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revisio
 }
 
 /// Commits a change set of two entries' size.
-async fn commit_to(recorder: &Arc<Recorder>) -> Result<Option<Revision>, ApiError> {
+async fn commit_to(recorder: &Arc<Recorder>) -> Result<Option<Revision>, ChangeError> {
     let put = |n: u8| Op::Put {
         key: Key::record("services", &[n]),
         value: vec![0; ENTRY_MAX_BYTES / 16].into(),
@@ -128,7 +128,7 @@ async fn an_unknown_outcome_has_the_id_that_is_in_the_history() {
     let error = commit(&recorder, vec![put("services")]).await.unwrap_err();
     let noted = recorder.proposed.lock().unwrap()[0].request;
     assert!(
-        matches!(error, ApiError::WriteUnknown { request, .. } if request == noted),
+        matches!(error, ChangeError::Unknown { request, .. } if request == noted),
         "{error:?}"
     );
 }

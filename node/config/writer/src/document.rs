@@ -4,15 +4,11 @@
 //! until a record changes ([`loaded_fingerprint`]).
 
 use crate::{
-    access::{Approval, Role, VisibleView, is_sent_back_unchanged},
     author::Author,
-    context::ApiContext,
-    endpoint::ApiRequest,
-    error::ApiError,
-    options::Database,
+    error::{ChangeError, no_change},
     request_ids::{RequestIds, now_ms},
-    staging::Staging,
-    write::no_change,
+    roles::{Approval, Role, VisibleView, is_sent_back_unchanged},
+    writer::Writer,
 };
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
@@ -29,19 +25,15 @@ const ATTEMPTS_MAX: u32 = 16;
 /// Namespace of the fingerprints of documents: any constant will do, but it must never change.
 const FINGERPRINTS: Uuid = Uuid::from_u128(0x7a1d_2f4e_91c3_4b0a_8e55_60c2_d4b7_13f9);
 
-/// Kong: the hash of a node without a configuration. Its ingress controller sends the whole document again when it
-/// sees this.
-const NO_CONFIGURATION: &str = "00000000000000000000000000000000";
-
 #[derive(Debug)]
-pub(crate) enum Source {
+pub enum Source {
     Text(String),
     Values(Value),
 }
 
 impl Source {
     /// 32 hexadecimal digits that identify the document.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let id = match self {
             Source::Text(text) => Uuid::new_v5(&FINGERPRINTS, text.as_bytes()),
             Source::Values(value) => Uuid::new_v5(&FINGERPRINTS, value.to_string().as_bytes()),
@@ -58,7 +50,7 @@ impl Source {
     }
 }
 
-/// Applies documents without the Admin API: the file in the settings of a node.
+/// Applies documents with all rights, and with the schemas of the moment: the file in the settings of a node.
 pub struct DocumentWriter {
     pub store: Arc<dyn Store>,
     pub catalog: CurrentCatalog,
@@ -91,7 +83,7 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// The storage fails.
-    pub fn known(&self, text: &str) -> Result<Option<DocumentResult>, ApiError> {
+    pub fn known(&self, text: &str) -> Result<Option<DocumentResult>, ChangeError> {
         let fingerprint = Self::fingerprint(text);
         if self.only_first {
             let not_first = read(&*self.store, |view| {
@@ -107,27 +99,27 @@ impl DocumentWriter {
     ///
     /// # Errors
     /// The storage fails.
-    pub fn has_configuration(&self) -> Result<bool, ApiError> {
+    pub fn has_configuration(&self) -> Result<bool, ChangeError> {
         let configured = read(&*self.store, |view| self.catalog.load().configured_at(view))?;
         Ok(configured.is_some())
     }
 
     /// # Errors
-    /// Nothing was changed, unless the error is [`ApiError::WriteUnknown`].
-    pub async fn apply(&self, text: String) -> Result<DocumentResult, ApiError> {
-        let writing = Writing {
-            store: &self.store,
-            catalog: &self.catalog.load(),
-            request_ids: &Arc::new(RequestIds::random()),
+    /// Nothing was changed, unless the error is [`ChangeError::Unknown`].
+    pub async fn apply(&self, text: String) -> Result<DocumentResult, ChangeError> {
+        let writer = Writer {
+            store: Arc::clone(&self.store),
+            catalog: self.catalog.load(),
+            role: Role::admin(),
+            request_ids: Arc::new(RequestIds::random()),
             read_timeout: self.read_timeout,
-            author: Author {
-                actor: self.actor.to_owned(),
-                comment: None,
-            },
-            role: &Role::admin(),
-            only_first: self.only_first,
         };
-        Ok(match writing.write(Source::Text(text)).await? {
+        let author = Author {
+            actor: self.actor.to_owned(),
+            comment: None,
+        };
+        let written = writer.write_document(Source::Text(text), &author, self.only_first);
+        Ok(match written.await? {
             Err(NotFirst { same_text }) => DocumentResult::NotFirst { same_text },
             Ok(Loaded::Refused(error)) => DocumentResult::Invalid(error),
             Ok(Loaded::Applied { changed: false, .. }) => DocumentResult::Unchanged,
@@ -136,7 +128,7 @@ impl DocumentWriter {
     }
 }
 
-pub(crate) enum Loaded {
+pub enum Loaded {
     Refused(LoadError),
     Applied {
         document: Document,
@@ -161,36 +153,21 @@ enum Comparison {
     },
 }
 
-impl ApiContext {
-    pub(crate) async fn load_document(
-        &self,
-        request: &ApiRequest,
-        source: Source,
-    ) -> Result<Loaded, ApiError> {
-        let writing = Writing {
-            store: &self.whole_store,
-            catalog: &self.catalog,
-            request_ids: &self.request_ids,
-            read_timeout: self.options.read_timeout,
-            author: request.author(),
-            role: &self.role,
-            only_first: false,
-        };
-        let written = writing.write(source).await?;
+impl Writer {
+    /// The document replaces the entities that the role includes.
+    pub async fn apply_document(&self, source: Source, author: &Author) -> Result<Loaded, ChangeError> {
+        let written = self.write_document(source, author, false).await?;
         Ok(written.unwrap_or_else(|_| unreachable!("invariant: the document may replace others")))
     }
 
-    /// What the document would change, and the revision that it was compared with.
-    pub(crate) async fn compare_document(
+    /// What the document would change in this node's state, and the revision that it was compared with.
+    pub async fn compare_document(
         &self,
         source: Source,
-    ) -> Result<Result<(ChangeSet, Revision), LoadError>, ApiError> {
-        self.store.linearize(self.options.read_timeout).await?;
-        let (store, catalog, role) = (
-            Arc::clone(&self.whole_store),
-            Arc::clone(&self.catalog),
-            Arc::clone(&self.role),
-        );
+    ) -> Result<Result<(ChangeSet, Revision), LoadError>, ChangeError> {
+        let Writer {
+            store, catalog, role, ..
+        } = self.clone();
         let comparing = spawn_blocking(move || {
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
@@ -210,36 +187,16 @@ impl ApiContext {
         joined(comparing.await)
     }
 
-    pub(crate) async fn records(&self, request: &ApiRequest) -> Result<(Revision, Records), ApiError> {
-        self.ready_to_read(request).await?;
-        let (store, catalog) = (Arc::clone(&self.store), Arc::clone(&self.catalog));
-        let reading = spawn_blocking(move || {
-            read(&*store, |view| {
-                Ok((view.revision(), records(&catalog, view, now_ms())?))
-            })
-        });
-        joined(reading.await)
-    }
-}
-
-/// One document being applied.
-struct Writing<'a> {
-    store: &'a Arc<dyn Store>,
-    catalog: &'a Arc<Catalog>,
-    request_ids: &'a Arc<RequestIds>,
-    read_timeout: Duration,
-    author: Author,
-    /// The document replaces the entities that this role includes.
-    role: &'a Arc<Role>,
-    only_first: bool,
-}
-
-impl Writing<'_> {
-    async fn write(&self, source: Source) -> Result<Result<Loaded, NotFirst>, ApiError> {
+    async fn write_document(
+        &self,
+        source: Source,
+        author: &Author,
+        only_first: bool,
+    ) -> Result<Result<Loaded, NotFirst>, ChangeError> {
         let source = Arc::new(source);
         for _ in 0..ATTEMPTS_MAX {
             self.store.linearize(self.read_timeout).await.map_err(no_change)?;
-            match self.compare(&source).await? {
+            match self.compare(&source, only_first).await? {
                 Comparison::Refused(error) => return Ok(Ok(Loaded::Refused(error))),
                 Comparison::NotFirst(not_first) => return Ok(Err(not_first)),
                 Comparison::Changes {
@@ -251,24 +208,23 @@ impl Writing<'_> {
                     if ops.is_empty() {
                         return Ok(Ok(Loaded::done(document, since, changed)));
                     }
-                    let (store, request_ids) = (Arc::clone(self.store), Arc::clone(self.request_ids));
-                    let registry = Arc::clone(self.catalog.registry());
-                    let staging =
-                        Staging::new(store, request_ids, self.author.clone(), registry).of_role(self.role);
+                    let staging = self.staging(author.clone());
                     if let Some(revision) = staging.commit_ops(ops, since).await? {
                         return Ok(Ok(Loaded::done(document, revision, changed)));
                     }
                 }
             }
         }
-        Err(ApiError::Contended {
+        Err(ChangeError::Contended {
             attempts: ATTEMPTS_MAX,
         })
     }
 
-    async fn compare(&self, source: &Arc<Source>) -> Result<Comparison, ApiError> {
-        let (store, catalog) = (Arc::clone(self.store), Arc::clone(self.catalog));
-        let (source, only_first, role) = (Arc::clone(source), self.only_first, Arc::clone(self.role));
+    async fn compare(&self, source: &Arc<Source>, only_first: bool) -> Result<Comparison, ChangeError> {
+        let Writer {
+            store, catalog, role, ..
+        } = self.clone();
+        let source = Arc::clone(source);
         let comparing = spawn_blocking(move || {
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
@@ -293,7 +249,7 @@ fn not_first(
     catalog: &Catalog,
     view: &dyn ReadView,
     fingerprint: &str,
-) -> Result<Option<NotFirst>, ApiError> {
+) -> Result<Option<NotFirst>, ChangeError> {
     let stored = stored_fingerprint(view)?;
     let is_first = stored.is_none() && catalog.configured_at(view)?.is_none();
     let same_text = stored.as_deref() == Some(fingerprint);
@@ -311,7 +267,7 @@ impl Loaded {
 }
 
 /// Propagates a panic of the task.
-pub(crate) fn joined<T>(joined: Result<T, tokio::task::JoinError>) -> T {
+pub fn joined<T>(joined: Result<T, tokio::task::JoinError>) -> T {
     match joined {
         Ok(done) => done,
         Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -325,7 +281,7 @@ fn compare(
     document: Document,
     fingerprint: &str,
     context: &mut WriteContext<'_>,
-) -> Result<Comparison, ApiError> {
+) -> Result<Comparison, ChangeError> {
     let (document, changes) = changes(catalog, view, role, document, context)?;
     let changed = !changes.is_empty();
     let mut ops = ops(catalog, view, changes.into_changes(), now_ms())?;
@@ -353,7 +309,7 @@ fn changes(
     role: &Role,
     document: Document,
     context: &mut WriteContext<'_>,
-) -> Result<(Document, ChangeSet), ApiError> {
+) -> Result<(Document, ChangeSet), ChangeError> {
     let (registry, now_ms) = (catalog.registry(), now_ms());
     let current = match role.limits().filter(|rights| !rights.all) {
         None => records(catalog, view, now_ms)?,
@@ -384,7 +340,8 @@ fn ops(
     bulk_write.finish(catalog, view)
 }
 
-fn records(catalog: &Catalog, view: &dyn ReadView, now_ms: u64) -> Result<Records, ApiError> {
+/// All records of a view.
+pub fn records(catalog: &Catalog, view: &dyn ReadView, now_ms: u64) -> Result<Records, ChangeError> {
     let mut records = Records::new();
     for entity in catalog.registry().entities() {
         let name = entity.name();
@@ -400,30 +357,16 @@ fn fingerprint_key() -> Key {
     Key::system("document", b"fingerprint")
 }
 
-fn stored_fingerprint(view: &dyn ReadView) -> Result<Option<String>, ViewError> {
+/// The fingerprint of the last document, whatever changed after it.
+pub fn stored_fingerprint(view: &dyn ReadView) -> Result<Option<String>, ViewError> {
     let row = view.get(&fingerprint_key())?;
     Ok(row.map(|row| String::from_utf8_lossy(&row.value).into_owned()))
 }
 
 /// The fingerprint of the last document, if no record changed after it.
-pub(crate) fn loaded_fingerprint(store: &dyn Store) -> Result<Option<String>, ViewError> {
+pub fn loaded_fingerprint(store: &dyn Store) -> Result<Option<String>, ViewError> {
     let marked = read(store, |view| view.get(&fingerprint_key()))?;
     let Some(row) = marked else { return Ok(None) };
     let is_valid = store.unchanged_since(row.modified)?;
     Ok(is_valid.then(|| String::from_utf8_lossy(&row.value).into_owned()))
-}
-
-/// What Kong calls the configuration's hash. Kong: only a node without a database has one.
-///
-/// With `database` off it is that of the last document even after broadcasts, because nothing but documents changes
-/// records then.
-pub(crate) fn configuration_hash(store: &dyn Store, database: Database) -> Result<Option<String>, ViewError> {
-    match database {
-        Database::ByLastWrite => loaded_fingerprint(store),
-        Database::Postgres => Ok(None),
-        Database::Off => {
-            let stored = read(store, stored_fingerprint)?;
-            Ok(Some(stored.unwrap_or_else(|| NO_CONFIGURATION.to_owned())))
-        }
-    }
 }

@@ -3,7 +3,6 @@
 //! the batch changed would fail, and is not needed: the guards of the earlier write cover it. So only the
 //! first guard about each row is kept, and a prefix need not be empty if a later write adds to it.
 
-use crate::error::ApiError;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
@@ -18,7 +17,7 @@ pub struct Batch(Mutex<PendingWrites>);
 
 /// What the writes so far would change.
 #[derive(Debug, Default)]
-pub(crate) struct PendingWrites {
+pub struct PendingWrites {
     rows: BTreeMap<Key, Option<Row>>,
     guards: Vec<Guard>,
     ops: Vec<Op>,
@@ -27,11 +26,11 @@ pub(crate) struct PendingWrites {
 
 impl Batch {
     /// Prepares one more write on `view` with the pending writes applied, and adds it.
-    pub(crate) fn add(
+    pub fn add<E>(
         &self,
         view: &dyn ReadView,
-        prepare: impl FnOnce(&dyn ReadView) -> Result<Option<PreparedWrite>, ApiError>,
-    ) -> Result<Option<PreparedWrite>, ApiError> {
+        prepare: impl FnOnce(&dyn ReadView) -> Result<Option<PreparedWrite>, E>,
+    ) -> Result<Option<PreparedWrite>, E> {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let prepared = prepare(&OverlayView {
             view,
@@ -43,13 +42,13 @@ impl Batch {
         Ok(prepared)
     }
 
-    pub(crate) fn finish(&self) -> PendingWrites {
+    pub fn finish(&self) -> PendingWrites {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 impl PendingWrites {
-    pub(crate) fn into_parts(self) -> (Vec<Guard>, Vec<Op>, Vec<Ensure>) {
+    pub fn into_parts(self) -> (Vec<Guard>, Vec<Op>, Vec<Ensure>) {
         (self.guards, self.ops, self.ensures)
     }
 
@@ -153,7 +152,7 @@ mod tests {
     }
 
     fn add(store: &MemoryStore, batch: &Batch, one: PreparedWrite) {
-        read(store, |view| batch.add(view, |_| Ok(Some(one)))).unwrap();
+        read(store, |view| batch.add::<ViewError>(view, |_| Ok(Some(one)))).unwrap();
     }
 
     #[test]
@@ -179,7 +178,7 @@ mod tests {
         let seen = |after: Option<u8>, limit| {
             let mut seen = Vec::new();
             read(&store, |view| {
-                batch.add(view, |view| {
+                batch.add::<ViewError>(view, |view| {
                     let rows = view.scan(&Key::record("services", &[]), after.map(key).as_ref(), limit)?;
                     seen = rows.iter().map(|(_, row)| row.value[0]).collect();
                     assert_eq!(view.get(&key(1))?, None);

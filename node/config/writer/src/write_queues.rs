@@ -20,7 +20,7 @@ const WAITS_MAX: usize = 12;
 
 /// There is a queue for as long as a request is in it.
 #[derive(Default)]
-pub(crate) struct WriteQueues(Mutex<HashMap<Uuid, Weak<Queue>>>);
+pub struct WriteQueues(Mutex<HashMap<Uuid, Weak<Queue>>>);
 
 #[derive(Default)]
 struct Queue {
@@ -30,18 +30,18 @@ struct Queue {
 }
 
 /// The next write goes on when this is dropped.
-pub(crate) struct Turn<'a> {
+pub struct Turn<'a> {
     queues: &'a WriteQueues,
     entity: Uuid,
     queue: Arc<Queue>,
     held: Option<OwnedMutexGuard<()>>,
     /// Others were ahead, so what was prepared before is outdated.
-    pub(crate) has_waited: bool,
+    pub has_waited: bool,
 }
 
 impl WriteQueues {
     /// Waits for the writes ahead, as long as one of them is made in each `patience`. Without a quorum none is.
-    pub(crate) async fn enter(&self, entity: Uuid, patience: Duration) -> Turn<'_> {
+    pub async fn enter(&self, entity: Uuid, patience: Duration) -> Turn<'_> {
         let queue = self.queue_of(entity);
         let held = Arc::clone(&queue.turn).try_lock_owned().ok();
         let mut turn = Turn {
@@ -77,7 +77,7 @@ impl WriteQueues {
 
 impl Turn<'_> {
     /// Ends the turn of a write that was made, or found that there is nothing to do.
-    pub(crate) fn finish(self) {
+    pub fn finish(self) {
         self.queue.done.fetch_add(1, Ordering::Relaxed);
     }
 }

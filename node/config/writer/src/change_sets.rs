@@ -1,8 +1,7 @@
 //! Change sets that are open at this node, and what was added to them. Records in them are complete: they are
 //! validated without adding defaults. Abandoned change sets are removed when a new one is opened.
 
-use crate::{access::Approval, error::ApiError, request_ids::now_ms, staging::Staging};
-use http::StatusCode;
+use crate::{error::ChangeError, request_ids::now_ms, roles::Approval, staging::Staging};
 use serde_json::Value;
 use std::{
     collections::{HashMap, HashSet},
@@ -20,13 +19,13 @@ const OPEN_MAX: usize = 4;
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
-pub(crate) struct ChangeSets {
+pub struct ChangeSets {
     open: Mutex<HashMap<String, Arc<OpenChangeSet>>>,
     committing: Mutex<HashSet<String>>,
 }
 
 /// Marks a change set as being committed until it is dropped.
-pub(crate) struct Committing<'a> {
+pub struct Committing<'a> {
     sets: &'a ChangeSets,
     /// `None` if another request is committing it: that one's mark stays.
     id: Option<String>,
@@ -44,22 +43,22 @@ impl Drop for Committing<'_> {
     }
 }
 
-pub(crate) struct OpenChangeSet {
-    pub(crate) since: Revision,
+pub struct OpenChangeSet {
+    pub since: Revision,
     touched: Mutex<Instant>,
     /// `None` once it was committed or deleted.
-    pub(crate) work: tokio::sync::Mutex<Option<Work>>,
+    pub work: tokio::sync::Mutex<Option<Work>>,
 }
 
-pub(crate) struct Work {
-    pub(crate) bulk_write: BulkWrite,
-    pub(crate) staging: Staging,
-    pub(crate) approval: Approval,
-    pub(crate) count: usize,
+pub struct Work {
+    pub bulk_write: BulkWrite,
+    pub staging: Staging,
+    pub approval: Approval,
+    pub count: usize,
 }
 
 /// A change that was read and validated.
-pub(crate) struct RecordChange<'a> {
+pub struct RecordChange<'a> {
     sent: &'a Value,
     entity: &'static str,
     id: Uuid,
@@ -68,30 +67,29 @@ pub(crate) struct RecordChange<'a> {
 
 impl ChangeSets {
     /// Fails if too many are open. Abandoned ones are removed first.
-    pub(crate) fn open(&self, id: &str, open: OpenChangeSet) -> Result<(), ApiError> {
+    pub fn open(&self, id: &str, open: OpenChangeSet) -> Result<(), ChangeError> {
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, open| open.idle() < IDLE_MAX);
         if all.len() >= OPEN_MAX {
-            let text = format!("{OPEN_MAX} change sets are open at this node, which is the limit");
-            return Err(ApiError::other(StatusCode::TOO_MANY_REQUESTS, text));
+            return Err(ChangeError::TooManyChangeSets { limit: OPEN_MAX });
         }
         all.insert(id.to_owned(), Arc::new(open));
         Ok(())
     }
 
-    pub(crate) fn find(&self, id: &str) -> Result<Arc<OpenChangeSet>, ApiError> {
+    pub fn find(&self, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
         let all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = all.get(id).cloned().ok_or_else(not_open)?;
+        let open = all.get(id).cloned().ok_or(ChangeError::NotOpen)?;
         *open.touched.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         Ok(open)
     }
 
-    pub(crate) fn close(&self, id: &str) -> Result<Arc<OpenChangeSet>, ApiError> {
+    pub fn close(&self, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        all.remove(id).ok_or_else(not_open)
+        all.remove(id).ok_or(ChangeError::NotOpen)
     }
 
-    pub(crate) fn committing(&self, id: &str) -> Committing<'_> {
+    pub fn committing(&self, id: &str) -> Committing<'_> {
         let mut ids = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_first = ids.insert(id.to_owned());
         Committing {
@@ -100,7 +98,7 @@ impl ChangeSets {
         }
     }
 
-    pub(crate) fn state(&self, id: &str) -> Option<&'static str> {
+    pub fn state(&self, id: &str) -> Option<&'static str> {
         let committing = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
         if committing.contains(id) {
             return Some("committing");
@@ -110,17 +108,8 @@ impl ChangeSets {
     }
 }
 
-/// Each request for it may have reached another node.
-fn not_open() -> ApiError {
-    ApiError::other(
-        StatusCode::NOT_FOUND,
-        "this change set is not open at this node: it has ended, or another node has it. Send all its requests to one node, \
-         not through a load balancer",
-    )
-}
-
 impl OpenChangeSet {
-    pub(crate) fn new(since: Revision, staging: Staging) -> Self {
+    pub fn new(since: Revision, staging: Staging) -> Self {
         OpenChangeSet {
             since,
             touched: Mutex::new(Instant::now()),
@@ -143,11 +132,11 @@ impl OpenChangeSet {
 
 impl Work {
     /// Reads and validates changes without adding them, so that a refused request adds nothing.
-    pub(crate) fn read<'a>(
+    pub fn read<'a>(
         &self,
         catalog: &Catalog,
         changes: &'a [Value],
-    ) -> Result<Vec<RecordChange<'a>>, ApiError> {
+    ) -> Result<Vec<RecordChange<'a>>, ChangeError> {
         let numbered = (self.count..).zip(changes);
         let read = numbered
             .map(|(at, sent)| RecordChange::read(catalog, sent).map_err(|error| refused(at, sent, error)));
@@ -155,12 +144,12 @@ impl Work {
     }
 
     /// After an error, a part of the changes is in the set, which is then of no use.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         catalog: &Catalog,
         view: &dyn ReadView,
         changes: Vec<RecordChange<'_>>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), ChangeError> {
         for (at, change) in (self.count..).zip(changes) {
             let added = self
                 .bulk_write
@@ -171,8 +160,8 @@ impl Work {
     }
 }
 
-fn refused(at: usize, sent: &Value, error: ApiError) -> ApiError {
-    ApiError::Record {
+fn refused(at: usize, sent: &Value, error: ChangeError) -> ChangeError {
+    ChangeError::Record {
         at,
         record: name_of(sent),
         error: Box::new(error),
@@ -180,17 +169,21 @@ fn refused(at: usize, sent: &Value, error: ApiError) -> ApiError {
 }
 
 impl<'a> RecordChange<'a> {
-    fn read(catalog: &Catalog, sent: &'a Value) -> Result<Self, ApiError> {
+    fn read(catalog: &Catalog, sent: &'a Value) -> Result<Self, ChangeError> {
         let name = sent["entity"].as_str().unwrap_or_default();
         let entity = catalog.registry().entity(name);
-        let entity = entity.ok_or_else(|| ApiError::bad(format!("entity: there is no '{name}'")))?;
+        let entity = entity.ok_or_else(|| ChangeError::Invalid(format!("entity: there is no '{name}'")))?;
         let id = sent["id"].as_str().and_then(|id| Uuid::try_parse(id).ok());
-        let id = id.ok_or_else(|| ApiError::bad("id: expected a UUID"))?;
+        let id = id.ok_or_else(|| ChangeError::Invalid("id: expected a UUID".to_owned()))?;
         // Only a null that was sent deletes the record.
         let after = match sent.get("after") {
             Some(Value::Null) => None,
             Some(Value::Object(record)) => Some(validated(catalog, entity, record.clone())?),
-            _ => return Err(ApiError::bad("after: expected an object or null")),
+            _ => {
+                return Err(ChangeError::Invalid(
+                    "after: expected an object or null".to_owned(),
+                ));
+            }
         };
         Ok(RecordChange {
             sent,
@@ -214,7 +207,7 @@ fn name_of(change: &Value) -> String {
 }
 
 /// Records must be complete: they are validated without adding defaults.
-fn validated(catalog: &Catalog, entity: &Entity, mut record: Record) -> Result<Record, ApiError> {
+fn validated(catalog: &Catalog, entity: &Entity, mut record: Record) -> Result<Record, ChangeError> {
     const TTL: &str = "ttl";
     let ttl = if entity.has_ttl() {
         record.remove(TTL)

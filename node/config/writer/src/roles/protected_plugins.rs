@@ -2,8 +2,8 @@
 //! with its parent, and cannot move a route or a credential to where it does not run.
 
 use crate::{
-    access::{role::EntityRights, visible::is_parent},
     request_ids::now_ms,
+    roles::{role::EntityRights, visible::is_parent},
 };
 use serde_json::Value;
 use troop_catalog::{Catalog, CatalogError, PageQuery, Parent};

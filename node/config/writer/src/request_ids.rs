@@ -8,20 +8,20 @@ use troop_store::RequestId;
 
 /// A random half that no other process has, and a counter.
 #[derive(Debug)]
-pub(crate) struct RequestIds {
+pub struct RequestIds {
     client: u128,
     next: AtomicU64,
 }
 
 impl RequestIds {
-    pub(crate) fn random() -> Self {
+    pub fn random() -> Self {
         RequestIds {
             client: rand::random(),
             next: AtomicU64::new(1),
         }
     }
 
-    pub(crate) fn next(&self) -> RequestId {
+    pub fn next(&self) -> RequestId {
         RequestId {
             client: self.client,
             sequence: self.next.fetch_add(1, Ordering::Relaxed),
@@ -30,7 +30,7 @@ impl RequestIds {
 }
 
 /// Wall clock, milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -5,16 +5,15 @@
 //! checked against older claims.
 
 use crate::{
-    access::{
+    error::ChangeError,
+    request_ids::now_ms,
+    roles::{
         claims::{Claim, Use},
         role::{EntityRights, Role, roles},
         visible::{Parent, includes, reference, stored},
         writes::{Write, refused},
     },
-    error::ApiError,
-    request_ids::now_ms,
 };
-use http::StatusCode;
 use serde_json::Value;
 use std::collections::HashMap;
 use troop_catalog::Catalog;
@@ -88,7 +87,7 @@ impl Ownership {
         registry: &Registry,
         view: &dyn ReadView,
         writes: &[Write],
-    ) -> Result<Option<Guard>, ApiError> {
+    ) -> Result<Option<Guard>, ChangeError> {
         let mut takers = Vec::new();
         for (key, after) in writes {
             let schema = key.as_record().map_or("", |(schema, _)| schema);
@@ -138,7 +137,7 @@ impl Ownership {
 }
 
 /// Refuses claims that another role has, or a part of them.
-pub(crate) fn refuse_overlap(view: &dyn ReadView, name: &str, rights: &EntityRights) -> Result<(), ApiError> {
+pub fn refuse_overlap(view: &dyn ReadView, name: &str, rights: &EntityRights) -> Result<(), ChangeError> {
     let wanted = claims_of(rights);
     for owner in read_owners(view)?.iter().filter(|owner| owner.name != name) {
         for claim in &owner.claims {
@@ -147,7 +146,7 @@ pub(crate) fn refuse_overlap(view: &dyn ReadView, name: &str, rights: &EntityRig
                     "the role '{name}' cannot own {own}: {claim} belongs to the role '{}'",
                     owner.name
                 );
-                return Err(ApiError::other(StatusCode::CONFLICT, text));
+                return Err(ChangeError::Conflict(text));
             }
         }
     }
@@ -156,12 +155,12 @@ pub(crate) fn refuse_overlap(view: &dyn ReadView, name: &str, rights: &EntityRig
 
 /// The entities of others that get or use what a role owns, such as `routes/NAME`. The view need not have
 /// the role yet.
-pub(crate) fn conflicts(
+pub fn conflicts(
     catalog: &Catalog,
     view: &dyn ReadView,
     name: &str,
     rights: &EntityRights,
-) -> Result<Vec<String>, ApiError> {
+) -> Result<Vec<String>, ChangeError> {
     let (registry, written) = (catalog.registry(), HashMap::new());
     let mut owners = Owners::read(registry, view, &written)?;
     owners.all.retain(|owner| owner.name != name);

@@ -1,0 +1,39 @@
+//! Who makes a change, and why. The history keeps both with the change. A comment is one line of text.
+
+/// Each change has one, and it must fit into a log entry beside the change.
+const COMMENT_MAX_BYTES: usize = 1_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Author {
+    pub actor: String,
+    pub comment: Option<String>,
+}
+
+impl Author {
+    /// A comment without the spaces around it; an empty one is none. Control characters are refused, because
+    /// they would reach the terminals of those who read the history. An error says what was expected.
+    pub fn parse_comment(text: &str) -> Result<Option<String>, String> {
+        let text = text.trim();
+        if text.chars().any(char::is_control) {
+            return Err("one line of text".to_owned());
+        }
+        if text.len() > COMMENT_MAX_BYTES {
+            return Err(format!("at most {COMMENT_MAX_BYTES} bytes"));
+        }
+        Ok(Some(text.to_owned()).filter(|text| !text.is_empty()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_is_one_line_of_text() {
+        let comment = Author::parse_comment;
+        assert_eq!(comment("  größer "), Ok(Some("größer".to_owned())));
+        assert_eq!(comment(" "), Ok(None));
+        assert!(comment("a\x1b[2Jb").is_err() && comment("a\nb").is_err());
+        assert!(comment(&"x".repeat(COMMENT_MAX_BYTES + 1)).is_err());
+    }
+}

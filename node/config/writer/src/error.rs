@@ -1,0 +1,105 @@
+//! Why a change was not made, or why its outcome is unknown.
+
+use thiserror::Error;
+use troop_catalog::CatalogError;
+use troop_store::{ProposeError, ReadError, RequestId, Revision, ViewError, WriteError};
+
+/// Nothing was changed, unless it is [`ChangeError::Unknown`].
+#[derive(Debug, Error)]
+pub enum ChangeError {
+    #[error("{}", .0.message())]
+    Entity(#[from] CatalogError),
+    #[error("{0}")]
+    Invalid(String),
+    /// The role may not make the change.
+    #[error("{0}")]
+    Forbidden(String),
+    /// It contradicts what others have written.
+    #[error("{0}")]
+    Conflict(String),
+    /// One record of a change set cannot be written.
+    #[error("{record}: {error}")]
+    Record {
+        /// Index of the change, from zero.
+        at: usize,
+        record: String,
+        #[source]
+        error: Box<ChangeError>,
+    },
+    #[error("this Idempotency-Key was used for another request")]
+    KeyReused,
+    /// Each request for it may have reached another node.
+    #[error(
+        "this change set is not open at this node: it has ended, or another node has it. Send all its requests to one node, \
+         not through a load balancer"
+    )]
+    NotOpen,
+    #[error("{limit} change sets are open at this node, which is the limit")]
+    TooManyChangeSets { limit: usize },
+    /// No quorum.
+    #[error("the change was not made: {0}")]
+    Unavailable(String),
+    /// The change may or may not have been made.
+    #[error("the change was sent to the cluster and its outcome is unknown: {reason}")]
+    Unknown {
+        /// The id to look up the outcome with.
+        request: RequestId,
+        reason: String,
+    },
+    #[error("the change was not made: it encodes to {bytes} bytes and one log entry may have {limit}")]
+    TooLarge { bytes: usize, limit: usize },
+    /// Other writes changed the same records again and again.
+    #[error("write conflict after {attempts} attempts; nothing was written")]
+    Contended { attempts: u32 },
+    #[error(transparent)]
+    Storage(#[from] ViewError),
+}
+
+impl ChangeError {
+    /// Whether the same write may succeed later, without a change by anybody.
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            ChangeError::Unavailable(_)
+                | ChangeError::Unknown { .. }
+                | ChangeError::Contended { .. }
+                | ChangeError::Entity(CatalogError::OtherPlugins(_))
+        )
+    }
+
+    /// The revision of plugins that the change needs and that this node does not serve yet.
+    pub fn other_plugins(&self) -> Option<Revision> {
+        match self {
+            ChangeError::Entity(CatalogError::OtherPlugins(revision)) => Some(*revision),
+            ChangeError::Record { error, .. } => error.other_plugins(),
+            _ => None,
+        }
+    }
+}
+
+/// The read before the write failed, so nothing was changed.
+pub fn no_change(error: ReadError) -> ChangeError {
+    ChangeError::Unavailable(error.to_string())
+}
+
+impl From<ProposeError> for ChangeError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::TooLarge { bytes, limit } => ChangeError::TooLarge { bytes, limit },
+            ProposeError::Unknown { request, reason } => ChangeError::Unknown { request, reason },
+            ProposeError::Unavailable(_) | ProposeError::Refused(_) | ProposeError::Stopped(_) => {
+                ChangeError::Unavailable(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<WriteError> for ChangeError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::NotCurrent(error) => ChangeError::Unavailable(error.to_string()),
+            WriteError::Proposed(error) => error.into(),
+            WriteError::Contended { attempts } => ChangeError::Contended { attempts },
+        }
+    }
+}

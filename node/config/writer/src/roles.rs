@@ -1,0 +1,19 @@
+//! Which entities a [`Role`] sees and may change. Roles that are limited to some entities read through
+//! [`VisibleStore`], which hides all others, and their writes are checked record by record ([`Approval`]), also
+//! against the hosts, paths and upstreams that other roles own ([`ownership`]).
+
+mod approval;
+mod claims;
+mod masks;
+mod ownership;
+mod protected_plugins;
+mod role;
+mod visible;
+mod writes;
+
+pub use approval::Approval;
+pub(crate) use masks::is_sent_back_unchanged;
+pub use masks::refuse_mask;
+pub use ownership::{conflicts, refuse_overlap};
+pub use role::{ADMIN, BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, is_role_name, roles};
+pub use visible::{VisibleStore, VisibleView, masked, masked_write};
