@@ -1,7 +1,10 @@
 //! Change sets that are open at this node, and what was added to them. Records in them are complete: they are
 //! validated without adding defaults. Abandoned change sets are removed when a new one is opened.
 
-use crate::{error::ChangeError, request_ids::now_ms, roles::Approval, staging::Staging};
+use crate::{
+    author::Author, error::ChangeError, idempotency::applied_rows, request_ids::now_ms, roles::Approval,
+    staging::Staging, writer::Writer,
+};
 use serde_json::Value;
 use std::{
     collections::{HashMap, HashSet},
@@ -10,7 +13,7 @@ use std::{
 };
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
 use troop_schema::{Entity, Record};
-use troop_store::{ReadView, Revision};
+use troop_store::{ReadView, Revision, read};
 use uuid::Uuid;
 
 /// Change sets open at one node: each may hold the keys of some hundred thousand records.
@@ -25,7 +28,7 @@ pub struct ChangeSets {
 }
 
 /// Marks a change set as being committed until it is dropped.
-pub struct Committing<'a> {
+struct Committing<'a> {
     sets: &'a ChangeSets,
     /// `None` if another request is committing it: that one's mark stays.
     id: Option<String>,
@@ -44,21 +47,22 @@ impl Drop for Committing<'_> {
 }
 
 pub struct OpenChangeSet {
-    pub since: Revision,
+    id: String,
+    since: Revision,
     touched: Mutex<Instant>,
     /// `None` once it was committed or deleted.
-    pub work: tokio::sync::Mutex<Option<Work>>,
+    work: tokio::sync::Mutex<Option<Work>>,
 }
 
-pub struct Work {
-    pub bulk_write: BulkWrite,
-    pub staging: Staging,
-    pub approval: Approval,
-    pub count: usize,
+struct Work {
+    bulk_write: BulkWrite,
+    staging: Staging,
+    approval: Approval,
+    count: usize,
 }
 
 /// A change that was read and validated.
-pub struct RecordChange<'a> {
+struct RecordChange<'a> {
     sent: &'a Value,
     entity: &'static str,
     id: Uuid,
@@ -66,14 +70,99 @@ pub struct RecordChange<'a> {
 }
 
 impl ChangeSets {
-    /// Fails if too many are open. Abandoned ones are removed first.
-    pub fn open(&self, id: &str, open: OpenChangeSet) -> Result<(), ChangeError> {
+    /// Opens a change set for the state of `since`, and returns its id. Fails if too many are open. Abandoned ones are
+    /// removed first.
+    pub fn open(&self, writer: &Writer, author: Author, since: Revision) -> Result<String, ChangeError> {
+        let open = OpenChangeSet::new(since, writer.staging(author));
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, open| open.idle() < IDLE_MAX);
         if all.len() >= OPEN_MAX {
             return Err(ChangeError::TooManyChangeSets { limit: OPEN_MAX });
         }
-        all.insert(id.to_owned(), Arc::new(open));
+        let id = open.id.clone();
+        all.insert(id.clone(), Arc::new(open));
+        Ok(id)
+    }
+
+    /// Adds changes of the form `{"entity", "id", "after"}`. `after` is the whole record, or null to delete it. Returns
+    /// how many the set has now. Invalid changes leave it as it was; after other errors it is closed.
+    pub async fn add(
+        &self,
+        writer: &Writer,
+        open: &OpenChangeSet,
+        changes: &[Value],
+    ) -> Result<usize, ChangeError> {
+        let Writer {
+            store, catalog, role, ..
+        } = writer;
+        let mut unfinished = open.work.lock().await;
+        let work = unfinished.as_mut().ok_or(ChangeError::NotOpen)?;
+        let added = read(&**store, |view| {
+            catalog.check_code(view)?;
+            let changes = work.read(catalog, changes)?;
+            Ok(work.add(catalog, view, changes))
+        });
+        // If they cannot be read, nothing was added, and the client may go on without them.
+        let added = open.check_unchanged(writer, added)?;
+        let ops = work.bulk_write.take_ops();
+        let approved =
+            added.and_then(|()| read(&**store, |view| work.approval.check(role, catalog, view, &ops)));
+        let staged = match open.check_unchanged(writer, approved) {
+            Ok(_) => work.staging.add(ops).await,
+            Err(refused) => Err(refused),
+        };
+        if let Err(error) = staged {
+            // Without these changes, the others may not fit together. Closing the set makes room for another one.
+            drop(self.close(&open.id));
+            if let Some(work) = unfinished.take() {
+                work.staging.discard().await;
+            }
+            return Err(error);
+        }
+        work.count += changes.len();
+        Ok(work.count)
+    }
+
+    /// Applies a change set if the configuration is as it was read. Returns the revision, and the number of changes.
+    pub async fn commit(&self, writer: &Writer, id: &str) -> Result<(Revision, usize), ChangeError> {
+        let Writer {
+            store, catalog, role, ..
+        } = writer;
+        let _committing = self.committing(id);
+        let open = self.close(id)?;
+        let work = open.work.lock().await.take().ok_or(ChangeError::NotOpen)?;
+        let Work {
+            bulk_write,
+            mut staging,
+            mut approval,
+            count,
+        } = work;
+        let rest = read(&**store, |view| {
+            let rest = bulk_write.finish(catalog, view)?;
+            approval.check(role, catalog, view, &rest)?;
+            approval.finish(role)?;
+            Ok(rest)
+        });
+        let staged = match open.check_unchanged(writer, rest) {
+            Ok(mut rest) => {
+                rest.extend(applied_rows(id, now_ms()));
+                staging.add(rest).await
+            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = staged {
+            staging.discard().await;
+            return Err(error);
+        }
+        let revision = staging.commit(open.since).await?;
+        Ok((revision.ok_or_else(|| open.changed_meanwhile())?, count))
+    }
+
+    pub async fn discard(&self, id: &str) -> Result<(), ChangeError> {
+        let open = self.close(id)?;
+        if let Some(work) = open.work.lock().await.take() {
+            work.staging.discard().await;
+        }
         Ok(())
     }
 
@@ -84,12 +173,12 @@ impl ChangeSets {
         Ok(open)
     }
 
-    pub fn close(&self, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
+    fn close(&self, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.remove(id).ok_or(ChangeError::NotOpen)
     }
 
-    pub fn committing(&self, id: &str) -> Committing<'_> {
+    fn committing(&self, id: &str) -> Committing<'_> {
         let mut ids = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_first = ids.insert(id.to_owned());
         Committing {
@@ -109,8 +198,9 @@ impl ChangeSets {
 }
 
 impl OpenChangeSet {
-    pub fn new(since: Revision, staging: Staging) -> Self {
+    fn new(since: Revision, staging: Staging) -> Self {
         OpenChangeSet {
+            id: staging.id().to_string(),
             since,
             touched: Mutex::new(Instant::now()),
             work: tokio::sync::Mutex::new(Some(Work {
@@ -120,6 +210,22 @@ impl OpenChangeSet {
                 count: 0,
             })),
         }
+    }
+
+    /// An error may result from reading a state that is newer than the one the change set was made for. Then that
+    /// is reported instead.
+    fn check_unchanged<T>(&self, writer: &Writer, result: Result<T, ChangeError>) -> Result<T, ChangeError> {
+        match result {
+            Err(_) if !writer.store.unchanged_since(self.since)? => Err(self.changed_meanwhile()),
+            result => result,
+        }
+    }
+
+    fn changed_meanwhile(&self) -> ChangeError {
+        ChangeError::Conflict(format!(
+            "others changed the configuration after revision {}; the change set was not applied",
+            self.since
+        ))
     }
 
     fn idle(&self) -> Duration {
@@ -132,7 +238,7 @@ impl OpenChangeSet {
 
 impl Work {
     /// Reads and validates changes without adding them, so that a refused request adds nothing.
-    pub fn read<'a>(
+    fn read<'a>(
         &self,
         catalog: &Catalog,
         changes: &'a [Value],
@@ -144,7 +250,7 @@ impl Work {
     }
 
     /// After an error, a part of the changes is in the set, which is then of no use.
-    pub fn add(
+    fn add(
         &mut self,
         catalog: &Catalog,
         view: &dyn ReadView,

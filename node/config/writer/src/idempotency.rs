@@ -77,7 +77,7 @@ impl IdempotencyKey {
 }
 
 /// Rows that record for [`KEPT_MS`] that a change set was applied.
-pub fn applied_rows(change_set: &str, now_ms: u64) -> Vec<Op> {
+pub(crate) fn applied_rows(change_set: &str, now_ms: u64) -> Vec<Op> {
     let key = Uuid::new_v5(&CHANGE_SETS, change_set.as_bytes());
     let rows = [row_of(key), age_row(now_ms, key)];
     let put = |key| Op::Put {

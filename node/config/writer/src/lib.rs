@@ -16,13 +16,13 @@ mod writer;
 
 pub use author::Author;
 pub use batch::{Batch, PendingWrites};
-pub use change_sets::{ChangeSets, OpenChangeSet, Work};
+pub use change_sets::{ChangeSets, OpenChangeSet};
 pub use document::{
     DocumentResult, DocumentWriter, Loaded, Source, joined, loaded_fingerprint, records, stored_fingerprint,
 };
 pub use error::{ChangeError, no_change};
-pub use idempotency::{IdempotencyKey, StoredResponse, applied_at, applied_rows, stale_rows};
+pub use idempotency::{IdempotencyKey, StoredResponse, applied_at, stale_rows};
 pub use request_ids::{RequestIds, now_ms};
-pub use staging::{ENVELOPE_BYTES, Staging};
+pub use staging::Staging;
 pub use write_queues::WriteQueues;
 pub use writer::Writer;

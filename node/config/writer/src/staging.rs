@@ -31,7 +31,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 /// seconds.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// What an entry needs besides its ops: guards, names, numbers, the author with a comment.
-pub const ENVELOPE_BYTES: usize = 4 << 10;
+pub(crate) const ENVELOPE_BYTES: usize = 4 << 10;
 /// Chunks deleted by one entry.
 const DISCARDED_PER_ENTRY: u32 = 256;
 /// How often the final entry is proposed while others write tokens and sessions. Each attempt takes some milliseconds.
@@ -83,7 +83,7 @@ impl Staging {
         self
     }
 
-    pub fn id(&self) -> StageId {
+    pub(crate) fn id(&self) -> StageId {
         self.stage
     }
 
@@ -101,7 +101,7 @@ impl Staging {
 
     /// Applies the change set at one revision, if nothing that it depends on changed since. `None` if something did;
     /// its chunks are deleted then.
-    pub async fn commit(mut self, since: Revision) -> Result<Option<Revision>, ChangeError> {
+    pub(crate) async fn commit(mut self, since: Revision) -> Result<Option<Revision>, ChangeError> {
         if self.chunks == 0 && self.bytes + ENVELOPE_BYTES <= ENTRY_MAX_BYTES {
             let ops = std::mem::take(&mut self.ops);
             return self.propose_after(since, self.txn(Vec::new(), ops.into())).await;

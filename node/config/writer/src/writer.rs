@@ -1,9 +1,15 @@
 //! What every write needs: the store, the schemas of one moment, and the role that the write is checked against.
 
-use crate::{author::Author, request_ids::RequestIds, roles::Role, staging::Staging};
+use crate::{
+    author::Author,
+    error::ChangeError,
+    request_ids::{RequestIds, now_ms},
+    roles::Role,
+    staging::{ENVELOPE_BYTES, Staging},
+};
 use std::{sync::Arc, time::Duration};
-use troop_catalog::Catalog;
-use troop_store::Store;
+use troop_catalog::{Catalog, PreparedWrite};
+use troop_store::{Outcome, Revision, Store, Txn, codec, entry::ENTRY_MAX_BYTES};
 
 #[derive(Clone)]
 pub struct Writer {
@@ -21,5 +27,33 @@ impl Writer {
     pub fn staging(&self, author: Author) -> Staging {
         let (store, request_ids) = (Arc::clone(&self.store), Arc::clone(&self.request_ids));
         Staging::new(store, request_ids, author, Arc::clone(self.catalog.registry())).of_role(&self.role)
+    }
+
+    /// The transaction of one attempt.
+    pub fn txn(&self, prepared: PreparedWrite, author: &Author) -> Txn {
+        let comment = author.comment.as_deref();
+        prepared.into_commented_txn(self.request_ids.next(), now_ms(), author.actor.as_str(), comment)
+    }
+
+    /// Applies a write that was prepared on the state of `since`, in chunks if it does not fit one log entry. `None` if
+    /// others changed what it relied on.
+    pub async fn commit(
+        &self,
+        prepared: PreparedWrite,
+        author: Author,
+        since: Revision,
+        within: Duration,
+    ) -> Result<Option<Revision>, ChangeError> {
+        let txn = self.txn(prepared, &author);
+        let parts = txn.guards.len() + txn.ops.len() + txn.ensures.len();
+        let bytes = self.store.log_len(codec::packed_len(&txn), parts);
+        if bytes + ENVELOPE_BYTES > ENTRY_MAX_BYTES {
+            let staging = self.staging(author);
+            return staging.commit_ops(txn.without_note().ops, since).await;
+        }
+        Ok(match self.store.propose(txn, within).await? {
+            Outcome::Applied(revision) => Some(revision),
+            Outcome::Refused { .. } => None,
+        })
     }
 }

@@ -20,7 +20,7 @@ use std::{
 use tokio::time::timeout;
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
-use troop_store::{Prepared, ReadView, Revision, Txn, read};
+use troop_store::{Prepared, ReadView, Revision, read};
 use troop_writer::{
     StoredResponse, no_change, now_ms,
     roles::{Approval, masked_write},
@@ -111,11 +111,12 @@ impl ApiContext {
             first = None;
             self.store.linearize(within).await.map_err(no_change)?;
         }
+        let (writer, author) = (self.writer(), request.author());
         let attempt = || {
             let (revision, prepared) = first.take().unwrap_or_else(prepare_now);
             ready(match prepared {
                 Ok(Some(KeyedWrite::New(prepared))) => {
-                    Prepared::Write(self.txn(request, prepared.clone()), (Some(prepared), revision))
+                    Prepared::Write(writer.txn(prepared.clone(), &author), (Some(prepared), revision))
                 }
                 Ok(Some(KeyedWrite::Replayed(stored))) => {
                     let prepared = PreparedWrite::of_record(stored.record);
@@ -168,12 +169,6 @@ impl ApiContext {
         read(&*self.whole_store, |view| {
             (view.revision(), prepare(view, &mut context))
         })
-    }
-
-    /// The transaction of one attempt.
-    pub(crate) fn txn(&self, request: &ApiRequest, prepared: PreparedWrite) -> Txn {
-        let comment = request.options.comment.as_deref();
-        prepared.into_commented_txn(self.request_ids.next(), now_ms(), request.actor.as_str(), comment)
     }
 
     /// Waits for this node's data plane, then for the nodes that the client asked for.

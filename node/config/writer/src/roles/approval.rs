@@ -53,7 +53,7 @@ impl Approval {
     }
 
     /// Checks a part of a change set. `view` is the state without the part.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         role: &Role,
         catalog: &Catalog,
@@ -85,7 +85,7 @@ impl Approval {
     }
 
     /// Refuses a change set with a record whose parent it did not write.
-    pub fn finish(&self, role: &Role) -> Result<(), ChangeError> {
+    pub(crate) fn finish(&self, role: &Role) -> Result<(), ChangeError> {
         if self.awaited.is_subset(&self.written) {
             return Ok(());
         }

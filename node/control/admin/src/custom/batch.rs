@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
-use troop_store::{Guard, Outcome, Revision, codec, entry::ENTRY_MAX_BYTES, read};
-use troop_writer::{Batch, ChangeError, ENVELOPE_BYTES, PendingWrites, StoredResponse, no_change, now_ms};
+use troop_store::{Guard, Revision, read};
+use troop_writer::{Batch, ChangeError, PendingWrites, StoredResponse, no_change, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/batch", Method::POST, |api, request| {
     Box::pin(batch(api, request))
@@ -50,6 +50,7 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     check_names(body, &["operations", "if_revision"]).map_err(ApiError::bad)?;
     let operations = operations(api, body)?;
     let if_revision = if_revision(body)?;
+    let writer = api.writer();
     for _ in 0..api.options.write_attempts_max {
         let within = api.options.write_timeout;
         api.store.linearize(within).await.map_err(no_change)?;
@@ -79,7 +80,7 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             return Ok(response_of(prepared.record, ResponseInfo::at(since)));
         }
         let record = prepared.record.clone();
-        if let Some(revision) = commit(api, request, prepared, since).await? {
+        if let Some(revision) = writer.commit(prepared, request.author(), since, within).await? {
             return Ok(response_of(record, api.wait_served(request, revision).await?));
         }
     }
@@ -149,28 +150,6 @@ fn prepared(
         idempotency_key.store_with(&mut prepared, now_ms());
     }
     prepared
-}
-
-/// The revision, or `None` if others changed what the batch relied on.
-async fn commit(
-    api: &ApiContext,
-    request: &ApiRequest,
-    prepared: PreparedWrite,
-    since: Revision,
-) -> Result<Option<Revision>, ApiError> {
-    let txn = api.txn(request, prepared);
-    let parts = txn.guards.len() + txn.ops.len() + txn.ensures.len();
-    let bytes = api.whole_store.log_len(codec::packed_len(&txn), parts);
-    if bytes + ENVELOPE_BYTES > ENTRY_MAX_BYTES {
-        let staging = api.writer().staging(request.author());
-        return Ok(staging.commit_ops(txn.without_note().ops, since).await?);
-    }
-    Ok(
-        match api.whole_store.propose(txn, api.options.write_timeout).await? {
-            Outcome::Applied(revision) => Some(revision),
-            Outcome::Refused { .. } => None,
-        },
-    )
 }
 
 pub(super) fn response_of(mut record: Record, info: ResponseInfo) -> Response {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_catalog::{Catalog, PluginCode};
 use troop_store::{ReadView, Revision, read};
-use troop_writer::{ChangeError, OpenChangeSet, Work, applied_at, applied_rows, joined, no_change, now_ms};
+use troop_writer::{applied_at, joined, no_change, now_ms};
 
 // `GET /troop/records`: lines of JSON: `{"revision": R, "router_flavor": …, "plugins": …}`, then
 // `["services", {…}]` per record.
@@ -65,10 +65,9 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if let Some(Value::String(text)) = request.payload.fields().get("comment") {
         author.comment = comment::parse(text)?;
     }
-    let staging = api.writer().staging(author);
-    let id = staging.id().to_string();
-    let open = OpenChangeSet::new(Revision::new(since), staging);
-    api.change_sets.open(&id, open)?;
+    let id = api
+        .change_sets
+        .open(&api.writer(), author, Revision::new(since))?;
     Ok(response::json(StatusCode::CREATED, &json!({ "id": id })))
 }
 
@@ -99,38 +98,11 @@ pub(super) fn refuse_without_database(api: &ApiContext) -> Result<(), ApiError> 
 
 async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let open = api.change_sets.find(request.param(0))?;
-    let mut unfinished = open.work.lock().await;
-    let work = unfinished.as_mut().ok_or(ApiError::NotFound)?;
     let Some(Value::Array(changes)) = request.payload.fields().get("changes") else {
         return Err(ApiError::bad("invalid option (changes: expected an array)"));
     };
-    let added = read(&*api.whole_store, |view| {
-        api.catalog.check_code(view)?;
-        let changes = work.read(&api.catalog, changes)?;
-        Ok(work.add(&api.catalog, view, changes))
-    });
-    // If they cannot be read, nothing was added, and the client may go on without them.
-    let added = check_unchanged(api, open.since, added)?;
-    let ops = work.bulk_write.take_ops();
-    let approved = added.and_then(|()| {
-        read(&*api.whole_store, |view| {
-            work.approval.check(&api.role, &api.catalog, view, &ops)
-        })
-    });
-    let staged = match check_unchanged(api, open.since, approved) {
-        Ok(_) => work.staging.add(ops).await,
-        Err(refused) => Err(refused),
-    };
-    if let Err(api_error) = staged {
-        // Without these changes, the others may not fit together. Closing the set makes room for another one.
-        drop(api.change_sets.close(request.param(0)));
-        if let Some(work) = unfinished.take() {
-            work.staging.discard().await;
-        }
-        return Err(api_error.into());
-    }
-    work.count += changes.len();
-    Ok(response::ok(&json!({ "changes": work.count })))
+    let count = api.change_sets.add(&api.writer(), &open, changes).await?;
+    Ok(response::ok(&json!({ "changes": count })))
 }
 
 async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -150,65 +122,15 @@ async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let _committing = api.change_sets.committing(request.param(0));
-    let open = api.change_sets.close(request.param(0))?;
-    let work = open.work.lock().await.take().ok_or(ApiError::NotFound)?;
-    let Work {
-        bulk_write,
-        mut staging,
-        mut approval,
-        count,
-    } = work;
-    let rest = read(&*api.whole_store, |view| {
-        let rest = bulk_write.finish(&api.catalog, view)?;
-        approval.check(&api.role, &api.catalog, view, &rest)?;
-        approval.finish(&api.role)?;
-        Ok(rest)
-    });
-    let rest = check_unchanged(api, open.since, rest);
-    let staged = match rest {
-        Ok(mut rest) => {
-            rest.extend(applied_rows(request.param(0), now_ms()));
-            staging.add(rest).await
-        }
-        Err(error) => Err(error),
-    };
-    if let Err(error) = staged {
-        staging.discard().await;
-        return Err(error.into());
-    }
-    let revision = staging.commit(open.since).await?;
-    let revision = revision.ok_or_else(|| changed_meanwhile(open.since))?;
+    let (revision, count) = api.change_sets.commit(&api.writer(), request.param(0)).await?;
     let info = api.wait_served(request, revision).await?;
     let document = json!({ "revision": revision.get(), "changes": count });
     Ok(info.on(response::ok(&document)))
 }
 
 async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let open = api.change_sets.close(request.param(0))?;
-    if let Some(work) = open.work.lock().await.take() {
-        work.staging.discard().await;
-    }
+    api.change_sets.discard(request.param(0)).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
-}
-
-/// An error may result from reading a state that is newer than the one the change set was made for. Then that
-/// is reported instead.
-fn check_unchanged<T>(
-    api: &ApiContext,
-    since: Revision,
-    result: Result<T, ChangeError>,
-) -> Result<T, ChangeError> {
-    match result {
-        Err(_) if !api.store.unchanged_since(since)? => Err(changed_meanwhile(since)),
-        result => result,
-    }
-}
-
-fn changed_meanwhile(since: Revision) -> ChangeError {
-    let text =
-        format!("others changed the configuration after revision {since}; the change set was not applied");
-    ChangeError::Conflict(text)
 }
 
 async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
