@@ -1,6 +1,5 @@
-//! Who sends a request, and whether they may. A request has a [`Caller`] with a role. What an endpoint needs is in
-//! [`endpoint_rules`]; one without a rule needs the role `admin`. Which entities a role sees and may change is in
-//! [`troop_writer::roles`].
+//! Who sends a request, and whether they may. A request has a [`Caller`] with a role, and each endpoint says what it
+//! [`Needs`]. Which entities a role sees and may change is in [`troop_writer::roles`].
 
 mod caller;
 pub(crate) mod endpoint_rules;
@@ -8,6 +7,7 @@ mod last_uses;
 mod token;
 
 pub use caller::Caller;
+pub(crate) use endpoint_rules::Needs;
 pub use last_uses::TokenUses;
 pub(crate) use last_uses::last_use_key;
 pub use token::AdminToken;

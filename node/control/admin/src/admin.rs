@@ -141,26 +141,27 @@ impl Schemas {
         } else {
             head.method.clone()
         };
-        let handler = endpoint.handler(&method).ok_or(ApiError::MethodNotAllowed)?;
+        let operation = endpoint.operation(&method).ok_or(ApiError::MethodNotAllowed)?;
+        let (handler, takes) = (&operation.handler, operation.takes);
         // Without the extension, the request comes from this process.
         let caller = head.extensions.get().cloned().unwrap_or_else(Caller::admin);
         let pattern = endpoint.pattern.to_string();
-        endpoint_rules::check(&caller.role, &pattern, &method, endpoint.is_of_an_entity())?;
+        endpoint_rules::check(&caller.role, operation.needs, &method, &pattern)?;
         let query = Query::parse(head.uri.query().unwrap_or_default(), self.api.options.args_max)?;
         let payload = self.payload(&method, &head.headers, body)?;
-        if matches!(payload, Payload::Text(_)) && !custom::reads_text(head.uri.path()) {
+        if matches!(payload, Payload::Text(_)) && !takes.yaml {
             return Err(ApiError::UnsupportedMediaType);
         }
         let options = RequestOptions::parse(&query, &head.headers, &self.api.options)?;
         sender.set_any_used(options.any_used);
-        if options.dry_run && method != Method::GET && !custom::has_dry_run(&pattern) {
+        if options.dry_run && method != Method::GET && !takes.dry_run {
             return Err(ApiError::without_option("dry_run", &method, &pattern));
         }
         endpoint_rules::check_secrets(&caller.role, query.is_on("secrets"))?;
         let actor = actor(&caller, head.extensions.get());
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let idempotency_key = idempotency_key::parse(&method, target, &head.headers, body, caller.id())?;
-        if idempotency_key.is_some() && !custom::has_idempotency_key(&pattern) {
+        if idempotency_key.is_some() && !takes.idempotency_key {
             return Err(ApiError::without_option("Idempotency-Key", &method, &pattern));
         }
         let api_request = ApiRequest {
@@ -195,7 +196,7 @@ impl Schemas {
 
 /// All endpoints: those with handlers of their own take precedence over those of entities.
 fn endpoints(registry: &Registry) -> Endpoints {
-    Endpoints::new(entities::endpoints(registry), custom::table())
+    Endpoints::new(entities::endpoints(registry), custom::endpoints())
 }
 
 /// Who makes a change, for the history: the name of the token, and the client's address.

@@ -1,5 +1,6 @@
 //! Endpoints with handlers of their own: what Kong has beside its entities, and what only troop has. One file
-//! per subject, each with its list of endpoints. They take precedence over the derived endpoints of entities.
+//! per subject, each with a [`row`] for each of its endpoints. They take precedence over the derived endpoints of
+//! entities.
 
 mod acls;
 mod admin_roles;
@@ -24,6 +25,7 @@ pub(crate) mod metrics;
 mod plugins;
 mod rollback;
 mod root;
+pub(crate) mod row;
 mod schemas;
 mod search;
 pub(crate) mod status;
@@ -32,47 +34,11 @@ mod targets;
 mod traffic;
 mod troop;
 
-use crate::endpoint::EndpointDef;
+use crate::endpoint::Operation;
+use row::EndpointDef;
 
-/// Whether the path accepts bodies of plain text (YAML).
-pub fn reads_text(path: &str) -> bool {
-    path.trim_end_matches('/') == "/config"
-}
-
-/// Writes below `/troop` that `?dry_run=1` only validates. The others there would be made
-/// all the same, so they are refused with it.
-const WITH_DRY_RUN: [&str; 7] = [
-    "/troop/admin-roles/{name}",
-    "/troop/admin-tokens/{id}",
-    "/troop/batch",
-    "/troop/explain",
-    "/troop/history",
-    "/troop/history/rollback",
-    "/troop/plugins/{name}",
-];
-
-/// Writes below `/troop` that are made once with an `Idempotency-Key`, or change nothing.
-const WITH_IDEMPOTENCY_KEY: [&str; 5] = [
-    "/troop/admin-roles/{name}",
-    "/troop/admin-tokens/{id}",
-    "/troop/batch",
-    "/troop/explain",
-    "/troop/history/rollback",
-];
-
-/// Whether a write to this path changes nothing with `?dry_run=1`.
-pub(crate) fn has_dry_run(pattern: &str) -> bool {
-    !acts_at_once(pattern) || WITH_DRY_RUN.contains(&pattern)
-}
-
-/// Whether a write to this path can be repeated with the same `Idempotency-Key`.
-pub(crate) fn has_idempotency_key(pattern: &str) -> bool {
-    let acts_again = acts_at_once(pattern) || pattern == "/config";
-    !acts_again || WITH_IDEMPOTENCY_KEY.contains(&pattern)
-}
-
-fn acts_at_once(pattern: &str) -> bool {
-    pattern.starts_with("/troop/") || pattern == "/debug/node/log-level/{log_level}"
+pub(crate) fn endpoints() -> impl Iterator<Item = (String, Operation)> {
+    table().map(|row| (row.path.to_owned(), row.operation()))
 }
 
 pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {

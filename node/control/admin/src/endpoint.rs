@@ -3,6 +3,7 @@
 //! "enabled".
 
 use crate::{
+    access::Needs,
     context::ApiContext,
     error::ApiResult,
     parsing::{
@@ -18,13 +19,6 @@ use troop_writer::{Author, Batch, IdempotencyKey};
 
 /// The only workspace, as a prefix of paths.
 const WORKSPACE: &str = "/default";
-
-/// A row of the endpoints with handlers of their own.
-pub(crate) type EndpointDef = (
-    &'static str,
-    Method,
-    for<'a> fn(&'a ApiContext, &'a ApiRequest) -> BoxFuture<'a, ApiResult>,
-);
 
 pub(crate) type Handler =
     Box<dyn for<'a> Fn(&'a ApiContext, &'a ApiRequest) -> BoxFuture<'a, ApiResult> + Send + Sync>;
@@ -160,30 +154,51 @@ impl fmt::Display for Pattern {
 
 pub struct Endpoint {
     pub(crate) pattern: Pattern,
-    handlers: Vec<MethodHandler>,
+    operations: Vec<Operation>,
 }
 
-struct MethodHandler {
-    method: Method,
-    handler: Handler,
-    is_derived: bool,
+/// One method of an endpoint.
+pub(crate) struct Operation {
+    pub(crate) method: Method,
+    pub(crate) needs: Needs,
+    pub(crate) takes: Takes,
+    pub(crate) handler: Handler,
+    pub(crate) is_derived: bool,
+}
+
+/// The options of a write that a handler respects. A request with another one is refused: the handler would ignore it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Takes {
+    /// Nothing is changed with `?dry_run=1`.
+    pub(crate) dry_run: bool,
+    /// It is made once with an `Idempotency-Key`, or changes nothing.
+    pub(crate) idempotency_key: bool,
+    /// The body may be YAML.
+    pub(crate) yaml: bool,
+}
+
+impl Takes {
+    pub(crate) const NOTHING: Takes = Takes {
+        dry_run: false,
+        idempotency_key: false,
+        yaml: false,
+    };
 }
 
 impl Endpoint {
-    pub(crate) fn handler(&self, method: &Method) -> Option<&Handler> {
-        let own = self.handlers.iter().find(|own| own.method == *method)?;
-        Some(&own.handler)
+    pub(crate) fn operation(&self, method: &Method) -> Option<&Operation> {
+        self.operations.iter().find(|own| own.method == *method)
     }
 
     /// Whether the path is derived from an entity. All its methods then read and write records, also those
     /// with handlers of their own.
     pub(crate) fn is_of_an_entity(&self) -> bool {
-        self.handlers.iter().any(|own| own.is_derived)
+        self.operations.iter().any(|own| own.is_derived)
     }
 
     /// The supported methods with `HEAD` and `OPTIONS`, sorted, separated by commas.
     pub fn allow(&self) -> String {
-        let mut names: Vec<&str> = self.handlers.iter().map(|own| own.method.as_str()).collect();
+        let mut names: Vec<&str> = self.operations.iter().map(|own| own.method.as_str()).collect();
         if names.contains(&"GET") {
             names.push("HEAD");
         }
@@ -202,37 +217,30 @@ pub struct Endpoints {
 impl Endpoints {
     /// The paths of entities, and then the others: those take precedence for the same path and method.
     pub(crate) fn new(
-        derived: impl IntoIterator<Item = (String, Method, Handler)>,
-        others: impl IntoIterator<Item = &'static EndpointDef>,
+        derived: impl Iterator<Item = (String, Operation)>,
+        others: impl Iterator<Item = (String, Operation)>,
     ) -> Self {
         let mut endpoints = Endpoints::default();
-        for (pattern, method, handler) in derived {
-            endpoints.add(&pattern, method, handler, true);
-        }
-        for (pattern, method, handler) in others {
-            endpoints.add(pattern, method.clone(), Box::new(*handler), false);
+        for (pattern, operation) in derived.chain(others) {
+            endpoints.add(&pattern, operation);
         }
         endpoints.build_index();
         endpoints
     }
 
-    fn add(&mut self, written: &str, method: Method, handler: Handler, is_derived: bool) {
+    fn add(&mut self, written: &str, operation: Operation) {
         let pattern = Pattern::new(written);
         let at = self.all.iter().position(|endpoint| endpoint.pattern == pattern);
         let at = at.unwrap_or_else(|| {
             self.all.push(Endpoint {
                 pattern,
-                handlers: Vec::new(),
+                operations: Vec::new(),
             });
             self.all.len() - 1
         });
-        let handlers = &mut self.all[at].handlers;
-        handlers.retain(|own| own.method != method);
-        handlers.push(MethodHandler {
-            method,
-            handler,
-            is_derived,
-        });
+        let operations = &mut self.all[at].operations;
+        operations.retain(|own| own.method != operation.method);
+        operations.push(operation);
     }
 
     fn build_index(&mut self) {

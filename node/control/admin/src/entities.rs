@@ -8,8 +8,9 @@ mod parent;
 mod scope;
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, Handler},
+    endpoint::{ApiRequest, Operation, Takes},
     error::ApiResult,
 };
 use http::Method;
@@ -34,15 +35,29 @@ impl EntityEndpoint {
 }
 
 /// The endpoints of all entities.
-pub(crate) fn endpoints(registry: &Registry) -> impl Iterator<Item = (String, Method, Handler)> {
+pub(crate) fn endpoints(registry: &Registry) -> impl Iterator<Item = (String, Operation)> {
     derived(registry).into_iter().flat_map(|(pattern, endpoint)| {
-        let row = move |method| (pattern.clone(), method, handler(endpoint));
+        let row = move |method| (pattern.clone(), operation(endpoint, method));
         endpoint.methods().into_iter().map(row)
     })
 }
 
-fn handler(endpoint: EntityEndpoint) -> Handler {
-    Box::new(move |api, request| Box::pin(endpoint.respond(api, request)))
+fn operation(endpoint: EntityEndpoint, method: Method) -> Operation {
+    Operation {
+        needs: if method == Method::GET {
+            Needs::AnyRole
+        } else {
+            Needs::Write
+        },
+        method,
+        takes: Takes {
+            dry_run: true,
+            idempotency_key: true,
+            yaml: false,
+        },
+        handler: Box::new(move |api, request| Box::pin(endpoint.respond(api, request))),
+        is_derived: true,
+    }
 }
 
 /// The paths of all entities.

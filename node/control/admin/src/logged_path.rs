@@ -64,7 +64,7 @@ mod tests {
     #[track_caller]
     fn check(path: &str, expected: &str) {
         let registry = Registry::new(Vec::new()).unwrap();
-        let endpoints = Endpoints::new(entities::endpoints(&registry), custom::table());
+        let endpoints = Endpoints::new(entities::endpoints(&registry), custom::endpoints());
         assert_eq!(logged_path(&registry, endpoints.find(path), path), expected);
     }
 

@@ -1,5 +1,5 @@
 //! The API as an OpenAPI 3.1 document. Operations of entities are derived from the tables ([`derived`]),
-//! those of other endpoints are written by hand ([`written`]), common parts are in [`shared`], schemas come
+//! those of other endpoints are in their rows ([`written`]), common parts are in [`shared`], schemas come
 //! from [`json_schema`]. Request handling never uses the document.
 //! Kong: every path also answers `HEAD` and `OPTIONS`, accepts a trailing slash, and ignores unknown
 //! arguments. The description says so once.
@@ -8,7 +8,11 @@ mod derived;
 mod shared;
 mod written;
 
-use crate::{custom, endpoint::Pattern, entities};
+use crate::{
+    custom::{self, row::EndpointDef},
+    endpoint::Pattern,
+    entities,
+};
 use http::Method;
 use serde_json::{Map, Value, json};
 use troop_schema::{Record, Registry, json_schema};
@@ -26,9 +30,7 @@ pub fn document(registry: &Registry) -> Value {
             }
         }
     }
-    for (pattern, method, _) in custom::table() {
-        paths.add_custom(pattern, method);
-    }
+    custom::table().for_each(|row| paths.add_custom(row));
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -65,12 +67,12 @@ impl Paths {
     }
 
     /// Adds an endpoint with a handler of its own: a derived operation is amended, any other is written.
-    fn add_custom(&mut self, written: &str, method: &Method) {
-        let verb = method.as_str().to_ascii_lowercase();
-        let pattern = Pattern::new(written).to_string();
+    fn add_custom(&mut self, row: &EndpointDef) {
+        let verb = row.method.as_str().to_ascii_lowercase();
+        let pattern = Pattern::new(row.path).to_string();
         match self.0.get_mut(&pattern).and_then(|path| path.get_mut(&verb)) {
-            Some(operation) => written::amend(&pattern, method, operation),
-            None => self.add(written, method, written::operation(&pattern, method)),
+            Some(operation) => *operation = written::amended(row, operation.take().into()),
+            None => self.add(row.path, row.method, written::operation(row)),
         }
     }
 }

@@ -3,22 +3,32 @@
 //! Kong: it carries a number. By id it does not.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::EndpointDef,
+    endpoint::ApiRequest,
     entities::{EntityEndpoint, Subject},
     error::{ApiError, ApiResult},
 };
 use futures_util::future::BoxFuture;
-use http::Method;
 use uuid::Uuid;
 
 const PATTERN: &str = "/consumers/{consumers}/acls/{acls}";
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    (PATTERN, Method::GET, one),
-    (PATTERN, Method::PUT, one),
-    (PATTERN, Method::PATCH, one),
-    (PATTERN, Method::DELETE, one),
+    EndpointDef::get(PATTERN, Needs::Admin, one).described_by_entity(),
+    EndpointDef::put(PATTERN, Needs::Admin, one)
+        .described_by_entity()
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::patch(PATTERN, Needs::Admin, one)
+        .described_by_entity()
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::delete(PATTERN, Needs::Admin, one)
+        .described_by_entity()
+        .takes_dry_run()
+        .takes_idempotency_key(),
 ];
 
 const MEMBERSHIP: EntityEndpoint = EntityEndpoint {

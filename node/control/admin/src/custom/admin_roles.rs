@@ -4,16 +4,17 @@
 mod level;
 
 use crate::{
-    access::tokens,
+    access::{Needs, tokens},
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
     response,
     response_headers::ResponseInfo,
     write::WriteResult,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -29,15 +30,9 @@ use troop_writer::{
 };
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/admin-roles", Method::GET, |api, request| {
-        Box::pin(list(api, request))
-    }),
-    ("/troop/admin-roles/{name}", Method::PUT, |api, request| {
-        Box::pin(put(api, request))
-    }),
-    ("/troop/admin-roles/{name}", Method::DELETE, |api, request| {
-        Box::pin(delete(api, request))
-    }),
+EndpointDef::get("/troop/admin-roles", Needs::Admin, handler!(list)).summary("The roles of Admin tokens"),
+EndpointDef::put("/troop/admin-roles/{name}", Needs::Admin, handler!(put)).summary("Create or replace a role: `write`, `secrets`, the entities it is for (`tags`, `services`, `all`), and what it owns (`hosts`, `paths`, `upstreams`)").takes_dry_run().takes_idempotency_key(),
+EndpointDef::delete("/troop/admin-roles/{name}", Needs::Admin, handler!(delete)).summary("Delete a role that no token has").responds(204, Content::Nothing).takes_dry_run().takes_idempotency_key(),
 ];
 
 const ROLES_MAX: usize = 1_000;

@@ -2,9 +2,10 @@
 //! stores its hash. An expired token is kept for a while, so that its users learn why it is refused.
 
 use crate::{
-    access::{AdminToken, StoredToken, last_use_key, token_key, tokens},
+    access::{AdminToken, Needs, StoredToken, last_use_key, token_key, tokens},
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
     parsing::payload::check_names,
@@ -12,7 +13,7 @@ use crate::{
     response_headers::ResponseInfo,
     write::WriteResult,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
@@ -23,15 +24,15 @@ use troop_writer::{
 };
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/admin-tokens", Method::GET, |api, request| {
-        Box::pin(list(api, request))
-    }),
-    ("/troop/admin-tokens", Method::POST, |api, request| {
-        Box::pin(create(api, request))
-    }),
-    ("/troop/admin-tokens/{id}", Method::DELETE, |api, request| {
-        Box::pin(revoke(api, request))
-    }),
+    EndpointDef::get("/troop/admin-tokens", Needs::Admin, handler!(list)).summary("The Admin tokens"),
+    EndpointDef::post("/troop/admin-tokens", Needs::Admin, handler!(create))
+        .summary("Create an Admin token with `name`, `role` and `ttl_seconds`; it is shown once")
+        .responds(201, Content::Object),
+    EndpointDef::delete("/troop/admin-tokens/{id}", Needs::Admin, handler!(revoke))
+        .summary("Revoke an Admin token")
+        .responds(204, Content::Nothing)
+        .takes_dry_run()
+        .takes_idempotency_key(),
 ];
 
 /// One per person and pipeline of a large company.

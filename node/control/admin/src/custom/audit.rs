@@ -2,14 +2,16 @@
 //! fast as the client takes them.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use std::{
     collections::VecDeque,
     fs::File,
@@ -18,9 +20,10 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/audit", Method::GET, |api, request| {
-    Box::pin(show(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[EndpointDef::get("/troop/audit", Needs::Admin, handler!(show))
+        .summary("The audit log of this node, one JSON object per line")
+        .responds(200, Content::Text("application/x-ndjson"))];
 
 /// Bytes of one part.
 const PART_BYTES: usize = 256 << 10;

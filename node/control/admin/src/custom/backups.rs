@@ -2,26 +2,27 @@
 //! backup, and a new one.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::backups::{BackupInfo, Backups},
     response,
 };
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/snapshot", Method::GET, |api, request| {
-        Box::pin(snapshot(api, request))
-    }),
-    ("/troop/backups", Method::GET, |api, request| {
-        Box::pin(status(api, request))
-    }),
-    ("/troop/backups", Method::POST, |api, request| {
-        Box::pin(make(api, request))
-    }),
+    EndpointDef::get("/troop/snapshot", Needs::Admin, handler!(snapshot))
+        .summary("The state of the cluster as a snapshot file, with secrets")
+        .responds(200, Content::Text("application/octet-stream")),
+    EndpointDef::get("/troop/backups", Needs::Admin, handler!(status))
+        .summary("The last backup, and why the last attempt failed"),
+    EndpointDef::post("/troop/backups", Needs::Admin, handler!(make))
+        .summary("Makes a backup in backup_target now, and verifies it")
+        .responds(201, Content::Object),
 ];
 
 fn failed(reason: String) -> ApiError {

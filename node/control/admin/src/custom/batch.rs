@@ -4,8 +4,10 @@
 //! is changed then. If others change what the batch relied on, all of it is prepared again.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     parsing::{
         payload::{Payload, check_names},
@@ -23,9 +25,11 @@ use troop_schema::Record;
 use troop_store::{Guard, Revision, read};
 use troop_writer::{Batch, ChangeError, PendingWrites, StoredResponse, no_change, now_ms};
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/batch", Method::POST, |api, request| {
-    Box::pin(batch(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[EndpointDef::post("/troop/batch", Needs::Write, handler!(batch))
+        .summary("Apply several writes at one revision, or none")
+        .takes_dry_run()
+        .takes_idempotency_key()];
 
 /// Operations of one batch. More is a document's work: the changes of a batch are kept in memory until it is
 /// applied.
@@ -210,7 +214,8 @@ impl Operation {
     /// Runs the operation like a single request.
     async fn respond(&self, api: &ApiContext, request: &ApiRequest, batch: &Arc<Batch>) -> ApiResult {
         let (endpoint, params) = request.endpoints.find(&self.path).ok_or(ApiError::NotFound)?;
-        let handler = endpoint.handler(&self.method).ok_or(ApiError::MethodNotAllowed)?;
+        let found = endpoint.operation(&self.method);
+        let handler = &found.ok_or(ApiError::MethodNotAllowed)?.handler;
         if !endpoint.is_of_an_entity() {
             return Err(ApiError::bad("operations of a batch can only write entities"));
         }

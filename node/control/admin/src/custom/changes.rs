@@ -4,8 +4,10 @@
 //! node and is lost with it; the leader removes its chunks later. Any node knows the outcome for an hour.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     options::Database,
     parsing::comment,
@@ -13,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -30,24 +32,20 @@ use troop_writer::{applied_at, joined, no_change, now_ms};
 // `GET /troop/changes/{id}`: `{"state": "open" | "committing" | "made" | "none", "revision": N}`.
 // `DELETE /troop/changes/{id}`: deletes it.
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/records", Method::GET, |api, request| {
-        Box::pin(records(api, request))
-    }),
-    ("/troop/changes", Method::POST, |api, request| {
-        Box::pin(open(api, request))
-    }),
-    ("/troop/changes/{id}", Method::POST, |api, request| {
-        Box::pin(add(api, request))
-    }),
-    ("/troop/changes/{id}", Method::GET, |api, request| {
-        Box::pin(state(api, request))
-    }),
-    ("/troop/changes/{id}", Method::DELETE, |api, request| {
-        Box::pin(discard(api, request))
-    }),
-    ("/troop/changes/{id}/commit", Method::POST, |api, request| {
-        Box::pin(commit(api, request))
-    }),
+    EndpointDef::get("/troop/records", Needs::AnyRole, handler!(records))
+        .summary("All entities as they are stored, at one revision")
+        .responds(200, Content::Text("application/x-ndjson")),
+    EndpointDef::post("/troop/changes", Needs::Write, handler!(open))
+        .summary("Open a change set")
+        .responds(201, Content::Object),
+    EndpointDef::post("/troop/changes/{id}", Needs::Write, handler!(add))
+        .summary("Add entities to a change set"),
+    EndpointDef::get("/troop/changes/{id}", Needs::AnyRole, handler!(state)).summary("State of a change set"),
+    EndpointDef::delete("/troop/changes/{id}", Needs::Write, handler!(discard))
+        .summary("Delete a change set")
+        .responds(204, Content::Nothing),
+    EndpointDef::post("/troop/changes/{id}/commit", Needs::Write, handler!(commit))
+        .summary("Apply a change set at one revision, or nothing of it"),
 ];
 
 const WITHOUT_DATABASE: &str = "this node runs with database = off: change its declarative_config and reload the node, send the document to \

@@ -5,9 +5,11 @@
 //! Kong: a node has a database or documents, and says so at `/`. Here both work, unless `database` is off.
 
 use crate::{
+    access::Needs,
     configuration_hash::configuration_hash,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{ChangeList, RecordVersions},
@@ -15,7 +17,7 @@ use crate::{
     response::{self, Response},
     response_headers::ResponseInfo,
 };
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc};
 use tokio::task::spawn_blocking;
@@ -25,12 +27,13 @@ use troop_store::read;
 use troop_writer::{Loaded, Source, joined, loaded_fingerprint, now_ms, records, roles::masked};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/config", Method::GET, |api, request| {
-        Box::pin(show(api, request))
-    }),
-    ("/config", Method::POST, |api, request| {
-        Box::pin(load(api, request))
-    }),
+    EndpointDef::get("/config", Needs::AnyRole, handler!(show))
+        .summary("The whole configuration as a declarative document"),
+    EndpointDef::post("/config", Needs::Write, handler!(load))
+        .summary("Replace the whole configuration by a declarative document")
+        .responds(201, Content::Object)
+        .takes_dry_run()
+        .takes_yaml(),
 ];
 
 const WITH_A_DATABASE: &str = "this endpoint is only available when Kong is configured to not use a database";

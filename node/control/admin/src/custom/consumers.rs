@@ -1,18 +1,23 @@
 //! `GET /consumers?custom_id=…`: the one collection that can be searched by a field.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, Parameter, handler},
+    endpoint::ApiRequest,
     entities::{EntityEndpoint, Subject, read_response},
     error::{ApiError, ApiResult},
     page::PageLink,
 };
-use http::Method;
 use troop_catalog::Selector;
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/consumers", Method::GET, |api, request| {
-    Box::pin(list(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[EndpointDef::get("/consumers", Needs::AnyRole, handler!(list))
+        .described_by_entity()
+        .parameters(&[Parameter::non_empty_text(
+            "custom_id",
+            "Only the consumer with this `custom_id`",
+        )])];
 
 const ALL: EntityEndpoint = EntityEndpoint {
     entity: "consumers",

@@ -1,26 +1,27 @@
 //! `/troop/encryption`: encryption at rest of the configuration.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::encryption::{EncryptionChange, EncryptionControl},
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/encryption", Method::GET, |api, request| {
-        Box::pin(status(api, request))
-    }),
-    ("/troop/encryption", Method::PUT, |api, request| {
-        Box::pin(change(api, request))
-    }),
-    ("/troop/encryption/data-key", Method::POST, |api, request| {
-        Box::pin(new_data_key(api, request))
-    }),
+    EndpointDef::get("/troop/encryption", Needs::AllEntities, handler!(status))
+        .summary("Whether the stored configuration is encrypted"),
+    EndpointDef::put("/troop/encryption", Needs::Admin, handler!(change))
+        .summary("Begin to encrypt or to decrypt the stored configuration")
+        .responds(202, Content::Object),
+    EndpointDef::post("/troop/encryption/data-key", Needs::Admin, handler!(new_data_key))
+        .summary("Begin to encrypt the stored configuration with a new data key")
+        .responds(202, Content::Object),
 ];
 
 fn control(api: &ApiContext) -> Result<Arc<dyn EncryptionControl>, ApiError> {

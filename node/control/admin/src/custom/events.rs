@@ -5,15 +5,17 @@
 //! nodes.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, Parameter, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
     write::WriteResult,
 };
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::{fmt::Write as _, sync::Arc, time::Duration};
 use tokio::{
@@ -31,12 +33,16 @@ use troop_writer::roles;
 use uuid::Uuid;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/events", Method::GET, |api, request| {
-        Box::pin(events(api, request))
-    }),
-    ("/events/{channel}", Method::POST, |api, request| {
-        Box::pin(send(api, request))
-    }),
+    EndpointDef::get("/events", Needs::AllEntities, handler!(events))
+        .summary("Stream of the cluster's changes")
+        .responds(200, Content::Text("text/event-stream"))
+        .errors(&[410])
+        .parameters(&[Parameter::integer("since", "Events after this revision")]),
+    EndpointDef::post("/events/{channel}", Needs::Admin, handler!(send))
+        .summary("Sends an event to the plugins of all nodes")
+        .responds(201, Content::Object)
+        .takes_dry_run()
+        .takes_idempotency_key(),
 ];
 
 /// `data` is a text; any other value is sent as JSON. `not_before` is a time in seconds since 1970 before

@@ -3,22 +3,23 @@
 //! did with it. Plugins and services see this node as the client, so only the role `admin` may do it.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
-use http::Method;
 use serde_json::{Value, json};
 use troop_router::{ExplainRequest, ExplainResult};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/explain", Method::POST, |api, request| {
-        Box::pin(explain(api, request))
-    }),
-    ("/troop/try", Method::POST, |api, request| {
-        Box::pin(try_request(api, request))
-    }),
+    EndpointDef::post("/troop/explain", Needs::AllEntities, handler!(explain))
+        .summary("Which route a request matches, and why the others do not")
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::post("/troop/try", Needs::Admin, handler!(try_request))
+        .summary("Send a request through the proxy of this node, and see what each plugin did with it"),
 ];
 
 async fn explain(api: &ApiContext, request: &ApiRequest) -> ApiResult {

@@ -2,34 +2,35 @@
 //! Kong: with its WebAssembly switched off, which is the default, each of these paths exists and says so.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, Undescribed},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
 };
 use futures_util::future::BoxFuture;
-use http::Method;
 
 /// A collection and its members, and what a member refers to.
 macro_rules! chains {
     ($($collection:literal),* ; $($parent:literal),*) => {
         &[
             $(
-                ($collection, Method::GET, off),
-                ($collection, Method::POST, off),
-                (concat!($collection, "/{filter_chains}"), Method::GET, off),
-                (concat!($collection, "/{filter_chains}"), Method::PUT, off),
-                (concat!($collection, "/{filter_chains}"), Method::PATCH, off),
-                (concat!($collection, "/{filter_chains}"), Method::DELETE, off),
+                refused(EndpointDef::get($collection, Needs::AnyRole, off)),
+                refused(EndpointDef::post($collection, Needs::AnyRole, off)),
+                refused(EndpointDef::get(concat!($collection, "/{filter_chains}"), Needs::AnyRole, off)),
+                refused(EndpointDef::put(concat!($collection, "/{filter_chains}"), Needs::AnyRole, off)),
+                refused(EndpointDef::patch(concat!($collection, "/{filter_chains}"), Needs::AnyRole, off)),
+                refused(EndpointDef::delete(concat!($collection, "/{filter_chains}"), Needs::AnyRole, off)),
             )*
             $(
-                ($parent, Method::GET, off),
-                ($parent, Method::PUT, off),
-                ($parent, Method::PATCH, off),
-                ($parent, Method::DELETE, off),
+                refused(EndpointDef::get($parent, Needs::AnyRole, off)),
+                refused(EndpointDef::put($parent, Needs::AnyRole, off)),
+                refused(EndpointDef::patch($parent, Needs::AnyRole, off)),
+                refused(EndpointDef::delete($parent, Needs::AnyRole, off)),
             )*
-            ("/routes/{routes}/filters/all", Method::GET, off),
-            ("/routes/{routes}/filters/enabled", Method::GET, off),
-            ("/routes/{routes}/filters/disabled", Method::GET, off),
+            refused(EndpointDef::get("/routes/{routes}/filters/all", Needs::AnyRole, off)),
+            refused(EndpointDef::get("/routes/{routes}/filters/enabled", Needs::AnyRole, off)),
+            refused(EndpointDef::get("/routes/{routes}/filters/disabled", Needs::AnyRole, off)),
         ]
     };
 }
@@ -41,6 +42,13 @@ pub(super) const ENDPOINTS: &[EndpointDef] = chains!(
     "/filter-chains/{filter_chains}/route",
     "/filter-chains/{filter_chains}/service"
 );
+
+const fn refused(row: Undescribed) -> EndpointDef {
+    row.summary("Refused: WebAssembly is not supported")
+        .never_succeeds()
+        .takes_dry_run()
+        .takes_idempotency_key()
+}
 
 fn off<'a>(_: &'a ApiContext, _: &'a ApiRequest) -> BoxFuture<'a, ApiResult> {
     let text = "this endpoint is only available when wasm is enabled";

@@ -2,28 +2,45 @@
 //! Kong: clients probe these to learn what kind of node they talk to, and read the messages.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::json;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/endpoints", Method::GET, |_, request| {
+    EndpointDef::get("/endpoints", Needs::AnyRole, |_, request| {
         Box::pin(endpoints(request))
-    }),
-    ("/openapi.json", Method::GET, openapi),
-    ("/robots.txt", Method::GET, robots),
-    ("/clustering/status", Method::GET, no_control_plane),
-    ("/clustering/data-planes", Method::GET, no_control_plane),
-    ("/status/dns", Method::GET, no_new_dns),
-    ("/cache", Method::DELETE, cache_cleared),
-    ("/cache/{key}", Method::GET, cache_miss),
-    ("/cache/{key}", Method::DELETE, cache_cleared),
+    })
+    .summary("All paths"),
+    EndpointDef::get("/openapi.json", Needs::AnyRole, openapi).summary("This document"),
+    EndpointDef::get("/robots.txt", Needs::AnyRole, robots)
+        .summary("Keeps search engines out")
+        .responds(200, Content::Text("text/plain")),
+    EndpointDef::get("/clustering/status", Needs::AnyRole, no_control_plane)
+        .summary("Refused, as by a Kong that is not a control plane"),
+    EndpointDef::get("/clustering/data-planes", Needs::AnyRole, no_control_plane)
+        .summary("Refused, as by a Kong that is not a control plane"),
+    EndpointDef::get("/status/dns", Needs::AnyRole, no_new_dns)
+        .summary("Not available, as in Kong with its default DNS client")
+        .errors(&[501]),
+    EndpointDef::delete("/cache", Needs::Write, cache_cleared)
+        .summary("No effect: there is no cache")
+        .responds(204, Content::Nothing)
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::get("/cache/{key}", Needs::AnyRole, cache_miss).summary("Always 404: there is no cache"),
+    EndpointDef::delete("/cache/{key}", Needs::Write, cache_cleared)
+        .summary("No effect: there is no cache")
+        .responds(204, Content::Nothing)
+        .takes_dry_run()
+        .takes_idempotency_key(),
 ];
 
 async fn endpoints(request: &ApiRequest) -> ApiResult {

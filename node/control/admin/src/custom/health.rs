@@ -5,15 +5,18 @@
 //! Kong: a mark takes effect elsewhere within seconds.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    custom::targets::TARGET,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::{
+        row::{Content, EndpointDef, Parameter, handler},
+        targets::TARGET,
+    },
+    endpoint::ApiRequest,
     entities::{ParentPath, Scope, deleted, read_response},
     error::{ApiError, ApiResult},
     node::traits::HealthOverrideError,
     page::PageLink,
 };
-use http::Method;
 use serde_json::Value;
 use troop_balancer::HealthOverride;
 use troop_catalog::{Found, Page, PageQuery, PreparedWrite, page_size};
@@ -29,23 +32,44 @@ macro_rules! target_path {
 }
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/upstreams/{upstreams}/health", Method::GET, |api, request| {
-        Box::pin(health(api, request))
-    }),
-    (target_path!("/healthy"), Method::PUT, |api, request| {
-        Box::pin(set_health(api, request, true))
-    }),
-    (target_path!("/unhealthy"), Method::PUT, |api, request| {
-        Box::pin(set_health(api, request, false))
-    }),
-    (target_path!("/{address}/healthy"), Method::PUT, |api, request| {
-        Box::pin(set_health(api, request, true))
-    }),
-    (
+    EndpointDef::get("/upstreams/{upstreams}/health", Needs::AnyRole, handler!(health))
+        .summary("Health of the targets, as this node sees it")
+        .parameters(&[Parameter::text(
+            "balancer_health",
+            "The health of the upstream instead of each target",
+        )]),
+    EndpointDef::put(target_path!("/healthy"), Needs::Write, handler!(set_health, true))
+        .summary("Set a target healthy on all nodes")
+        .responds(204, Content::Nothing)
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::put(
+        target_path!("/unhealthy"),
+        Needs::Write,
+        handler!(set_health, false),
+    )
+    .summary("Set a target unhealthy on all nodes")
+    .responds(204, Content::Nothing)
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::put(
+        target_path!("/{address}/healthy"),
+        Needs::Write,
+        handler!(set_health, true),
+    )
+    .summary("Set one address of a target healthy on all nodes")
+    .responds(204, Content::Nothing)
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::put(
         target_path!("/{address}/unhealthy"),
-        Method::PUT,
-        |api, request| Box::pin(set_health(api, request, false)),
-    ),
+        Needs::Write,
+        handler!(set_health, false),
+    )
+    .summary("Set one address of a target unhealthy on all nodes")
+    .responds(204, Content::Nothing)
+    .takes_dry_run()
+    .takes_idempotency_key(),
 ];
 
 async fn health(api: &ApiContext, request: &ApiRequest) -> ApiResult {

@@ -2,14 +2,16 @@
 //! them. Points in the history are revisions, times or ages ([`Moment`]).
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, Parameter, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry},
     parsing::query::escape,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -22,18 +24,36 @@ use troop_writer::{joined, no_change, now_ms};
 // `GET /troop/history/{revision}/diff?to=`: what differs between two.
 // `DELETE /troop/history?before=`: removes older ones.
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/history", Method::GET, |api, request| {
-        Box::pin(list(api, request))
-    }),
-    ("/troop/history", Method::DELETE, |api, request| {
-        Box::pin(purge(api, request))
-    }),
-    ("/troop/history/{revision}", Method::GET, |api, request| {
-        Box::pin(show(api, request))
-    }),
-    ("/troop/history/{revision}/diff", Method::GET, |api, request| {
-        Box::pin(diff(api, request))
-    }),
+    EndpointDef::get("/troop/history", Needs::AllEntities, handler!(list))
+        .summary("Who changed what, newest first")
+        .errors(&[410])
+        .parameters(LIST_PARAMETERS),
+    EndpointDef::delete("/troop/history", Needs::Admin, handler!(purge))
+        .summary("Removes older revisions permanently")
+        .errors(&[410])
+        .parameters(LIST_PARAMETERS)
+        .takes_dry_run(),
+    EndpointDef::get("/troop/history/{revision}", Needs::AllEntities, handler!(show))
+        .summary("All that one revision changed"),
+    EndpointDef::get(
+        "/troop/history/{revision}/diff",
+        Needs::AllEntities,
+        handler!(diff),
+    )
+    .summary("What differs between two revisions")
+    .errors(&[410])
+    .parameters(&[
+        Parameter::text("to", "A revision, a time or an age; default: now"),
+        ENTITY,
+    ]),
+];
+
+const ENTITY: Parameter = Parameter::text("entity", "`routes` or `routes/NAME`");
+const LIST_PARAMETERS: &[Parameter] = &[
+    Parameter::text("before", "A revision, a time or an age"),
+    Parameter::text("since", "A revision, a time or an age"),
+    ENTITY,
+    Parameter::integer("size", "Revisions per page"),
 ];
 
 const SIZE_DEFAULT: usize = 20;

@@ -1,32 +1,37 @@
 //! `/debug/node/log-level` and `/debug/cluster/log-level`: the log level of this node or of all nodes.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::log_level::LogLevelChange,
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use std::time::Duration;
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
 use troop_store::Op;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/debug/node/log-level", Method::GET, |api, request| {
-        Box::pin(get(api, request))
-    }),
-    (
-        "/debug/node/log-level/{log_level}",
-        Method::PUT,
-        |api, request| Box::pin(put(api, request)),
-    ),
-    (
+    EndpointDef::get("/debug/node/log-level", Needs::AllEntities, handler!(get))
+        .summary("Log level of this node")
+        .responds(200, Content::Message),
+    EndpointDef::put("/debug/node/log-level/{log_level}", Needs::Admin, handler!(put))
+        .summary("Change the log level of this node for a while")
+        .responds(200, Content::Message)
+        .errors(&[501]),
+    EndpointDef::put(
         "/debug/cluster/log-level/{log_level}",
-        Method::PUT,
-        |api, request| Box::pin(put_everywhere(api, request)),
-    ),
+        Needs::Admin,
+        handler!(put_everywhere),
+    )
+    .summary("Change the log level of all nodes for a while")
+    .responds(200, Content::Message)
+    .takes_dry_run()
+    .takes_idempotency_key(),
 ];
 
 /// Kong: nginx's words.

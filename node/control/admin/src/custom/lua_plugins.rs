@@ -3,8 +3,10 @@
 //! fit the new schema. Whoever may upload code can run it on every node, so a node can refuse uploads.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
     node::traits::CompiledPlugin,
@@ -12,7 +14,7 @@ use crate::{
     response,
     response_headers::ResponseInfo,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
@@ -22,18 +24,17 @@ use troop_store::{Op, ReadView, Revision, read};
 use troop_writer::{ChangeError, joined, no_change, now_ms};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/plugins", Method::GET, |api, request| {
-        Box::pin(list(api, request))
-    }),
-    ("/troop/plugins/{name}", Method::GET, |api, request| {
-        Box::pin(show(api, request))
-    }),
-    ("/troop/plugins/{name}", Method::PUT, |api, request| {
-        Box::pin(put(api, request))
-    }),
-    ("/troop/plugins/{name}", Method::DELETE, |api, request| {
-        Box::pin(delete(api, request))
-    }),
+    EndpointDef::get("/troop/plugins", Needs::AllEntities, handler!(list))
+        .summary("Plugins in Lua whose code the cluster distributes"),
+    EndpointDef::get("/troop/plugins/{name}", Needs::AllEntities, handler!(show))
+        .summary("One of them, with the text of its files"),
+    EndpointDef::put("/troop/plugins/{name}", Needs::Admin, handler!(put))
+        .summary("Upload a plugin, or a new version of it: `files` has the text of each file by its path")
+        .takes_dry_run(),
+    EndpointDef::delete("/troop/plugins/{name}", Needs::Admin, handler!(delete))
+        .summary("Remove a plugin that is not configured")
+        .responds(204, Content::Nothing)
+        .takes_dry_run(),
 ];
 
 /// Text of all files of a plugin. They are one record, and a record must fit a log entry of 1 MiB, also with

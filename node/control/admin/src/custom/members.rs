@@ -2,8 +2,10 @@
 //! back to an older version.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::{
         members::{Certificates, NodeCertificate, VoterChange},
@@ -11,28 +13,28 @@ use crate::{
     },
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/voters", Method::POST, |api, request| {
-        Box::pin(change_voters(api, request))
-    }),
-    ("/troop/certificates", Method::GET, |api, request| {
-        Box::pin(certificates(api, request))
-    }),
-    ("/troop/certificates/renew", Method::POST, |api, request| {
-        Box::pin(renew(api, request))
-    }),
-    ("/troop/certificates/authority", Method::POST, |api, request| {
-        Box::pin(replace_authority(api, request))
-    }),
-    ("/troop/downgrade", Method::POST, |api, request| {
-        Box::pin(allow_downgrade(api, request))
-    }),
-    ("/troop/downgrade", Method::DELETE, |api, request| {
-        Box::pin(end_downgrade(api, request))
-    }),
+    EndpointDef::post("/troop/voters", Needs::Admin, handler!(change_voters))
+        .summary("Promote, demote or replace members in one change"),
+    EndpointDef::get("/troop/certificates", Needs::AllEntities, handler!(certificates))
+        .summary("Certificates of the nodes and their CA"),
+    EndpointDef::post("/troop/certificates/renew", Needs::Admin, handler!(renew))
+        .summary("Give one node, or all, a new certificate"),
+    EndpointDef::post(
+        "/troop/certificates/authority",
+        Needs::Admin,
+        handler!(replace_authority),
+    )
+    .summary("Begin to replace the certificate authority of the nodes")
+    .responds(202, Content::Object),
+    EndpointDef::post("/troop/downgrade", Needs::Admin, handler!(allow_downgrade))
+        .summary("Prepare the cluster for nodes of the version before this one"),
+    EndpointDef::delete("/troop/downgrade", Needs::Admin, handler!(end_downgrade))
+        .summary("End the preparation for an older version")
+        .responds(204, Content::Nothing),
 ];
 
 /// `{"promote": [4, 5], "demote": [1], "remove": false}`: all in one change.

@@ -4,18 +4,22 @@
 
 use super::status::resident_bytes;
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef},
+    endpoint::ApiRequest,
     error::ApiResult,
     node::traits::{NodeInfo, Serving},
     response::{self, Response},
 };
 use futures_util::future::BoxFuture;
-use http::{Method, StatusCode};
+use http::StatusCode;
 use troop_store::Store;
 use troop_telemetry::{Exposition, Kind, metric};
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/metrics", Method::GET, show)];
+pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get("/metrics", Needs::AllEntities, show)
+    .summary("Metrics of the proxy and the plugins, in Prometheus's text format")
+    .responds(200, Content::Text("text/plain"))];
 
 fn show<'a>(api: &'a ApiContext, _call: &'a ApiRequest) -> BoxFuture<'a, ApiResult> {
     let response = metrics(&*api.store, &*api.serving, &*api.node_info);

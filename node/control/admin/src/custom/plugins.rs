@@ -1,22 +1,22 @@
 //! Plugins: the list of those in this build, and their schemas.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::json;
 use troop_schema::PluginSchema;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/plugins/enabled", Method::GET, |api, request| {
-        Box::pin(enabled(api, request))
-    }),
-    ("/plugins/schema/{name}", Method::GET, |api, request| {
-        Box::pin(config_schema(api, request))
-    }),
+    EndpointDef::get("/plugins/enabled", Needs::AnyRole, handler!(enabled))
+        .summary("Names of the plugins of this build"),
+    EndpointDef::get("/plugins/schema/{name}", Needs::AnyRole, handler!(config_schema))
+        .summary("Schema of a plugin's configuration"),
 ];
 
 async fn enabled(api: &ApiContext, _: &ApiRequest) -> ApiResult {

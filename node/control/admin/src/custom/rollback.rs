@@ -9,8 +9,10 @@ use super::{
     history::reading,
 };
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{Goal, Moment, Rollback, RollbackPlan, RollbackRequest},
@@ -18,16 +20,19 @@ use crate::{
     response,
     response_headers::ResponseInfo,
 };
-use http::Method;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_catalog::PreparedWrite;
 use troop_store::{Op, Revision};
 use troop_writer::{ChangeError, no_change, now_ms};
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/history/rollback", Method::POST, |api, request| {
-    Box::pin(rollback(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[
+        EndpointDef::post("/troop/history/rollback", Needs::Admin, handler!(rollback))
+            .summary("Restores the state of a revision, or undoes one")
+            .takes_dry_run()
+            .takes_idempotency_key(),
+    ];
 
 /// How often it is prepared again when other records change at the same time.
 const ATTEMPTS_MAX: u32 = 16;

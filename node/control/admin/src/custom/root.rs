@@ -3,20 +3,21 @@
 //! them a node is a Kong with a database: writable, and the same everywhere.
 
 use crate::{
+    access::Needs,
     configuration_hash::configuration_hash,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
     response_headers::KONG_VERSION,
 };
-use http::Method;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use troop_store::ReadView;
 
-pub(super) const ENDPOINTS: &[EndpointDef] =
-    &[("/", Method::GET, |api, request| Box::pin(root(api, request)))];
+pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get("/", Needs::AnyRole, handler!(root))
+    .summary("Version, plugins and settings of this node")];
 
 /// Kong: what its Lua calls itself; some clients print it.
 const LUA_VERSION: &str = "LuaJIT 2.1.0-20231117";

@@ -1,39 +1,57 @@
 //! `/schemas`: the schemas of entities and plugins, and validation against them.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    custom::plugins,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::{
+        plugins,
+        row::{Content, EndpointDef, handler},
+    },
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use troop_catalog::CatalogError;
 use troop_schema::{Entity, WriteContext};
 use troop_writer::now_ms;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/schemas/{name}", Method::GET, |api, request| {
-        Box::pin(entity_schema(api, request))
-    }),
-    ("/schemas/{name}/validate", Method::POST, |api, request| {
-        Box::pin(validate_named(api, request))
-    }),
-    ("/schemas/plugins/{name}", Method::GET, |api, request| {
-        Box::pin(plugin_schema(api, request))
-    }),
-    ("/schemas/plugins/validate", Method::POST, |api, request| {
-        Box::pin(validate(api, request, "plugins"))
-    }),
-    ("/schemas/vaults/{name}", Method::GET, |api, request| {
-        Box::pin(vault_schema(api, request))
-    }),
-    ("/schemas/vaults/validate", Method::POST, |api, request| {
-        Box::pin(validate(api, request, "vaults"))
-    }),
-    ("/schemas/filters/{name}", Method::GET, |api, request| {
-        Box::pin(filter_schema(api, request))
-    }),
+    EndpointDef::get("/schemas/{name}", Needs::AnyRole, handler!(entity_schema))
+        .summary("Schema of an entity"),
+    EndpointDef::post(
+        "/schemas/{name}/validate",
+        Needs::AnyRole,
+        handler!(validate_named),
+    )
+    .summary("Validate an entity without storing it")
+    .responds(200, Content::Message)
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::get("/schemas/plugins/{name}", Needs::AnyRole, handler!(plugin_schema))
+        .summary("Schema of a plugin"),
+    EndpointDef::post(
+        "/schemas/plugins/validate",
+        Needs::AnyRole,
+        handler!(validate, "plugins"),
+    )
+    .summary("Validate a plugin without storing it")
+    .responds(200, Content::Message)
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::get("/schemas/vaults/{name}", Needs::AnyRole, handler!(vault_schema))
+        .summary("Schema of a vault"),
+    EndpointDef::post(
+        "/schemas/vaults/validate",
+        Needs::AnyRole,
+        handler!(validate, "vaults"),
+    )
+    .summary("Validate a vault without storing it")
+    .responds(200, Content::Message)
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::get("/schemas/filters/{name}", Needs::AnyRole, handler!(filter_schema))
+        .summary("Schema of a filter; there are none"),
 ];
 
 async fn entity_schema(api: &ApiContext, request: &ApiRequest) -> ApiResult {

@@ -2,20 +2,26 @@
 //! `entity=routes` finds only those.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
     search::SearchQuery,
 };
-use http::Method;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_writer::{joined, now_ms};
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/search", Method::GET, |api, request| {
-    Box::pin(search(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
+    "/troop/search",
+    Needs::AnyRole,
+    handler!(search),
+)
+.summary(
+    "Entities, or only those of `entity`, with all words of `q` in their names, hosts, paths, tags or ids",
+)];
 
 const SIZE_DEFAULT: usize = 20;
 const SIZE_MAX: usize = 100;

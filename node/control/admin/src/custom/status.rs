@@ -2,27 +2,32 @@
 //! ([`crate::status_api`]).
 
 use crate::{
+    access::Needs,
     configuration_hash::configuration_hash,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, Parameter, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::traits::{ClusterControl, NodeInfo},
     options::Database,
     parsing::query::Query,
     response,
 };
-use http::Method;
 use serde_json::{Value, json};
 use troop_store::Store;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/status", Method::GET, |api, request| {
-        Box::pin(status(api, request))
-    }),
-    ("/timers", Method::GET, |api, request| {
-        Box::pin(timers(api, request))
-    }),
+    EndpointDef::get("/status", Needs::AnyRole, handler!(status))
+        .summary("Memory, connections, whether the store is reachable")
+        .parameters(&[
+            Parameter::one_of("unit", "Unit of memory", UNITS),
+            Parameter::integer("scale", "Decimal places"),
+        ]),
+    EndpointDef::get("/timers", Needs::AnyRole, handler!(timers))
+        .summary("Kong's timer statistics; always empty"),
 ];
+
+const UNITS: &[&str] = &["b", "k", "m", "g", "B", "K", "M", "G"];
 
 async fn status(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let mut document = server_document(&*api.node_info, &*api.cluster, &request.query).await?;

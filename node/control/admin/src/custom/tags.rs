@@ -1,28 +1,50 @@
 //! `/tags`: which record has which tag. Read only; tags are written with their records.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::read_response,
     error::ApiResult,
     page::PageLink,
 };
 use futures_util::future::BoxFuture;
-use http::Method;
 use troop_catalog::{CatalogError, page_size};
 use troop_schema::ValidationError;
 
+/// Kong has these endpoints and refuses the requests.
+const READ_ONLY: &str = "Refused: tags are written with their entities";
+
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/tags", Method::GET, |api, request| {
-        Box::pin(list(api, request, None))
-    }),
-    ("/tags/{tags}", Method::GET, |api, request| {
+    EndpointDef::get("/tags", Needs::AnyRole, handler!(list, None))
+        .summary("All tags with their entities")
+        .responds(200, Content::Page),
+    EndpointDef::get("/tags/{tags}", Needs::AnyRole, |api, request| {
         Box::pin(list(api, request, Some(request.param(0))))
-    }),
-    ("/tags", Method::POST, |_, _| read_only()),
-    ("/tags/{tags}", Method::PUT, |_, _| read_only()),
-    ("/tags/{tags}", Method::PATCH, |_, _| read_only()),
-    ("/tags/{tags}", Method::DELETE, |_, _| read_only()),
+    })
+    .summary("The entities with this tag")
+    .responds(200, Content::Page),
+    EndpointDef::post("/tags", Needs::Write, |_, _| read_only())
+        .summary(READ_ONLY)
+        .responds(400, Content::Object)
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::put("/tags/{tags}", Needs::Write, |_, _| read_only())
+        .summary(READ_ONLY)
+        .responds(400, Content::Object)
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::patch("/tags/{tags}", Needs::Write, |_, _| read_only())
+        .summary(READ_ONLY)
+        .responds(400, Content::Object)
+        .takes_dry_run()
+        .takes_idempotency_key(),
+    EndpointDef::delete("/tags/{tags}", Needs::Write, |_, _| read_only())
+        .summary(READ_ONLY)
+        .responds(400, Content::Object)
+        .takes_dry_run()
+        .takes_idempotency_key(),
 ];
 
 fn read_only<'a>() -> BoxFuture<'a, ApiResult> {

@@ -3,26 +3,32 @@
 //! `/targets` lists newest first.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     entities::{EntityEndpoint, Scope, Subject, member, read_response},
     error::ApiResult,
     page::PageLink,
 };
-use http::Method;
 use troop_catalog::{PageQuery, page_size};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    (
+    EndpointDef::put(
         "/upstreams/{upstreams}/targets/{targets}",
-        Method::PUT,
-        |api, request| Box::pin(put(api, request)),
-    ),
-    (
+        Needs::Write,
+        handler!(put),
+    )
+    .described_by_entity()
+    .takes_dry_run()
+    .takes_idempotency_key(),
+    EndpointDef::get(
         "/upstreams/{upstreams}/targets/all",
-        Method::GET,
-        |api, request| Box::pin(all(api, request)),
-    ),
+        Needs::AnyRole,
+        handler!(all),
+    )
+    .summary("The targets in the order of their ids")
+    .responds(200, Content::Page),
 ];
 
 pub(super) const TARGET: EntityEndpoint = EntityEndpoint {

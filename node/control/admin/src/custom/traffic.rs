@@ -2,18 +2,21 @@
 //! get rates, as `troop top` does.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{EndpointDef, handler},
+    endpoint::ApiRequest,
     error::ApiResult,
     node::traits::NodeTraffic,
     response,
 };
-use http::Method;
 use serde_json::{Value, json};
 
-pub(super) const ENDPOINTS: &[EndpointDef] = &[("/troop/traffic", Method::GET, |api, request| {
-    Box::pin(traffic(api, request))
-})];
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[
+        EndpointDef::get("/troop/traffic", Needs::AllEntities, handler!(traffic))
+            .summary("Requests, errors and response times of every node"),
+    ];
 
 async fn traffic(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     let nodes = api.cluster.traffic().await;

@@ -2,51 +2,42 @@
 //! endpoints and prints their documents unchanged.
 
 use crate::{
+    access::Needs,
     context::ApiContext,
-    endpoint::{ApiRequest, EndpointDef},
+    custom::row::{Content, EndpointDef, handler},
+    endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::traits::{ClusterStatus, MemberRole, MemberStatus, NodeId, TokenInfo, TokenRequest},
     parsing::payload::check_names,
     response,
 };
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    ("/troop/status", Method::GET, |api, request| {
-        Box::pin(status(api, request))
-    }),
-    ("/troop/digest", Method::GET, |api, request| {
-        Box::pin(digest(api, request))
-    }),
-    ("/troop/nodes", Method::GET, |api, request| {
-        Box::pin(nodes(api, request))
-    }),
-    ("/troop/nodes/{id}", Method::GET, |api, request| {
-        Box::pin(node(api, request))
-    }),
-    ("/troop/nodes/{id}", Method::DELETE, |api, request| {
-        Box::pin(remove_node(api, request))
-    }),
-    ("/troop/leader", Method::POST, |api, request| {
-        Box::pin(transfer_leader(api, request))
-    }),
-    ("/troop/tokens", Method::GET, |api, request| {
-        Box::pin(tokens(api, request))
-    }),
-    ("/troop/tokens", Method::POST, |api, request| {
-        Box::pin(create_token(api, request))
-    }),
-    ("/troop/tokens/{id}", Method::DELETE, |api, request| {
-        Box::pin(revoke_token(api, request))
-    }),
-    ("/troop/health", Method::GET, |api, request| {
-        Box::pin(health(api, request))
-    }),
-    ("/troop/stop", Method::POST, |api, request| {
-        Box::pin(stop(api, request))
-    }),
+    EndpointDef::get("/troop/status", Needs::AllEntities, handler!(status))
+        .summary("Leader, term, indexes, members"),
+    EndpointDef::get("/troop/digest", Needs::AllEntities, handler!(digest))
+        .summary("Revision and digests of this node's state"),
+    EndpointDef::get("/troop/nodes", Needs::AllEntities, handler!(nodes)).summary("The members"),
+    EndpointDef::get("/troop/nodes/{id}", Needs::AllEntities, handler!(node)).summary("One member"),
+    EndpointDef::delete("/troop/nodes/{id}", Needs::Admin, handler!(remove_node))
+        .summary("Remove a member")
+        .responds(204, Content::Nothing),
+    EndpointDef::post("/troop/leader", Needs::Admin, handler!(transfer_leader))
+        .summary("Transfer leadership to another node"),
+    EndpointDef::get("/troop/tokens", Needs::Admin, handler!(tokens)).summary("The valid join tokens"),
+    EndpointDef::post("/troop/tokens", Needs::Admin, handler!(create_token))
+        .summary("Create a join token")
+        .responds(201, Content::Object),
+    EndpointDef::delete("/troop/tokens/{id}", Needs::Admin, handler!(revoke_token))
+        .summary("Revoke a join token")
+        .responds(204, Content::Nothing),
+    EndpointDef::get("/troop/health", Needs::AnyRole, handler!(health)).summary("Health of this node"),
+    EndpointDef::post("/troop/stop", Needs::Admin, handler!(stop))
+        .summary("Drain and stop this node")
+        .responds(202, Content::Message),
 ];
 
 /// A token is meant to be used at once.

@@ -1,51 +1,42 @@
-//! Operations of endpoints with handlers of their own. A test names the endpoints that are missing here.
-
-mod access_operations;
-mod history_operations;
-mod member_operations;
-mod operations;
+//! Operations of endpoints with handlers of their own, from their rows.
 
 use super::shared::{self, Operation, Work};
-use crate::custom;
+use crate::custom::row::{Content, EndpointDef, Values};
 use http::Method;
-use operations::{OPERATIONS, OperationDoc, ResponseDoc};
 use serde_json::{Value, json};
 
-/// Kong has these for filters written in WebAssembly; refused, as by a Kong without it.
-fn is_of_filters(pattern: &str) -> bool {
-    pattern.contains("/filter-chains") || pattern.starts_with("/routes/{routes}/filters/")
-}
-
-fn operations() -> impl Iterator<Item = &'static OperationDoc> {
-    OPERATIONS
-        .iter()
-        .chain(access_operations::OPERATIONS)
-        .chain(history_operations::OPERATIONS)
-        .chain(member_operations::OPERATIONS)
-}
-
-pub(super) fn operation(pattern: &str, method: &Method) -> Value {
-    let documented = operations().find(|(path, verb, ..)| *path == pattern && verb == method);
-    let work = work(method);
-    let mut operation = match documented {
-        Some((_, _, description, status, response)) => {
-            response.on(shared::operation(description, work, &[]), *status)
-        }
-        None if is_of_filters(pattern) => {
-            shared::operation("Refused: WebAssembly is not supported", work, &[])
-        }
-        None => undescribed(pattern, method),
-    };
+pub(super) fn operation(row: &EndpointDef) -> Value {
+    let work = work(row.method);
+    let mut operation = shared::operation(row.summary.unwrap_or_default(), work, &[]);
+    if let Some((status, content)) = row.success {
+        operation = with_success(operation, status, content);
+    }
     if work == Work::Writes {
         operation = operation.with_body(json!({ "type": "object" }));
     }
-    if !custom::has_dry_run(pattern) {
+    if !row.takes.dry_run {
         operation = operation.without_parameter("dry_run");
     }
-    if !custom::has_idempotency_key(pattern) {
+    if !row.takes.idempotency_key {
         operation = operation.without_parameter("Idempotency-Key");
     }
-    finished(pattern, operation)
+    let mut operation = amended(row, operation);
+    operation["tags"] = json!([subject(row.path)]);
+    operation
+}
+
+/// Adds the errors and parameters that only this endpoint has.
+pub(super) fn amended(row: &EndpointDef, mut operation: Operation) -> Value {
+    for parameter in row.parameters {
+        let schema = match parameter.values {
+            Values::Text => json!({ "type": "string" }),
+            Values::NonEmptyText => json!({ "type": "string", "minLength": 1 }),
+            Values::Integer => json!({ "type": "integer" }),
+            Values::OneOf(words) => json!({ "enum": words }),
+        };
+        operation = operation.with_parameter(parameter.name, parameter.description, schema);
+    }
+    operation.with_errors(row.errors).build()
 }
 
 fn work(method: &Method) -> Work {
@@ -54,53 +45,6 @@ fn work(method: &Method) -> Work {
         Method::DELETE => Work::Deletes,
         _ => Work::Writes,
     }
-}
-
-fn undescribed(pattern: &str, method: &Method) -> Operation {
-    let summary = format!("{method} {pattern}");
-    let mut operation = shared::operation(&summary, work(method), &[]).build();
-    operation["responses"]["2XX"] = json!({ "description": "Done" });
-    Operation::from(operation)
-}
-
-/// Adds errors and parameters that only some endpoints have.
-fn finished(pattern: &str, operation: Operation) -> Value {
-    let number = || json!({ "type": "integer" });
-    let text = || json!({ "type": "string" });
-    let operation = match pattern {
-        "/troop/history" => operation
-            .with_errors(&[410])
-            .with_parameter("before", "A revision, a time or an age", text())
-            .with_parameter("since", "A revision, a time or an age", text())
-            .with_parameter("entity", "`routes` or `routes/NAME`", text())
-            .with_parameter("size", "Revisions per page", number()),
-        "/troop/history/{revision}/diff" => operation
-            .with_errors(&[410])
-            .with_parameter("to", "A revision, a time or an age; default: now", text())
-            .with_parameter("entity", "`routes` or `routes/NAME`", text()),
-        "/events" => {
-            operation
-                .with_errors(&[410])
-                .with_parameter("since", "Events after this revision", number())
-        }
-        "/status" => operation
-            .with_parameter(
-                "unit",
-                "Unit of memory",
-                json!({ "enum": ["b", "k", "m", "g", "B", "K", "M", "G"] }),
-            )
-            .with_parameter("scale", "Decimal places", number()),
-        "/status/dns" | "/debug/node/log-level/{log_level}" => operation.with_errors(&[501]),
-        "/upstreams/{upstreams}/health" => operation.with_parameter(
-            "balancer_health",
-            "The health of the upstream instead of each target",
-            text(),
-        ),
-        _ => operation,
-    };
-    let mut operation = operation.build();
-    operation["tags"] = json!([subject(pattern)]);
-    operation
 }
 
 /// The tag under which an endpoint is listed.
@@ -112,57 +56,38 @@ fn subject(pattern: &str) -> &str {
     }
 }
 
-impl ResponseDoc {
-    fn on(self, operation: Operation, status: u16) -> Operation {
-        match self {
-            ResponseDoc::Object => {
-                operation.with_response(status, "The document", Some(json!({ "type": "object" })))
-            }
-            ResponseDoc::Message => {
-                let message = json!({ "$ref": "#/components/schemas/message" });
-                operation.with_response(status, "Done", Some(message))
-            }
-            ResponseDoc::Page => {
-                operation.with_response(status, "A page", Some(shared::page(&json!({ "type": "object" }))))
-            }
-            ResponseDoc::Text(kind) => operation.with_content(
-                status,
-                "The text",
-                Some(json!({ kind: { "schema": { "type": "string" } } })),
-            ),
-            ResponseDoc::Nothing => operation.with_response(status, "Done", None),
+fn with_success(operation: Operation, status: u16, content: Content) -> Operation {
+    match content {
+        Content::Object => operation.with_response(status, "The document", Some(json!({ "type": "object" }))),
+        Content::Message => {
+            let message = json!({ "$ref": "#/components/schemas/message" });
+            operation.with_response(status, "Done", Some(message))
         }
-    }
-}
-
-/// What a handler of its own adds to a derived operation.
-pub(super) fn amend(pattern: &str, method: &Method, operation: &mut Value) {
-    if (pattern, method) == ("/consumers", &Method::GET) {
-        let text = json!({ "type": "string", "minLength": 1 });
-        let documented = Operation::from(operation.take());
-        *operation = documented
-            .with_parameter("custom_id", "Only the consumer with this `custom_id`", text)
-            .build();
+        Content::Page => {
+            operation.with_response(status, "A page", Some(shared::page(&json!({ "type": "object" }))))
+        }
+        Content::Text(kind) => operation.with_content(
+            status,
+            "The text",
+            Some(json!({ kind: { "schema": { "type": "string" } } })),
+        ),
+        Content::Nothing => operation.with_response(status, "Done", None),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::{custom, entities};
     use troop_schema::Registry;
 
     #[test]
-    fn every_custom_endpoint_is_described() {
-        let derived = crate::entities::derived(&Registry::new(Vec::new()).unwrap());
-        for (pattern, method, _) in custom::table() {
+    fn a_row_has_a_summary_unless_it_replaces_a_derived_endpoint() {
+        let derived = entities::derived(&Registry::new(Vec::new()).unwrap());
+        for row in custom::table() {
             let is_derived = derived
                 .iter()
-                .any(|(path, entities)| path == pattern && entities.methods().contains(method));
-            let is_listed = operations().any(|(path, verb, ..)| (*path, verb) == (pattern, method));
-            assert!(
-                is_derived || is_listed || is_of_filters(pattern),
-                "{method} {pattern}: add it to OPERATIONS"
-            );
+                .any(|(path, entities)| path == row.path && entities.methods().contains(row.method));
+            assert_eq!(row.summary.is_none(), is_derived, "{} {}", row.method, row.path);
         }
     }
 }
