@@ -32,7 +32,6 @@ pub fn of(binary: &Path, root: &Path) -> Interface {
     let mut lines = Interface::new();
     add_command(binary, &[], &mut lines);
     add_settings(binary, &mut lines);
-    add_endpoints(root, &mut lines);
     add_documented_metrics(root, &mut lines);
     add_lua(root, &mut lines);
     add_plugin_api(root, &mut lines);
@@ -42,6 +41,7 @@ pub fn of(binary: &Path, root: &Path) -> Interface {
     node.set_program(Some(binary.to_owned()));
     node.start();
     node.wait_healthy();
+    add_endpoints(&node, &mut lines);
     add_schemas(&node, root, &mut lines);
     for path in DOCUMENTS {
         let document = node.admin().get(path).expecting(200).json();
@@ -97,9 +97,8 @@ fn add_settings(binary: &Path, lines: &mut Interface) {
     }
 }
 
-fn add_endpoints(root: &Path, lines: &mut Interface) {
-    let document = read(&root.join("docs/src/reference/openapi.json"));
-    let document: Value = serde_json::from_str(&document).expect("an OpenAPI document");
+fn add_endpoints(node: &Node, lines: &mut Interface) {
+    let document = node.admin().get("/openapi.json").expecting(200).json();
     for (path, methods) in document["paths"].as_object().expect("paths") {
         // Clients do not see the names of a path's parameters.
         let segments = path
