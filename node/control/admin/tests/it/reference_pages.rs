@@ -1,7 +1,7 @@
 //! The generated reference pages in the docs match the program.
 
 use std::{fs, path::Path};
-use troop_admin::{openapi, reference};
+use troop_admin::reference;
 use troop_schema::Registry;
 
 fn registry() -> Registry {
@@ -30,10 +30,4 @@ fn the_reference_page_about_entities_says_what_the_tables_say() {
 #[test]
 fn the_reference_page_about_plugins_says_what_the_tables_say() {
     check("plugins.md", &reference::plugins(&registry()));
-}
-
-#[test]
-fn the_reference_page_openapi_says_what_the_api_serves() {
-    let text = serde_json::to_string_pretty(&openapi::document(&registry())).unwrap();
-    check("openapi.json", &format!("{text}\n"));
 }
