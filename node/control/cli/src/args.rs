@@ -1,6 +1,19 @@
 //! The arguments of the command line. The doc comments of commands and arguments are the help texts. Every
 //! command that talks to a node has a [`Target`], so `--admin`, `--output` and `--timeout` mean the same
-//! everywhere.
+//! everywhere. A command with subcommands has its file in `args/`.
+
+mod access;
+mod cert;
+mod config;
+mod encryption;
+mod history;
+mod id;
+mod import;
+mod node;
+mod plugin;
+mod route;
+mod snapshot;
+mod token;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,15 +21,20 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use troop_schema::{Flavor, Registry};
-use troop_settings::{Secret, Settings};
+use troop_settings::Settings;
 
-use crate::access_args::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
-use crate::connect::{Source, secret};
-use crate::history_args::{HistoryArgs, RollbackArgs};
-use crate::member_args::{CertCommand, EncryptionCommand, VoterCommand};
-use crate::node_name::NodeName;
-use crate::route_args::RouteCommand;
-use crate::snapshot_args::SnapshotCommand;
+pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
+pub(crate) use self::cert::CertCommand;
+pub(crate) use self::config::{ConfigCommand, DocumentArgs, TextFormat};
+pub(crate) use self::encryption::EncryptionCommand;
+pub(crate) use self::history::{HistoryArgs, HistoryCommand, RollbackArgs};
+pub(crate) use self::id::is_id;
+pub(crate) use self::import::ImportArgs;
+pub(crate) use self::node::NodeCommand;
+pub(crate) use self::plugin::PluginCommand;
+pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand};
+pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
+pub(crate) use self::token::TokenCommand;
 use crate::start::StartArgs;
 pub(crate) use crate::target_args::{Output, Target};
 
@@ -186,219 +204,6 @@ pub(crate) enum HealthCheck {
     Live,
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum TokenCommand {
-    /// Create a token and print the command with which a node joins.
-    Create {
-        /// Role of the new node.
-        #[arg(long, value_enum, default_value_t)]
-        role: Role,
-        /// How long the token is valid: seconds, or a number with s, m, h or d.
-        #[arg(long, default_value = "1h", value_parser = troop_stdx::parse_duration)]
-        ttl: Duration,
-        /// How many nodes may join with it.
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-        uses: u32,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// List the valid tokens.
-    List(Target),
-    /// Revoke a token.
-    Revoke {
-        /// Its id, as `token list` prints it.
-        #[arg(value_parser = id)]
-        id: String,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum NodeCommand {
-    /// List the members and edges with their role, lag and served revision.
-    List {
-        /// Show only what this node knows, without asking the others.
-        #[arg(long)]
-        local: bool,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// Transfer leadership to another node, for instance before maintenance of the leader.
-    TransferLeader {
-        /// Its id or name, as `node list` prints it; default: the most up-to-date voter.
-        id: Option<NodeName>,
-        #[command(flatten)]
-        target: Target,
-    },
-    #[command(flatten)]
-    Voters(VoterCommand),
-    /// Remove a member or an edge permanently. It may be the leader, or the node that gets the command.
-    Remove {
-        /// Its id or name, as `node list` prints it.
-        id: NodeName,
-        /// Do not ask first. Only a terminal is asked.
-        #[arg(long)]
-        yes: bool,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum PluginCommand {
-    /// Upload a plugin, or a new version of it. All nodes that can be reached run it when this returns.
-    Add {
-        /// Directory with `handler.lua` and `schema.lua`, the source repository of a plugin, or a `.tar.gz` of
-        /// either.
-        path: PathBuf,
-        /// Its name; default: that of the directory with `handler.lua`.
-        #[arg(long, value_parser = id)]
-        name: Option<String>,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// List the plugins that were uploaded.
-    List(Target),
-    /// Show one of them with its files; with `--output json` also their text.
-    Show {
-        /// Its name.
-        #[arg(value_parser = id)]
-        name: String,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// Remove one that is not configured.
-    Remove {
-        /// Its name.
-        #[arg(value_parser = id)]
-        name: String,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum ConfigCommand {
-    /// Check a file without a node. Exit code 1 if it has errors.
-    Validate {
-        #[command(flatten)]
-        file: DocumentArgs,
-        /// Output format.
-        #[arg(long, value_enum, default_value_t)]
-        output: Output,
-    },
-    /// Show what applying a file would change. Exit code 0: nothing; 2: something.
-    Diff {
-        #[command(flatten)]
-        file: DocumentArgs,
-        /// Leave out consumers, their credentials and their plugins.
-        #[arg(long)]
-        skip_consumers: bool,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// Make a file the configuration of the cluster: all of it at one revision, or nothing.
-    Apply {
-        #[command(flatten)]
-        file: DocumentArgs,
-        /// Show what would change, and change nothing.
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
-        #[arg(long)]
-        yes: bool,
-        /// Delete nothing: keep entities that the file does not have.
-        #[arg(long)]
-        keep_others: bool,
-        /// Leave consumers, their credentials and their plugins as they are.
-        #[arg(long)]
-        skip_consumers: bool,
-        /// Why it is done, for the history.
-        #[arg(long, short = 'm', value_name = "TEXT")]
-        comment: Option<String>,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// List who changed what, and show single revisions.
-    History(HistoryArgs),
-    /// Restore the configuration of an earlier revision, or undo one change: all at one revision, or nothing.
-    Rollback(RollbackArgs),
-    /// Show the result of changes whose outcome was unknown. Exit code 0: they were made; 1: they were not;
-    /// 7: still in progress.
-    Result {
-        /// The id that `apply` printed.
-        #[arg(value_parser = id)]
-        id: String,
-        #[command(flatten)]
-        target: Target,
-    },
-    /// Write the configuration of the cluster to a file that `apply` and decK can read. It contains secrets.
-    Export {
-        /// Export the state of this node, also without a quorum.
-        #[arg(long)]
-        local: bool,
-        /// Export only entities with this tag; may be repeated: entities with all of the tags.
-        #[arg(long = "select-tag", value_name = "TAG")]
-        select_tags: Vec<String>,
-        /// Include entities that nodes create at run time: OAuth 2.0 tokens and codes, sessions, ACME storage.
-        #[arg(long)]
-        run_time: bool,
-        /// Leave out consumers, their credentials and their plugins. Apply the file with the same flag.
-        #[arg(long)]
-        skip_consumers: bool,
-        /// Output file; default: standard output.
-        #[arg(long, short = 'o', value_name = "FILE")]
-        file: Option<PathBuf>,
-        /// File format; default: that of --output, or YAML.
-        #[arg(long, value_enum, conflicts_with = "output")]
-        format: Option<TextFormat>,
-        #[command(flatten)]
-        target: Target,
-    },
-}
-
-#[derive(Debug, Clone, Args)]
-pub(crate) struct DocumentArgs {
-    /// Files in Kong's or decK's format, YAML or JSON, or folders with such files; together they are one
-    /// configuration. Links are followed, and what is skipped is named. `-` is standard input.
-    #[arg(value_name = "FILE", required = true)]
-    pub(crate) paths: Vec<PathBuf>,
-    /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.
-    #[arg(long = "select-tag", value_name = "TAG")]
-    pub(crate) select_tags: Vec<String>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum TextFormat {
-    /// Human-readable.
-    Yaml,
-    /// JSON.
-    Json,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ImportArgs {
-    /// The Kong to copy: its Admin API (http://HOST:PORT or https://HOST:PORT), its database
-    /// (postgres://USER:PASSWORD@HOST:PORT/DATABASE), or `postgres` for the database in the settings `pg_*`.
-    #[arg(long, value_name = "URL", value_parser = Source::parse)]
-    pub(crate) from: Source,
-    /// Token for its Admin API, if it asks for one. Other users of the machine see flags: rather set the variable.
-    #[arg(long, value_name = "TOKEN", env = "KONG_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
-    pub(crate) from_token: Option<Secret>,
-    /// Settings file with `pg_*` for `--from postgres`.
-    #[arg(long, short = 'c', value_name = "FILE")]
-    pub(crate) conf: Option<PathBuf>,
-    /// Write nothing; show what would be written and what would be refused.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// Copy only entities with this tag; may be repeated: entities with all of the tags.
-    #[arg(long, value_name = "TAG")]
-    pub(crate) select_tag: Vec<String>,
-    #[command(flatten)]
-    pub(crate) target: Target,
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct SettingsArgs {
     /// Print the reference of all settings instead, as Markdown.
@@ -409,41 +214,6 @@ pub(crate) struct SettingsArgs {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) start: StartArgs,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(crate) enum Role {
-    /// Votes once it has caught up.
-    #[default]
-    Voter,
-    /// Replicates and serves, but never votes.
-    Learner,
-    /// Follows the cluster without being a member: for tens or hundreds of gateways.
-    Edge,
-}
-
-impl Role {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Role::Voter => "voter",
-            Role::Learner => "learner",
-            Role::Edge => "edge",
-        }
-    }
-}
-
-/// Ids become path segments, so they must not need escaping.
-fn id(text: &str) -> Result<String, String> {
-    if is_id(text) {
-        Ok(text.to_owned())
-    } else {
-        Err("an id has letters, digits, - and _ only".to_owned())
-    }
-}
-
-pub(crate) fn is_id(text: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    !text.is_empty() && text.bytes().all(is_plain)
 }
 
 /// Each update asks every node.

@@ -4,7 +4,6 @@
 //! The flags of `start` come from the table of settings, so a new setting is a flag at once. Exit codes (see
 //! [`exit`]) are stable.
 
-mod access_args;
 mod args;
 mod client;
 mod columns;
@@ -16,16 +15,12 @@ mod download;
 mod error;
 mod escaping;
 pub mod exit;
-mod history_args;
 mod http;
 mod import;
 mod kong;
 mod listeners;
-mod member_args;
 mod node_name;
 mod progress;
-mod route_args;
-mod snapshot_args;
 mod start;
 mod start_document;
 mod starter;
@@ -47,10 +42,8 @@ pub use start_document::StartDocument;
 pub use starter::Starter;
 use troop_stdx::escaped;
 
-use access_args::AuditCommand;
-use args::{Cli, Command};
+use args::{AuditCommand, Cli, Command, SnapshotCommand};
 use escaping::Escaping;
-use snapshot_args::SnapshotCommand;
 
 /// What is left to do after the command line was handled.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use super::token::{rows, span, valid_for};
-use crate::access_args::{AdminRoleCommand, AdminTokenCommand};
+use crate::args::{AdminRoleCommand, AdminTokenCommand};
 use crate::columns::{Column, cell, print, render};
 use crate::error::CommandError;
 use crate::target_args::Output;

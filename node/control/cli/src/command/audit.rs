@@ -2,17 +2,18 @@
 //! one is found, also in a copy.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Write};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::{fs, io};
 
 use serde_json::{Value, json};
 use troop_telemetry::AuditChain;
 
 use super::status::scoped;
 use super::token::rows;
-use crate::access_args::AuditCommand;
+use crate::args::AuditCommand;
 use crate::columns::{cell, print};
 use crate::error::CommandError;
 use crate::target_args::{Output, Target};

@@ -6,10 +6,9 @@ use serde_json::{Value, json};
 
 use super::token::{rows, valid_for};
 use super::wait::wait_until_done;
-use crate::args::Target;
+use crate::args::{CertCommand, Target};
 use crate::columns::{Column, cell, print, render};
 use crate::error::CommandError;
-use crate::member_args::CertCommand;
 
 const NODES: [Column; 4] = [
     ("ID", "id"),

@@ -6,10 +6,9 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use super::wait::wait_until_done;
-use crate::args::Target;
+use crate::args::{EncryptionCommand, Target};
 use crate::columns::{cell, print};
 use crate::error::CommandError;
-use crate::member_args::EncryptionCommand;
 
 const PATH: &str = "/troop/encryption";
 

@@ -1,16 +1,16 @@
 //! `troop config history`: who changed what, and what differs between two revisions.
 
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal, Write};
+use std::io;
+use std::io::{IsTerminal, Write};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use troop_stdx::escaped;
 
-use crate::args::Target;
+use crate::args::{HistoryArgs, HistoryCommand, Target};
 use crate::columns::{Column, cell, print, render, shortened};
 use crate::error::CommandError;
-use crate::history_args::{HistoryArgs, HistoryCommand};
 
 /// Revisions per request, which is the limit of the API.
 const PAGE_MAX: u32 = 1_000;

@@ -10,7 +10,6 @@ use crate::args::{NodeCommand, Target};
 use crate::columns::{Column, print, render};
 use crate::confirm::confirm;
 use crate::error::CommandError;
-use crate::member_args::VoterCommand;
 use crate::node_name::NodeName;
 
 const NODES: [Column; 7] = [
@@ -44,7 +43,17 @@ pub(super) fn run(
                 output,
             )
         }
-        NodeCommand::Voters(command) => change_voters(command, output),
+        NodeCommand::Promote { ids, target } => {
+            change_voters(&json!({ "promote": to_ids(&ids, &target)? }), &target, output)
+        }
+        NodeCommand::Demote { ids, target } => {
+            change_voters(&json!({ "demote": to_ids(&ids, &target)? }), &target, output)
+        }
+        NodeCommand::Replace { old, new, target } => {
+            let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
+            let change = json!({"promote": [new], "demote": [old], "remove": true});
+            change_voters(&change, &target, output)
+        }
         NodeCommand::Remove { id, yes, target } => {
             let id = id.to_id(&target)?;
             if !yes {
@@ -64,17 +73,8 @@ pub(super) fn run(
     }
 }
 
-fn change_voters(command: VoterCommand, output: &mut dyn Write) -> Result<(), CommandError> {
-    let (change, target) = match command {
-        VoterCommand::Promote { ids, target } => (json!({ "promote": to_ids(&ids, &target)? }), target),
-        VoterCommand::Demote { ids, target } => (json!({ "demote": to_ids(&ids, &target)? }), target),
-        VoterCommand::Replace { old, new, target } => {
-            let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
-            let change = json!({"promote": [new], "demote": [old], "remove": true});
-            (change, target)
-        }
-    };
-    let changed = target.post("/troop/voters", &change)?;
+fn change_voters(change: &Value, target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
+    let changed = target.post("/troop/voters", change)?;
     print(target.output, &changed, voters, output)
 }
 

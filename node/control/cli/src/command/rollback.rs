@@ -6,10 +6,9 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use super::history::{changes, checked, is_confirmed};
-use crate::args::Output;
+use crate::args::{Output, RollbackArgs};
 use crate::columns::{cell, print};
 use crate::error::CommandError;
-use crate::history_args::RollbackArgs;
 
 const PATH: &str = "/troop/history/rollback";
 

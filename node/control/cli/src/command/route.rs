@@ -5,8 +5,8 @@ mod explain;
 
 use std::io::Write;
 
+use crate::args::RouteCommand;
 use crate::error::CommandError;
-use crate::route_args::RouteCommand;
 
 pub(super) fn run(command: RouteCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     match command {

@@ -12,13 +12,12 @@ use std::path::Path;
 use serde_json::{Value, json};
 use troop_backup::{SnapshotReader, verify};
 
-use crate::args::{Output, Tables, Target};
+use crate::args::{Output, SnapshotCommand, Tables, Target};
 use crate::columns::{cell, print};
 use crate::command::config::apply::ApplyMode;
 use crate::command::status::scoped;
 use crate::error::CommandError;
 use crate::exit;
-use crate::snapshot_args::SnapshotCommand;
 use files::{open, report, saved, unusable, write_verified};
 use records::{EntityCounts, SnapshotRecords};
 

@@ -4,11 +4,11 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
+use crate::args::AddArgs;
 use crate::columns::{cell, print};
 use crate::connect::AdminAddress;
 use crate::error::CommandError;
 use crate::listeners::{Listener, listeners};
-use crate::route_args::AddArgs;
 
 /// How the Admin API names the operations of the batch in its errors, and what they create.
 const OPERATIONS: [(&str, &str); 2] = [("operation 0: ", "service"), ("operation 1: ", "route")];

@@ -5,10 +5,10 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
+use crate::args::ExplainArgs;
 use crate::columns::{Column, print, render};
 use crate::command::token::rows;
 use crate::error::CommandError;
-use crate::route_args::ExplainArgs;
 
 const ROUTES: [Column; 4] = [
     ("ROUTE", "id"),

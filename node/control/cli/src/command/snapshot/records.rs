@@ -17,9 +17,8 @@ use troop_store::{
     state::{Changes, MemoryState, Pair},
 };
 
-use crate::args::{KnownPlugins, Tables};
+use crate::args::{KeyArgs, KnownPlugins, Tables};
 use crate::error::CommandError;
-use crate::snapshot_args::KeyArgs;
 
 use super::files::{open, unusable};
 

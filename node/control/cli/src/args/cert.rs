@@ -1,0 +1,22 @@
+//! The arguments of `troop cert`.
+
+use clap::Subcommand;
+
+use crate::node_name::NodeName;
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertCommand {
+    /// List the certificates with which the nodes authenticate each other.
+    List(Target),
+    /// Give the nodes new certificates. They also do this by themselves, long before one expires.
+    Renew {
+        /// Id or name of a node; default: all nodes.
+        id: Option<NodeName>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Replace the CA that signs the certificates of the nodes, for instance after its key was stolen.
+    /// Returns when the old one is no longer trusted. Join tokens made before become invalid.
+    RotateAuthority(Target),
+}

@@ -1,0 +1,108 @@
+//! The arguments of `troop config`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::history::{HistoryArgs, RollbackArgs};
+use super::id::id;
+use crate::target_args::{Output, Target};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Check a file without a node. Exit code 1 if it has errors.
+    Validate {
+        #[command(flatten)]
+        file: DocumentArgs,
+        /// Output format.
+        #[arg(long, value_enum, default_value_t)]
+        output: Output,
+    },
+    /// Show what applying a file would change. Exit code 0: nothing; 2: something.
+    Diff {
+        #[command(flatten)]
+        file: DocumentArgs,
+        /// Leave out consumers, their credentials and their plugins.
+        #[arg(long)]
+        skip_consumers: bool,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Make a file the configuration of the cluster: all of it at one revision, or nothing.
+    Apply {
+        #[command(flatten)]
+        file: DocumentArgs,
+        /// Show what would change, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
+        #[arg(long)]
+        yes: bool,
+        /// Delete nothing: keep entities that the file does not have.
+        #[arg(long)]
+        keep_others: bool,
+        /// Leave consumers, their credentials and their plugins as they are.
+        #[arg(long)]
+        skip_consumers: bool,
+        /// Why it is done, for the history.
+        #[arg(long, short = 'm', value_name = "TEXT")]
+        comment: Option<String>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// List who changed what, and show single revisions.
+    History(HistoryArgs),
+    /// Restore the configuration of an earlier revision, or undo one change: all at one revision, or nothing.
+    Rollback(RollbackArgs),
+    /// Show the result of changes whose outcome was unknown. Exit code 0: they were made; 1: they were not;
+    /// 7: still in progress.
+    Result {
+        /// The id that `apply` printed.
+        #[arg(value_parser = id)]
+        id: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Write the configuration of the cluster to a file that `apply` and decK can read. It contains secrets.
+    Export {
+        /// Export the state of this node, also without a quorum.
+        #[arg(long)]
+        local: bool,
+        /// Export only entities with this tag; may be repeated: entities with all of the tags.
+        #[arg(long = "select-tag", value_name = "TAG")]
+        select_tags: Vec<String>,
+        /// Include entities that nodes create at run time: OAuth 2.0 tokens and codes, sessions, ACME storage.
+        #[arg(long)]
+        run_time: bool,
+        /// Leave out consumers, their credentials and their plugins. Apply the file with the same flag.
+        #[arg(long)]
+        skip_consumers: bool,
+        /// Output file; default: standard output.
+        #[arg(long, short = 'o', value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// File format; default: that of --output, or YAML.
+        #[arg(long, value_enum, conflicts_with = "output")]
+        format: Option<TextFormat>,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct DocumentArgs {
+    /// Files in Kong's or decK's format, YAML or JSON, or folders with such files; together they are one
+    /// configuration. Links are followed, and what is skipped is named. `-` is standard input.
+    #[arg(value_name = "FILE", required = true)]
+    pub(crate) paths: Vec<PathBuf>,
+    /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.
+    #[arg(long = "select-tag", value_name = "TAG")]
+    pub(crate) select_tags: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum TextFormat {
+    /// Human-readable.
+    Yaml,
+    /// JSON.
+    Json,
+}

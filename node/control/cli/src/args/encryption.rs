@@ -1,0 +1,17 @@
+//! The arguments of `troop encryption`.
+
+use clap::Subcommand;
+
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EncryptionCommand {
+    /// Show whether the configuration is encrypted, and which nodes could not read it.
+    Status(Target),
+    /// Encrypt the stored configuration. All nodes need the same `encryption_key`. Returns when it is done.
+    On(Target),
+    /// Store the configuration in plain text again. Returns when it is done.
+    Off(Target),
+    /// Encrypt everything with a new data key. Returns when it is done.
+    NewDataKey(Target),
+}

@@ -1,0 +1,31 @@
+//! The arguments of `troop import`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use troop_settings::Secret;
+
+use crate::connect::{Source, secret};
+use crate::target_args::Target;
+
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// The Kong to copy: its Admin API (http://HOST:PORT or https://HOST:PORT), its database
+    /// (postgres://USER:PASSWORD@HOST:PORT/DATABASE), or `postgres` for the database in the settings `pg_*`.
+    #[arg(long, value_name = "URL", value_parser = Source::parse)]
+    pub(crate) from: Source,
+    /// Token for its Admin API, if it asks for one. Other users of the machine see flags: rather set the variable.
+    #[arg(long, value_name = "TOKEN", env = "KONG_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
+    pub(crate) from_token: Option<Secret>,
+    /// Settings file with `pg_*` for `--from postgres`.
+    #[arg(long, short = 'c', value_name = "FILE")]
+    pub(crate) conf: Option<PathBuf>,
+    /// Write nothing; show what would be written and what would be refused.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Copy only entities with this tag; may be repeated: entities with all of the tags.
+    #[arg(long, value_name = "TAG")]
+    pub(crate) select_tag: Vec<String>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}

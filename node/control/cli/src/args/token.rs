@@ -1,0 +1,57 @@
+//! The arguments of `troop token`.
+
+use std::time::Duration;
+
+use clap::{Subcommand, ValueEnum};
+
+use super::id::id;
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token and print the command with which a node joins.
+    Create {
+        /// Role of the new node.
+        #[arg(long, value_enum, default_value_t)]
+        role: Role,
+        /// How long the token is valid: seconds, or a number with s, m, h or d.
+        #[arg(long, default_value = "1h", value_parser = troop_stdx::parse_duration)]
+        ttl: Duration,
+        /// How many nodes may join with it.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+        uses: u32,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// List the valid tokens.
+    List(Target),
+    /// Revoke a token.
+    Revoke {
+        /// Its id, as `token list` prints it.
+        #[arg(value_parser = id)]
+        id: String,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(crate) enum Role {
+    /// Votes once it has caught up.
+    #[default]
+    Voter,
+    /// Replicates and serves, but never votes.
+    Learner,
+    /// Follows the cluster without being a member: for tens or hundreds of gateways.
+    Edge,
+}
+
+impl Role {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Role::Voter => "voter",
+            Role::Learner => "learner",
+            Role::Edge => "edge",
+        }
+    }
+}
