@@ -5,7 +5,8 @@
 mod access;
 mod access_rules;
 mod access_tokens;
-mod batch_size;
+mod batches;
+mod change_sets;
 mod claim_changes;
 mod claims;
 mod consistency;
@@ -37,3 +38,5 @@ mod tags;
 mod teams;
 #[path = "../support/test_admin.rs"]
 mod test_admin;
+#[path = "../support/writes.rs"]
+mod writes;
