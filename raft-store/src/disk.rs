@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <data>/raft/              RocksDB: log, vote, marks. Small synced writes.
+//! <data>/raft/PROBE         synced by an idle node, to find out whether the disk works
 //! <data>/state-<n>/         RocksDB: rows, events, sessions, meta. Not synced when entries are applied.
 //! <data>/STATE              name of the current state-<n>; replaced by rename
 //! <data>/SYNCED             how far raft/ was synced: what must be there at the next start
@@ -23,6 +24,7 @@ pub mod state;
 pub mod stored;
 pub mod stream;
 pub mod synced;
+pub mod watchdog;
 
 pub use layout::{DiskError, Layout};
 pub use log::LogStore;

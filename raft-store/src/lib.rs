@@ -6,6 +6,7 @@
 //! | [`state_machine`] | applies committed entries to the state |
 //! | [`network`] | connections and messages between members |
 //! | [`store`] | the trait's implementation: forwarding to the leader, linearizable reads |
+//! | [`observations`], [`timing`] | round trips, disk times and commit progress, and the times that follow from them |
 //! | `service` | the RPCs that members call |
 //! | [`edge`], [`log_feed`] | nodes that follow the log without being members |
 //! | [`log_holds`] | keeps the log for nodes that are catching up |
@@ -25,20 +26,26 @@ pub mod log_feed;
 pub mod log_holds;
 pub mod membership;
 pub mod network;
+pub mod observations;
 pub mod options;
 mod panics;
+mod recent_times;
 pub mod recover;
 pub mod restore;
 mod service;
 pub mod state_machine;
 pub mod store;
+pub mod timing;
 pub mod types;
 
 pub use backup::Backup;
+pub use disk::watchdog::DiskTimes;
 pub use log_feed::{FeedError, Follower, LogFeed};
 pub use membership::{MemberInfo, MembershipError};
 pub use network::{AuthenticatedPeer, Backoff, ClusterCheck, Connector, TrafficClass};
+pub use observations::{CommitProgress, MemberObservation, Observations};
 pub use options::Options;
 pub use restore::Restore;
 pub use service::PeerService;
 pub use store::{DiskSpace, OpenError, RaftStatus, RaftStore};
+pub use timing::{PinnedTiming, Timing};

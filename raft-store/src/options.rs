@@ -1,5 +1,6 @@
 //! Options of one store, and all its limits.
 
+use crate::timing::PinnedTiming;
 use std::{path::PathBuf, time::Duration};
 
 /// Interval between heartbeats: three can be lost before the lease ends. openraft gives each one three
@@ -15,6 +16,14 @@ pub const ELECTION_MAX: Duration = Duration::from_millis(700);
 /// A leader that got no reply from a quorum for this long reports that it has none: two leases, so that one
 /// lost round does not count.
 pub const QUORUM_SILENCE_MAX: Duration = Duration::from_millis(1_400);
+/// A write or sync that has not returned after this time hangs. Disks that work take a second at worst, and a write
+/// through the Admin API, which has five, must find the next leader in time.
+pub const DISK_HANGS_AFTER: Duration = Duration::from_secs(3);
+/// A node that has synced nothing for this long syncs a small file, so that a disk that hangs shows without writes.
+pub const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+/// Longest a member may take to answer a ping or a heartbeat, or to accept a stream of entries: a new connection and a
+/// call at the longest round trip. A shorter wait gains nothing, since the next call would use the same connection.
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Threads of Raft's own runtime: one for the core, one for the network, so that neither waits behind
 /// proxying.
 pub const RUNTIME_THREADS: usize = 2;
@@ -95,6 +104,8 @@ pub struct Options {
     pub disk_reserve_bytes: u64,
     /// The node follows the log without being a member. See [`crate::edge`].
     pub is_edge: bool,
+    /// Times that do not follow the network.
+    pub pinned_timing: PinnedTiming,
 }
 
 impl Options {
@@ -107,6 +118,7 @@ impl Options {
             log_hold_time: LOG_HOLD_TIME,
             disk_reserve_bytes: DISK_RESERVE_BYTES,
             is_edge: false,
+            pinned_timing: PinnedTiming::default(),
         }
     }
 }

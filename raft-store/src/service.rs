@@ -240,6 +240,14 @@ impl peer_server::Peer for PeerService {
         Ok(Response::new(vote))
     }
 
+    async fn ping(&self, request: Request<wire::PingRequest>) -> Result<Response<wire::PingReply>, Status> {
+        let request = self.admit_member(request)?;
+        if let Some(reason) = self.store.stopped_because() {
+            return Err(stopped(reason));
+        }
+        Ok(Response::new(self.store.handle_ping(request)))
+    }
+
     async fn read_index(
         &self,
         request: Request<wire::Vote>,

@@ -161,7 +161,7 @@ impl StateMachine {
         let Some(last) = last else { return Ok(()) };
         write_meta(&mut batch, APPLIED, &StoredLogId::from(last))?;
         self.state.hit(Failpoint::Apply, Timing::Before)?;
-        state.write(batch.into_changes())?;
+        self.state.watchdog().run(|| state.write(batch.into_changes()))?;
         self.state.hit(Failpoint::Apply, Timing::After)?;
         self.announce_at(Some(last), revision.unwrap_or_default());
         for (responder, response) in responses {

@@ -4,6 +4,7 @@
 mod dead_leader;
 pub mod forward;
 pub(crate) mod leader;
+mod measuring;
 mod read_index;
 mod turns;
 
@@ -12,6 +13,7 @@ use crate::{
     log_feed::LogFeed,
     log_holds::LogHolds,
     network::{Connector, Network, leader_contact::LeaderContact},
+    observations::Measurements,
     options::{self, Options},
     state_machine::{Progress, StateMachine},
     types::{Types, Vote},
@@ -86,6 +88,7 @@ pub struct RaftStore {
     /// Why this node has stopped Raft itself.
     own_reason: Arc<OnceLock<String>>,
     leader_contact: LeaderContact,
+    measurements: Measurements,
     read_index_rounds: ReadIndexRounds,
     turns: turns::Turns,
     feed: Arc<LogFeed>,
@@ -138,14 +141,17 @@ impl RaftStore {
             stopped,
             own_reason,
             leader_contact: LeaderContact::new(),
+            measurements: Measurements::default(),
             read_index_rounds: ReadIndexRounds::default(),
             turns: turns::Turns::default(),
             feed,
             holds,
         });
+        store.watch_disk(layout.raft());
         if store.is_edge() {
             store.apply_own_log().await.map_err(OpenError::Start)?;
         } else {
+            store.measure_members();
             store.replace_dead_leaders();
         }
         Ok(store)

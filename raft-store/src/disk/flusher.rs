@@ -1,7 +1,7 @@
 //! Group commit: one thread syncs the log for all pending appends. Appends that arrive during an fsync share
 //! the next one. Under load one fsync covers dozens of appends; a single append is synced at once.
 
-use super::synced::Syncer;
+use super::{synced::Syncer, watchdog::Watchdog};
 use crate::{
     failpoints::{Failpoint, Timing, hit},
     panics,
@@ -32,11 +32,11 @@ struct PendingSyncs {
 }
 
 impl Flusher {
-    pub fn start(syncer: Arc<Syncer>, root: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(syncer: Arc<Syncer>, watchdog: Arc<Watchdog>, root: PathBuf) -> io::Result<Self> {
         let (queue, requests) = mpsc::sync_channel(QUEUE_MAX);
         let thread = thread::Builder::new()
             .name("raft-log-sync".into())
-            .spawn(move || run(&syncer, &requests, &root))?;
+            .spawn(move || run(&syncer, &watchdog, &requests, &root))?;
         let pending = PendingSyncs {
             queue: Some(queue),
             thread: Some(thread),
@@ -66,11 +66,11 @@ impl Drop for PendingSyncs {
     }
 }
 
-fn run(syncer: &Syncer, requests: &mpsc::Receiver<IOFlushed<Types>>, root: &Path) {
+fn run(syncer: &Syncer, watchdog: &Watchdog, requests: &mpsc::Receiver<IOFlushed<Types>>, root: &Path) {
     while let Ok(first) = requests.recv() {
         let mut callbacks = vec![first];
         callbacks.extend(requests.try_iter());
-        let result = panics::as_error(|| sync(syncer, root));
+        let result = panics::as_error(|| watchdog.sync(|| sync(syncer, root)));
         for callback in callbacks {
             callback.io_completed(match &result {
                 Ok(()) => Ok(()),

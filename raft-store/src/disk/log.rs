@@ -79,7 +79,8 @@ impl LogStore {
             DB::open_cf_descriptors(&options, &path, families()).map_err(database("open the log", &path))?;
         let db = Arc::new(db);
         let syncer = Arc::new(Syncer::open(Arc::clone(&db), &layout.synced_file())?);
-        let flusher = Flusher::start(Arc::clone(&syncer), layout.root().to_owned())
+        let watchdog = Arc::clone(state.watchdog());
+        let flusher = Flusher::start(Arc::clone(&syncer), watchdog, layout.root().to_owned())
             .map_err(layout::file("start the sync thread of", &path))?;
         let store = LogStore {
             db,
@@ -251,7 +252,8 @@ impl LogStore {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), DiskError> {
-        self.db.write(batch).map_err(database("write", &self.path))
+        let written = self.state.watchdog().run(|| self.db.write(batch));
+        written.map_err(database("write", &self.path))
     }
 }
 
@@ -298,7 +300,7 @@ impl RaftLogStorage<Types> for LogStore {
         let mut batch = WriteBatch::default();
         self.set_mark(&mut batch, VOTE, &StoredVote::from(vote))?;
         self.write(batch)?;
-        self.syncer.sync()?;
+        self.state.watchdog().sync(|| self.syncer.sync())?;
         hit(Failpoint::Vote, Timing::After, &self.root)
     }
 

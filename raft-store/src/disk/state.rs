@@ -8,6 +8,7 @@
 use super::{
     layout::{DiskError, Layout, bound_own_log, database, file},
     snapshot::SnapshotDir,
+    watchdog::Watchdog,
 };
 use crate::failpoints::{self, Failpoint, Timing};
 use bytes::Bytes;
@@ -44,6 +45,7 @@ pub struct StateDb {
     current: Arc<RwLock<Arc<OpenState>>>,
     /// What readers see while the current state is between two revisions.
     pinned: Arc<RwLock<Option<Arc<OpenState>>>>,
+    watchdog: Arc<Watchdog>,
     // After `current`, so that the directory's lock is released after its database is closed.
     layout: Layout,
 }
@@ -66,7 +68,13 @@ impl StateDb {
             layout: layout.clone(),
             current: Arc::new(RwLock::new(Arc::new(open))),
             pinned: Arc::default(),
+            watchdog: Arc::default(),
         })
+    }
+
+    /// Watches the writes and syncs in this data directory, also those of the log.
+    pub(crate) fn watchdog(&self) -> &Arc<Watchdog> {
+        &self.watchdog
     }
 
     /// The state for readers: always at a revision.
@@ -99,7 +107,8 @@ impl StateDb {
     /// Syncs everything applied so far.
     pub fn sync(&self) -> Result<(), DiskError> {
         let now = self.current();
-        now.db.flush_wal(true).map_err(database("sync", now.dir.path()))
+        let synced = self.watchdog.run(|| now.db.flush_wal(true));
+        synced.map_err(database("sync", now.dir.path()))
     }
 
     /// A read-only copy made of hard links, consistent as of the last batch.
@@ -109,8 +118,8 @@ impl StateDb {
         let path = self.layout.fresh("checkpoint");
         let action = "take a checkpoint";
         let checkpoint = Checkpoint::new(&now.db).map_err(database(action, now.dir.path()))?;
-        checkpoint
-            .create_checkpoint(&path)
+        self.watchdog
+            .run(|| checkpoint.create_checkpoint(&path))
             .map_err(database(action, now.dir.path()))?;
         let frozen = SnapshotDir::temporary(path);
         self.hit(Failpoint::Checkpoint, Timing::After)?;

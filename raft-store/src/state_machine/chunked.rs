@@ -92,7 +92,7 @@ impl StateMachine {
             write_meta(&mut batch, PROGRESS_KEY, &stored_id)?;
         }
         self.state.hit(Failpoint::Apply, Timing::Before)?;
-        state.write(batch.into_changes())?;
+        self.state.watchdog().run(|| state.write(batch.into_changes()))?;
         self.state.hit(Failpoint::Apply, Timing::After)?;
         Ok(outcome)
     }

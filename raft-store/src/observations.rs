@@ -1,0 +1,226 @@
+//! What a node measures of its disk, of the other members, and of the commits. Reading it needs neither the disk nor
+//! Raft's core, so it works while they hang. Each direction of a link is measured by the node that calls.
+
+use crate::{disk::watchdog::DiskTimes, recent_times::RecentTimes, timing::Timing};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// A member that has not answered for this long, and two round trips, is silent: three pings in a row.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+/// The reason why a learner is not promoted is repeated with each ping. It is forgotten after this time.
+const NOTICE_VALID: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observations {
+    pub timing: Timing,
+    pub disk: DiskTimes,
+    pub commit: CommitProgress,
+    /// All other members, ordered by id. Empty on an edge.
+    pub members: Vec<MemberObservation>,
+    /// On a learner that waits for a vote: why the leader does not promote it.
+    pub not_promoted: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberObservation {
+    pub id: u64,
+    /// Usual time of a ping; none unless it answers.
+    pub round_trip: Option<Duration>,
+    /// Whether it has answered a call of this node lately.
+    pub answers: bool,
+    /// Time since its last answer, or since this node knows it.
+    pub silent_for: Duration,
+    /// As it reports; none if it does not answer, or runs a version that does not tell.
+    pub disk: Option<DiskTimes>,
+    /// The members that answer its calls, with their round trips; none like `disk`.
+    pub reaches: Option<BTreeMap<u64, Duration>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CommitProgress {
+    pub committed_index: u64,
+    /// Entries after it in the log of this node.
+    pub uncommitted: u64,
+    /// How long entries have waited while none was committed; zero if none waits.
+    pub stalled_for: Duration,
+}
+
+/// What a member says of itself in reply to a ping.
+#[derive(Clone, Debug)]
+pub(crate) struct Report {
+    pub(crate) disk: DiskTimes,
+    pub(crate) reaches: BTreeMap<u64, Duration>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Measurements(Mutex<Measured>);
+
+#[derive(Debug, Default)]
+struct Measured {
+    members: BTreeMap<u64, Pinged>,
+    delay: Duration,
+    /// The commit index, and since when entries have waited after it.
+    waiting: Option<(u64, Instant)>,
+    /// By the id of the learner: on the leader those to send, on a learner its own.
+    not_promoted: BTreeMap<u64, (String, Instant)>,
+}
+
+#[derive(Debug)]
+struct Pinged {
+    round_trips: RecentTimes,
+    /// The last answer; before the first, when the member became known.
+    heard_at: Instant,
+    report: Option<Report>,
+}
+
+impl Measurements {
+    /// Forgets all other members.
+    pub(crate) fn set_members(&self, ids: &[u64]) {
+        let mut measured = self.lock();
+        measured.members.retain(|id, _| ids.contains(id));
+        for id in ids {
+            measured.members.entry(*id).or_insert_with(|| Pinged {
+                round_trips: RecentTimes::default(),
+                heard_at: Instant::now(),
+                report: None,
+            });
+        }
+    }
+
+    pub(crate) fn record_answer(&self, id: u64, round_trip: Duration, report: Option<Report>) {
+        if let Some(member) = self.lock().members.get_mut(&id) {
+            member.round_trips.record(round_trip);
+            member.heard_at = Instant::now();
+            member.report = report;
+        }
+    }
+
+    pub(crate) fn members(&self) -> Vec<MemberObservation> {
+        let observe = |(id, member): (&u64, &Pinged)| {
+            let silent_for = member.heard_at.elapsed();
+            let usual = member.round_trips.usual();
+            let round_trip = usual.filter(|usual| silent_for < SILENT_AFTER + *usual * 2);
+            let report = member.report.as_ref().filter(|_| round_trip.is_some());
+            MemberObservation {
+                id: *id,
+                round_trip,
+                answers: round_trip.is_some(),
+                silent_for,
+                disk: report.map(|report| report.disk),
+                reaches: report.map(|report| report.reaches.clone()),
+            }
+        };
+        self.lock().members.iter().map(observe).collect()
+    }
+
+    /// The round trip to a member when it answered last.
+    pub(crate) fn last_round_trip(&self, id: u64) -> Option<Duration> {
+        self.lock().members.get(&id)?.round_trips.usual()
+    }
+
+    /// The delay that the timing follows.
+    pub(crate) fn delay(&self) -> Duration {
+        self.lock().delay
+    }
+
+    pub(crate) fn set_delay(&self, delay: Duration) {
+        self.lock().delay = delay;
+    }
+
+    /// Notes where the log stands. To be called often, since the time of a stall counts from the first call in it.
+    pub(crate) fn commit_progress(&self, committed_index: u64, last_index: u64) -> CommitProgress {
+        let uncommitted = last_index.saturating_sub(committed_index);
+        let mut measured = self.lock();
+        let unchanged = measured.waiting.filter(|(index, _)| *index == committed_index);
+        measured.waiting = (uncommitted > 0).then(|| unchanged.unwrap_or((committed_index, Instant::now())));
+        CommitProgress {
+            committed_index,
+            uncommitted,
+            stalled_for: measured
+                .waiting
+                .map(|(_, since)| since.elapsed())
+                .unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn not_promoted(&self, id: u64) -> Option<String> {
+        let mut measured = self.lock();
+        measured
+            .not_promoted
+            .retain(|_, (_, at)| at.elapsed() < NOTICE_VALID);
+        measured.not_promoted.get(&id).map(|(reason, _)| reason.clone())
+    }
+
+    pub(crate) fn set_not_promoted(&self, id: u64, reason: String) {
+        self.lock().not_promoted.insert(id, (reason, Instant::now()));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Measured> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The delay that the timing of a node must allow for. `delays` are those to the other voters that answer, without the
+/// leader, and `needed` of them complete a majority.
+///
+/// A follower must hear the leader, and be elected without it. So one distant voter does not slow the failover of the
+/// others. A leader loses nothing by being patient with all.
+pub(crate) fn delay_to_allow(
+    mut delays: Vec<Duration>,
+    needed: usize,
+    to_leader: Option<Duration>,
+) -> Duration {
+    delays.sort_unstable();
+    delays.truncate(needed);
+    delays.pop().max(to_leader).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_is_that_to_the_leader_or_to_the_nearest_majority_without_it() {
+        for (delays, needed, to_leader, expected) in [
+            (vec![], 0, None, 0),
+            (vec![300, 1, 2], 2, Some(1), 2),
+            (vec![300, 1, 2], 2, Some(200), 200),
+            (vec![300, 1], 2, Some(1), 300),
+            (vec![40], 2, None, 40),
+        ] {
+            let delays = delays.into_iter().map(Duration::from_millis).collect();
+            let found = delay_to_allow(delays, needed, to_leader.map(Duration::from_millis));
+            assert_eq!(found, Duration::from_millis(expected));
+        }
+    }
+
+    #[test]
+    fn a_stall_lasts_until_an_entry_is_committed() {
+        let measurements = Measurements::default();
+        let long_ago = Instant::now() - Duration::from_secs(10);
+        let is_stalled = |committed, last| {
+            measurements.lock().waiting = Some((5, long_ago));
+            measurements.commit_progress(committed, last).stalled_for >= Duration::from_secs(10)
+        };
+        assert_eq!(
+            [is_stalled(5, 9), is_stalled(6, 9), is_stalled(5, 5)],
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn a_member_answers_from_its_first_reply_until_it_is_silent() {
+        let measurements = Measurements::default();
+        measurements.set_members(&[2]);
+        assert!(!measurements.members()[0].answers);
+        let round_trip = Duration::from_secs(5);
+        measurements.record_answer(2, round_trip, None);
+        assert_eq!(measurements.members()[0].round_trip, Some(round_trip));
+        measurements.lock().members.get_mut(&2).unwrap().heard_at -= SILENT_AFTER + round_trip * 2;
+        assert_eq!(measurements.members()[0].round_trip, None);
+        assert_eq!(measurements.last_round_trip(2), Some(round_trip));
+    }
+}

@@ -1,0 +1,44 @@
+//! The usual time of something that is measured again and again: the median of the last three. One outlier, such as a
+//! call that had to connect first, does not count; a lasting change shows after two measurements.
+
+use std::time::Duration;
+
+const KEPT: usize = 3;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecentTimes(Vec<Duration>);
+
+impl RecentTimes {
+    pub(crate) fn record(&mut self, time: Duration) {
+        if self.0.len() == KEPT {
+            self.0.remove(0);
+        }
+        self.0.push(time);
+    }
+
+    /// Of two measurements, the shorter.
+    pub(crate) fn usual(&self) -> Option<Duration> {
+        let mut times = self.0.clone();
+        times.sort_unstable();
+        times.get(times.len().checked_sub(1)? / 2).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_outlier_does_not_count_and_two_do() {
+        let mut times = RecentTimes::default();
+        assert_eq!(times.usual(), None);
+        for (measured, usual) in [(900, 900), (3, 3), (4, 4), (5, 4), (700, 5), (800, 700)] {
+            times.record(Duration::from_millis(measured));
+            assert_eq!(
+                times.usual(),
+                Some(Duration::from_millis(usual)),
+                "after {measured}"
+            );
+        }
+    }
+}

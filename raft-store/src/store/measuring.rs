@@ -1,0 +1,231 @@
+//! The tasks that measure: each member pings each other one, and an idle node probes its disk. They end with Raft.
+
+use super::RaftStore;
+use crate::{
+    disk::watchdog::DiskTimes,
+    network::TrafficClass,
+    observations::{CommitProgress, Observations, Report, delay_to_allow},
+    options::REPLY_TIMEOUT,
+    timing::Timing,
+};
+use openraft::async_runtime::WatchReceiver;
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
+use tokio::{
+    task::{JoinHandle, spawn_blocking},
+    time::{sleep, timeout},
+};
+use tonic::Code;
+use troop_proto::peer as wire;
+
+/// Pause between two looks at the members and at the commit index.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// Pause between two pings to one member.
+const PING_PAUSE: Duration = Duration::from_millis(500);
+/// The first pings follow each other after [`LOOK_PAUSE`], because the promotion of a new member waits for them.
+const QUICK_PINGS: u64 = 10;
+/// With one of this many pings the other connections to the member are opened, if they are closed. A new leader would
+/// otherwise spend two round trips on each.
+const PINGS_PER_OPENING: u64 = 20;
+/// Pause between two looks at the disk.
+const DISK_LOOK_PAUSE: Duration = Duration::from_millis(500);
+/// A call that has to connect takes three round trips; one more is for their spread.
+const ROUND_TRIPS_PER_CALL: u32 = 4;
+
+impl RaftStore {
+    pub fn observations(&self) -> Observations {
+        Observations {
+            timing: self.timing(),
+            disk: self.disk_times(),
+            commit: self.commit_progress(),
+            members: self.measurements.members(),
+            not_promoted: self.measurements.not_promoted(self.node_id()),
+        }
+    }
+
+    pub fn timing(&self) -> Timing {
+        Timing::of(self.measurements.delay(), self.options.pinned_timing)
+    }
+
+    /// A timeout for a call to this member that would have `base` between neighbours.
+    pub fn reply_timeout(&self, node_id: u64, base: Duration) -> Duration {
+        let round_trip = self.measurements.last_round_trip(node_id).unwrap_or_default();
+        base + round_trip * ROUND_TRIPS_PER_CALL
+    }
+
+    pub(crate) fn disk_times(&self) -> DiskTimes {
+        self.state.watchdog().times()
+    }
+
+    pub(super) fn commit_progress(&self) -> CommitProgress {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = metrics.local_committed.map_or(0, |id| id.index);
+        self.measurements
+            .commit_progress(committed, metrics.last_log_index.unwrap_or_default())
+    }
+
+    pub(crate) fn handle_ping(&self, request: wire::PingRequest) -> wire::PingReply {
+        if !request.not_promoted.is_empty() {
+            let is_news = self.measurements.not_promoted(self.node_id()).is_none();
+            if is_news {
+                tracing::warn!(
+                    reason = request.not_promoted,
+                    "this node is not promoted to a voter"
+                );
+            }
+            self.measurements
+                .set_not_promoted(self.node_id(), request.not_promoted);
+        }
+        let reaches = self.measurements.members().into_iter().filter_map(|member| {
+            Some(wire::RoundTrip {
+                node_id: member.id,
+                time_us: micros(member.round_trip?),
+            })
+        });
+        let disk = self.disk_times();
+        wire::PingReply {
+            reaches: reaches.collect(),
+            sync_us: disk.sync.map_or(0, |sync| micros(sync).max(1)),
+            pending_us: micros(disk.pending_for),
+        }
+    }
+
+    /// Keeps a task that pings for each other member, and the timing up to date.
+    pub(super) fn measure_members(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        tokio::spawn(async move {
+            let mut pinging: BTreeMap<u64, JoinHandle<()>> = BTreeMap::new();
+            while let Some(store) = running(&weak) {
+                let ids = store.members().into_iter().map(|member| member.id);
+                let ids: Vec<u64> = ids.filter(|id| *id != store.node_id()).collect();
+                store.measurements.set_members(&ids);
+                pinging.retain(|_, task| !task.is_finished());
+                for id in ids {
+                    let start = || tokio::spawn(keep_pinging(Weak::clone(&weak), id));
+                    pinging.entry(id).or_insert_with(start);
+                }
+                store.measurements.set_delay(store.delay());
+                store.commit_progress();
+                drop(store);
+                sleep(LOOK_PAUSE).await;
+            }
+        });
+    }
+
+    /// The delay that the timing of this node must allow for.
+    fn delay(&self) -> Duration {
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        let voters = self.members().into_iter().filter(|member| member.voter);
+        let voters: Vec<u64> = voters.map(|member| member.id).collect();
+        let own_sync = self.disk_times().sync.unwrap_or_default();
+        let others = self.measurements.members().into_iter();
+        let delays = others
+            .filter(|member| voters.contains(&member.id) && Some(member.id) != leader)
+            .filter_map(|member| {
+                let sync = member.disk.and_then(|disk| disk.sync).unwrap_or_default();
+                Some(member.round_trip? + sync.max(own_sync))
+            });
+        let leads = leader == Some(self.node_id());
+        let needed = if leads { voters.len() } else { voters.len() / 2 };
+        // The answer to a heartbeat waits for the disk of the follower.
+        let to_leader = leader.and_then(|id| self.measurements.last_round_trip(id));
+        delay_to_allow(delays.collect(), needed, to_leader.map(|time| time + own_sync))
+    }
+
+    /// Probes the disk while nothing else is synced, and tells the log when it hangs.
+    pub(super) fn watch_disk(self: &Arc<Self>, log_directory: PathBuf) {
+        let (weak, watchdog) = (Arc::downgrade(self), Arc::clone(self.state.watchdog()));
+        tokio::spawn(async move {
+            let mut hung = false;
+            loop {
+                sleep(DISK_LOOK_PAUSE).await;
+                if running(&weak).is_none() {
+                    return;
+                }
+                let hangs = watchdog.times().hangs();
+                match (std::mem::replace(&mut hung, hangs), hangs) {
+                    (false, true) => tracing::error!(
+                        "the disk hangs: a write or sync does not return. This node takes no part in changes until it does; the proxy goes on"
+                    ),
+                    (true, false) => tracing::info!("the disk responds again"),
+                    _ => {}
+                }
+                if watchdog.is_idle() {
+                    let (watchdog, directory) = (Arc::clone(&watchdog), log_directory.clone());
+                    spawn_blocking(move || {
+                        // An error is an answer, too. The next write to the log finds out what it means.
+                        if let Err(error) = watchdog.probe(&directory) {
+                            tracing::debug!(%error, "cannot probe the disk");
+                        }
+                    });
+                }
+            }
+        });
+    }
+}
+
+/// The store, while Raft runs on it. Tasks hold it only while they work, so that it closes with its last owner.
+pub(super) fn running(store: &Weak<RaftStore>) -> Option<Arc<RaftStore>> {
+    store.upgrade().filter(|store| store.stopped_because().is_none())
+}
+
+/// Pings a node for as long as it is a member.
+async fn keep_pinging(weak: Weak<RaftStore>, id: u64) {
+    for number in 0_u64.. {
+        let Some(store) = running(&weak) else { return };
+        let Some(address) = store.address_of(id) else {
+            return;
+        };
+        if number % PINGS_PER_OPENING == QUICK_PINGS {
+            for class in [TrafficClass::Log, TrafficClass::Control] {
+                let mut client = store.network.client(id, &address, class);
+                tokio::spawn(async move {
+                    timeout(REPLY_TIMEOUT, client.ping(wire::PingRequest::default())).await
+                });
+            }
+        }
+        let mut client = store.network.client(id, &address, TrafficClass::Heartbeat);
+        let request = wire::PingRequest {
+            not_promoted: store.measurements.not_promoted(id).unwrap_or_default(),
+        };
+        drop(store);
+        let begun = Instant::now();
+        let answer = match timeout(REPLY_TIMEOUT, client.ping(request)).await {
+            Ok(Ok(reply)) => Some(Some(report_in(reply.into_inner()))),
+            // An older version.
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Some(None),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        if let (Some(report), Some(store)) = (answer, weak.upgrade()) {
+            store.measurements.record_answer(id, begun.elapsed(), report);
+        }
+        sleep(if number < QUICK_PINGS {
+            LOOK_PAUSE
+        } else {
+            PING_PAUSE
+        })
+        .await;
+    }
+}
+
+fn report_in(reply: wire::PingReply) -> Report {
+    let reaches = reply.reaches.iter();
+    Report {
+        disk: DiskTimes {
+            sync: (reply.sync_us > 0).then(|| Duration::from_micros(reply.sync_us)),
+            pending_for: Duration::from_micros(reply.pending_us),
+        },
+        reaches: reaches
+            .map(|member| (member.node_id, Duration::from_micros(member.time_us)))
+            .collect(),
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,101 @@
+//! The times of heartbeats and elections, as a function of the delay between the voters: a round trip and a sync. They
+//! decide only how soon a leader is replaced. No result of a read or write depends on them, so nodes need not agree.
+
+use std::time::Duration;
+
+/// Interval between heartbeats on a fast network: three can be lost before the lease ends.
+const HEARTBEAT_MIN: Duration = Duration::from_millis(150);
+/// With this, a leader that hangs is replaced within 1.5 s.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(1_100);
+/// A member gets its next heartbeat when it has answered the last. Seven intervals outlast two retransmissions of TCP.
+const HEARTBEATS_PER_TIMEOUT: u32 = 7;
+/// With a pinned timeout, fewer must do: the last answer that a leader has is to a heartbeat of two intervals ago, and
+/// that must be within the lease.
+const HEARTBEATS_PER_TIMEOUT_MIN: u32 = 4;
+/// Longest delay that the times follow. A write through a follower takes three delays and has five seconds.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// Times that the operator has set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PinnedTiming {
+    pub heartbeat: Option<Duration>,
+    pub election_timeout: Option<Duration>,
+}
+
+impl PinnedTiming {
+    /// How often the leader sends heartbeats to members that have answered the last one. A pinned heartbeat that is too
+    /// rare for the pinned timeout gives way to it.
+    pub(crate) fn heartbeat_pause(self) -> Duration {
+        match (self.heartbeat, self.election_timeout) {
+            (heartbeat, None) => heartbeat.unwrap_or(HEARTBEAT_MIN),
+            (None, Some(timeout)) => HEARTBEAT_MIN.min(timeout / HEARTBEATS_PER_TIMEOUT),
+            (Some(heartbeat), Some(timeout)) => heartbeat.min(timeout / HEARTBEATS_PER_TIMEOUT_MIN),
+        }
+    }
+}
+
+/// The times that a node uses now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    /// Time between two heartbeats to one member.
+    pub heartbeat: Duration,
+    /// Shortest silence of the leader after which a voter asks for votes.
+    pub election_timeout: Duration,
+    /// A member with a longer round trip, a sync included, is not promoted.
+    pub round_trip_max: Duration,
+    pub is_pinned: bool,
+}
+
+impl Timing {
+    pub(crate) fn of(delay: Duration, pinned: PinnedTiming) -> Timing {
+        let round_trip_max = match pinned.election_timeout {
+            Some(timeout) => DELAY_MAX.min(timeout / HEARTBEATS_PER_TIMEOUT_MIN),
+            None => DELAY_MAX,
+        };
+        let heartbeat = pinned.heartbeat_pause().max(delay.min(round_trip_max));
+        let measured = ELECTION_TIMEOUT_MIN.max(heartbeat * HEARTBEATS_PER_TIMEOUT);
+        Timing {
+            heartbeat,
+            election_timeout: pinned.election_timeout.unwrap_or(measured),
+            round_trip_max,
+            is_pinned: pinned != PinnedTiming::default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Times are in milliseconds: the pinned heartbeat and timeout, and the resulting heartbeat, timeout and limit.
+    #[track_caller]
+    fn check(delay: u64, pinned: [Option<u64>; 2], expected: [u128; 3]) {
+        let [heartbeat, election_timeout] = pinned.map(|time| time.map(Duration::from_millis));
+        let pinned = PinnedTiming {
+            heartbeat,
+            election_timeout,
+        };
+        let timing = Timing::of(Duration::from_millis(delay), pinned);
+        let found = [timing.heartbeat, timing.election_timeout, timing.round_trip_max];
+        assert_eq!(found.map(|time| time.as_millis()), expected);
+    }
+
+    #[test]
+    fn times_are_constant_on_a_fast_network_and_grow_with_a_slow_one_up_to_a_limit() {
+        check(0, [None, None], [150, 1_100, 1_000]);
+        check(150, [None, None], [150, 1_100, 1_000]);
+        check(300, [None, None], [300, 2_100, 1_000]);
+        check(60_000, [None, None], [1_000, 7_000, 1_000]);
+    }
+
+    #[test]
+    fn a_pinned_time_stays_and_the_other_fits_it() {
+        check(0, [Some(500), None], [500, 3_500, 1_000]);
+        check(0, [Some(50), None], [50, 1_100, 1_000]);
+        check(0, [None, Some(350)], [50, 350, 87]);
+        check(300, [None, Some(1_000)], [250, 1_000, 250]);
+        check(0, [None, Some(10_000)], [150, 10_000, 1_000]);
+        check(0, [Some(100), Some(1_000)], [100, 1_000, 250]);
+        check(0, [Some(2_000), Some(1_000)], [250, 1_000, 250]);
+    }
+}
