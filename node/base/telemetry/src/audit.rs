@@ -6,7 +6,6 @@ use crate::calendar::write_iso;
 use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use std::fmt::Write as _;
 use thiserror::Error;
 
 /// What precedes the hash, and its number of digits.
@@ -160,12 +159,7 @@ fn split(line: &str) -> Option<(&str, &str)> {
 }
 
 fn hash_of(text: &str) -> String {
-    let mut digits = String::with_capacity(HASH_DIGITS);
-    for byte in Sha256::digest(text) {
-        // Writing to a string does not fail.
-        let _ = write!(digits, "{byte:02x}");
-    }
-    digits
+    hex::encode(Sha256::digest(text))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Reads a snapshot file block by block. A block is returned when its own checksum fits; only after the last
 //! one is it known that the file is complete, so nothing read from it may be used before.
 
-use crate::format::{BLOCK_MAX_BYTES, Contents, FORMAT, Head, LINE_MAX_BYTES, SHA256_DIGITS, Totals, hex};
+use crate::format::{BLOCK_MAX_BYTES, Contents, FORMAT, Head, LINE_MAX_BYTES, SHA256_DIGITS, Totals};
 use flate2::read::DeflateDecoder;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -116,7 +116,7 @@ impl<R: Read> SnapshotReader<R> {
         let line = self.line()?;
         let totals: Totals =
             serde_json::from_slice(&line).map_err(|e| SnapshotError::Damaged(format!("its totals: {e}")))?;
-        let sha256 = hex(&self.sha256.clone().finalize());
+        let sha256 = hex::encode(self.sha256.clone().finalize());
         let mut stored = [0; SHA256_DIGITS + 1];
         self.fill(&mut stored)?;
         if stored[..] != format!("{sha256}\n").into_bytes() {

@@ -1,6 +1,6 @@
 //! Writes a snapshot file. Memory is bounded by one block.
 
-use crate::format::{Contents, Head, Totals, hex};
+use crate::format::{Contents, Head, Totals};
 use flate2::{Compression, write::DeflateEncoder};
 use sha2::{Digest, Sha256};
 use std::io::{self, Write};
@@ -77,7 +77,7 @@ impl<W: Write> SnapshotWriter<W> {
             sha256,
             bytes,
         } = self.out;
-        let sha256 = hex(&sha256.finalize());
+        let sha256 = hex::encode(sha256.finalize());
         writeln!(out, "{sha256}")?;
         out.flush()?;
         let contents = Contents {

@@ -19,10 +19,7 @@ impl OperatorKey {
         let fingerprint = derive(text.as_bytes(), "troop operator key: fingerprint");
         OperatorKey {
             cipher: Cipher::new(&derive(text.as_bytes(), "troop operator key: data keys")),
-            fingerprint: fingerprint[..FINGERPRINT_BYTES]
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
+            fingerprint: hex::encode(&fingerprint[..FINGERPRINT_BYTES]),
         }
     }
 

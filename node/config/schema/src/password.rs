@@ -6,7 +6,7 @@
 
 use aws_lc_rs::{digest, pbkdf2};
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
-use std::{fmt::Write as _, num::NonZeroU32};
+use std::num::NonZeroU32;
 
 /// Kong: rounds of PBKDF2, about ten milliseconds.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(10_000).expect("invariant: not zero");
@@ -23,7 +23,7 @@ pub fn of_consumer(password: &str, consumer_id: &str) -> String {
     let mut context = digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY);
     context.update(password.as_bytes());
     context.update(consumer_id.as_bytes());
-    hex(context.finish().as_ref())
+    hex::encode(context.finish())
 }
 
 /// Whether a text has the format of [`of_consumer`].
@@ -82,15 +82,6 @@ fn parts(stored: &str) -> Option<(NonZeroU32, Vec<u8>, Vec<u8>)> {
     let salt = STANDARD_NO_PAD.decode(parts.next()?).ok()?;
     let hash = STANDARD_NO_PAD.decode(parts.next()?).ok()?;
     (rounds <= ROUNDS_MAX).then_some((NonZeroU32::new(rounds)?, salt, hash))
-}
-
-/// In lower case.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Escapes of *reserved* characters stay, in upper case: decoding `/a%2Fb` would make two segments of one. So
 //! normalizing is idempotent. The upstream gets the normalized path.
 
+use percent_encoding::percent_encode_byte;
 use std::borrow::Cow;
 
 /// Why a path is rejected with status 400.
@@ -146,12 +147,7 @@ fn is_reserved(byte: u8) -> bool {
 }
 
 fn push_escape(text: &mut Vec<u8>, byte: u8) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    text.extend([
-        b'%',
-        DIGITS[usize::from(byte >> 4)],
-        DIGITS[usize::from(byte & 15)],
-    ]);
+    text.extend_from_slice(percent_encode_byte(byte).as_bytes());
 }
 
 /// Escapes bytes that are not UTF-8.

@@ -4,6 +4,7 @@
 //! Leading dot segments of the rest are dropped: `/route../req` without `/route` is `../req`, which would
 //! leave the service's path.
 
+use percent_encoding::percent_encode_byte;
 use std::borrow::Cow;
 
 /// How the two parts are joined. Kong: under the default router flavor `v1` of `path_handling` is accepted
@@ -164,14 +165,11 @@ static IN_URIS: [bool; 256] = {
 
 /// Escapes bytes that are not allowed in a URI. Existing escapes stay.
 fn escape_into(escaped: &mut String, bytes: &[u8]) {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     for &byte in bytes {
         if is_allowed(byte) {
             escaped.push(char::from(byte));
         } else {
-            escaped.push('%');
-            escaped.push(char::from(DIGITS[usize::from(byte >> 4)]));
-            escaped.push(char::from(DIGITS[usize::from(byte & 15)]));
+            escaped.push_str(percent_encode_byte(byte));
         }
     }
 }

@@ -4,8 +4,8 @@
 //! written, but an authority that is referred to cannot be deleted.
 
 use crate::{
-    check::Check, entity::Entity, field::Field, field_errors::FieldError, password::hex, pki::Certificate,
-    record::Record, transform::Transform, typedef, write_context::WriteContext,
+    check::Check, entity::Entity, field::Field, field_errors::FieldError, pki::Certificate, record::Record,
+    transform::Transform, typedef, write_context::WriteContext,
 };
 use serde_json::Value;
 
@@ -73,6 +73,6 @@ fn one_authority(record: &Record) -> Result<(), String> {
 
 fn digest(record: &mut Record, _: &mut WriteContext<'_>) {
     if let Some(one) = all(record).first() {
-        record.insert("cert_digest".into(), hex(&one.digest).into());
+        record.insert("cert_digest".into(), hex::encode(one.digest).into());
     }
 }

@@ -11,7 +11,6 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 use std::{
-    fmt::Write as _,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -105,10 +104,7 @@ fn described(name: &str, certificate: &KnownCertificate) -> Value {
     let Ok((_, parsed)) = X509Certificate::from_der(der) else {
         return json!({ "host": name, "valid": false });
     };
-    let mut hash = String::new();
-    for byte in digest(&SHA256, der).as_ref() {
-        write!(hash, "{byte:02x}").expect("invariant: a string takes it");
-    }
+    let hash = hex::encode(digest(&SHA256, der));
     let issuer = parsed
         .issuer()
         .iter_common_name()

@@ -44,28 +44,15 @@ pub(super) type CacheKey = [u8; 32];
 
 /// The key in hexadecimal digits.
 pub(super) fn parse_key(text: &[u8]) -> Option<CacheKey> {
-    let digit = |byte: u8| {
-        char::from(byte)
-            .to_digit(16)
-            .and_then(|digit| u8::try_from(digit).ok())
-    };
     let mut key = CacheKey::default();
-    if text.len() != 2 * key.len() {
-        return None;
-    }
-    for (byte, digits) in key.iter_mut().zip(text.chunks_exact(2)) {
-        *byte = digit(digits[0])? << 4 | digit(digits[1])?;
-    }
+    hex::decode_to_slice(text, &mut key).ok()?;
     Some(key)
 }
 
 /// The key as parsed by [`parse_key`].
 pub(super) fn key_text(key: &CacheKey) -> HeaderValue {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = [0; 64];
-    for (digits, byte) in text.chunks_exact_mut(2).zip(key) {
-        digits.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
-    }
+    hex::encode_to_slice(key, &mut text).expect("invariant: two digits for each byte");
     HeaderValue::from_bytes(&text).expect("invariant: digits and letters are a header value")
 }
 

@@ -54,7 +54,7 @@ fn write_hex(number: u64, out: &mut [u8]) {
     }
 }
 
-/// Both digits of each byte.
+/// Both digits of each byte. Every request gets an id, and the crate `hex` looks up each digit by itself.
 static HEX: [[u8; 2]; 256] = {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut pairs = [[0; 2]; 256];

@@ -1,7 +1,6 @@
 //! The variables `ssl_client_*` with what the client's certificate says, in the formats of nginx.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use std::fmt::Write as _;
 use x509_parser::{
     prelude::{FromDer, X509Certificate, X509Name},
     time::ASN1Time,
@@ -36,9 +35,9 @@ pub(super) fn field(der: &[u8], name: &str) -> Option<String> {
             let bytes = certificate.raw_serial();
             // A leading zero says that the number is positive.
             let digits = bytes.strip_prefix(&[0]).filter(|rest| !rest.is_empty());
-            hex(digits.unwrap_or(bytes))
+            hex::encode_upper(digits.unwrap_or(bytes))
         }
-        "fingerprint" => hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()).to_ascii_lowercase(),
+        "fingerprint" => hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, der)),
         "v_start" => time(validity.not_before),
         "v_end" => time(validity.not_after),
         "v_remain" => {
@@ -47,14 +46,6 @@ pub(super) fn field(der: &[u8], name: &str) -> Option<String> {
         }
         _ => return None,
     })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        _ = write!(text, "{byte:02X}");
-    }
-    text
 }
 
 /// As in `Jan  2 15:04:05 2026 GMT`.

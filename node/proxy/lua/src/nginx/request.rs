@@ -11,6 +11,7 @@ use crate::{
 };
 use http::{HeaderValue, Method, Version, header::HOST};
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use percent_encoding::percent_encode_byte;
 use troop_router::split_host;
 
 /// nginx: the constants `ngx.HTTP_GET` and so on are bits in this order, starting with 2.
@@ -160,10 +161,10 @@ pub(crate) fn set_path(path: &[u8]) -> Result<()> {
     for byte in path {
         match byte {
             b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}' | b'?' | b'#' => {
-                escaped.push_str(&format!("%{byte:02X}"));
+                escaped.push_str(percent_encode_byte(*byte));
             }
             byte if byte.is_ascii_graphic() => escaped.push(char::from(*byte)),
-            byte => escaped.push_str(&format!("%{byte:02X}")),
+            byte => escaped.push_str(percent_encode_byte(*byte)),
         }
     }
     exchange(Phase::EARLY, |exchange| {

@@ -12,7 +12,7 @@ pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
     };
     let md5_bin = move |lua: &Lua, value: Value| lua.create_string(Md5::digest(text(lua, value)?));
     ngx.raw_set("md5_bin", lua.create_function(md5_bin)?)?;
-    let md5 = move |lua: &Lua, value: Value| Ok(hex(&Md5::digest(text(lua, value)?)));
+    let md5 = move |lua: &Lua, value: Value| Ok(hex::encode(Md5::digest(text(lua, value)?)));
     ngx.raw_set("md5", lua.create_function(md5)?)?;
     let sha1_bin = move |lua: &Lua, value: Value| {
         lua.create_string(digest::digest(
@@ -29,12 +29,4 @@ pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
     let crc32 = lua.create_function(|_, data: LuaString| Ok(crc32fast::hash(&data.as_bytes())))?;
     ngx.raw_set("crc32_short", &crc32)?;
     ngx.raw_set("crc32_long", crc32)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        _ = write!(text, "{byte:02x}");
-        text
-    })
 }

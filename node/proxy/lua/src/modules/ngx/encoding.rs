@@ -6,6 +6,7 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
+use percent_encoding::percent_encode_byte;
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
@@ -101,13 +102,12 @@ fn escape_uri(data: &[u8], escaped: &mut Vec<u8>) {
 }
 
 fn escape(data: &[u8], escaped: &mut Vec<u8>, is_plain: fn(u8) -> bool) {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
     escaped.reserve(data.len());
     for byte in data {
         if is_plain(*byte) {
             escaped.push(*byte);
         } else {
-            escaped.extend([b'%', HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]]);
+            escaped.extend_from_slice(percent_encode_byte(*byte).as_bytes());
         }
     }
 }
