@@ -12,11 +12,10 @@ use anyhow::Result;
 use rustls::ServerConfig;
 use std::{net::SocketAddr, sync::Arc};
 use troop_admin::{AccessControl, Admin, AdminToken, Authenticated, ClusterControl, Service};
-use troop_cluster::writer::now_ms;
 use troop_console::Console;
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{Listen, Settings};
-use troop_stdx::ListenAddr;
+use troop_stdx::{ListenAddr, clock::now_ms};
 use troop_store::Store;
 
 const TOKEN_FILE: &str = "admin-token";

@@ -9,12 +9,9 @@ use troop_backup::{
     rows::Rows,
     schedule::{LastBackup, Node, last_key},
 };
-use troop_cluster::{
-    cluster::Cluster,
-    member_records,
-    writer::{Writer, now_ms},
-};
+use troop_cluster::{cluster::Cluster, member_records, writer::Writer};
 use troop_raft_store::{Backup, RaftStore};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, Op, Outcome, ProposeError, Table, state::Pair, state_machine::StateSummary};
 
 /// What a snapshot has: all rows but those about this cluster's members and its backups.

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
-use troop_cluster::writer::now_ms;
 use troop_gateway::{GatewayStatus, OwnCertificates, ServedCertificate};
+use troop_stdx::clock::now_ms;
 use troop_telemetry::{Exposition, metric};
 
 const DAY_S: u64 = 24 * 60 * 60;

@@ -1,13 +1,14 @@
 //! Sends this node's rate-limit counters to the other nodes, every tenth of a second once a counter is in
 //! use. There is one call per node at a time, so a node that does not respond delays no other.
 
-use crate::node_queries::{COUNTS, EDGE_COUNTS, now_s};
+use crate::node_queries::{COUNTS, EDGE_COUNTS};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{sync::Arc, time::Instant};
 use tokio::time::MissedTickBehavior;
 use troop_cluster::{bootstrap::Bootstrapped, cluster::Cluster};
 use troop_plugins::{ClusterCounters, CounterSender};
 use troop_runtime::Shutdown;
+use troop_stdx::clock::now_s;
 
 /// Runs until the node stops.
 pub async fn sync_counters(

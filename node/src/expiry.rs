@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CatalogError, PreparedWrite};
 use troop_cluster::{cluster::Cluster, writer};
 use troop_schema::Record;
+use troop_stdx::clock;
 use troop_store::{Op, Outcome, ReadView, RequestId, Store, read, stage};
 use troop_writer::stale_rows;
 
@@ -35,7 +36,7 @@ pub async fn remove_expired(cluster: Arc<Cluster>, store: Arc<dyn Store>, catalo
         if raft.leader != Some(cluster.node_id()) || !raft.quorum {
             continue;
         }
-        let mut now_ms = writer::now_ms();
+        let mut now_ms = clock::now_ms();
         let mut removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
         if matches!(removal, Ok(Some(_))) {
             now_ms = cluster.agreed_time_ms().await;

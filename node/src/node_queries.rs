@@ -1,13 +1,14 @@
 //! Answers queries of other nodes.
 
 use crate::{admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, flavor_check::FLAVOR};
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 use troop_admin::NodeInfo;
 use troop_backup::Backups;
 use troop_cluster::cluster::QueryHandler;
 use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
 use troop_plugins::ClusterCounters;
+use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
 /// Subject: the health of an upstream on this node, by its id.
@@ -58,10 +59,4 @@ impl QueryHandler for NodeQueries {
             .chain(self.node_info.certificate_warning())
             .collect()
     }
-}
-
-/// Seconds since 1970.
-pub fn now_s() -> u64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    now.unwrap_or_default().as_secs()
 }

@@ -23,11 +23,11 @@ use troop_cluster::{
     bootstrap::{JoinOptions, create_cluster},
     data_dir::DataDir,
     member_records::FIRST_NODE_ID,
-    writer::now_ms,
 };
 use troop_raft_store::{Backup, Restore};
 use troop_runtime::hostname;
 use troop_settings::Settings;
+use troop_stdx::clock::now_ms;
 
 /// What may be in an empty data directory: its lock, the log of a failed start, and what ext4 puts into every file system.
 const NOTHING: [&str; 3] = ["node.lock", troop_cli::LOG_FILE, "lost+found"];

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
-    time::{SystemTime, UNIX_EPOCH},
 };
+use troop_stdx::clock;
 use troop_store::{Op, RequestId, Revision, Txn, codec, state_machine::RESTORED_CHANNEL};
 
 /// Empty entries that follow the new membership. The lost members may have acknowledged changes up to there, and no
@@ -85,7 +85,7 @@ pub fn force_new_cluster(options: &Options, address: &str) -> Result<(), DiskErr
 
 /// An event after all revisions of the lost members. A client that knows one of those sees that something changed.
 fn announcement() -> Packed {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since_1970 = clock::since_1970();
     let txn = Txn {
         request: RequestId {
             client: rand::random(),

@@ -108,6 +108,26 @@ fn every_source_file_starts_with_a_header() {
     }
 }
 
+/// Their results must be the same on every node.
+#[test]
+fn pure_logic_does_not_read_the_clock() {
+    let pure = [
+        "node/config/catalog/src/",
+        "node/config/schema/src/",
+        "node/proxy/router/src/",
+        "raft-store/txn/src/",
+    ];
+    let mut checked = sources();
+    checked.retain(|(path, _)| pure.iter().any(|folder| path.starts_with(folder)));
+    assert!(!checked.is_empty());
+    for (path, text) in checked {
+        let reads = ["clock::", "::clock", "SystemTime::now"]
+            .iter()
+            .any(|call| text.contains(call));
+        assert!(!reads, "{path} reads the clock; pass the time in");
+    }
+}
+
 #[test]
 fn no_file_has_a_generic_name() {
     for (path, _) in sources() {

@@ -4,7 +4,6 @@ pub(crate) mod arguments;
 pub(crate) mod aws;
 pub(crate) mod base64_engines;
 pub(crate) mod client_certificate;
-pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod edits;
 pub(crate) mod form;

@@ -2,15 +2,13 @@
 //! are unique, as in the store of a cluster.
 
 use serde_json::Value;
-use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::{SystemTime, UNIX_EPOCH},
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 use troop_plugin_api::{RecordError, RecordFuture, Records};
 use troop_schema::{Record, Registry, WriteContext};
+use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
 #[derive(Clone, Default)]
@@ -48,9 +46,8 @@ impl TestRecords {
         let Some(schema) = registry.entity(entity) else {
             return self.add_of_plugin(entity, record);
         };
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time");
         let mut random = || Uuid::new_v4().into_bytes();
-        let mut context = WriteContext::new(since.as_millis() as u64, &mut random);
+        let mut context = WriteContext::new(now_ms(), &mut random);
         let ttl = record.remove("ttl");
         let failed = |reason: String| RecordError { entity, reason };
         let made = registry.new_record(schema, record, &mut context);

@@ -1,10 +1,11 @@
 //! Small utilities that the standard library lacks. Nothing here depends on the gateway.
-//! Time and randomness are always passed in, so that no pure crate can read the clock by accident.
+//! Only [`clock`] reads the time, and crates of pure logic do not call it: they get the time as an argument.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `backoff.rs` | [`Backoff`]: exponential backoff with jitter |
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
+//! | `clock.rs` | [`clock`]: the time since 1970 |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
@@ -12,6 +13,7 @@
 
 mod addr;
 mod backoff;
+pub mod clock;
 mod escape;
 mod pem;
 mod spelling;

@@ -12,7 +12,7 @@ use crate::{
     member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
     peer::PeerIdentity,
     token::{JoinToken, NotARole, Role},
-    writer::{self, WRITE_DEADLINE, now_ms},
+    writer::{self, WRITE_DEADLINE},
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response, Status};
 use troop_proto::peer::{self as wire, admit_server, join_reply, probe_reply};
 use troop_raft_store::MemberInfo;
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, Revision, Store, read};
 
 /// The clock of a joining node may differ by this much: certificates and expiry dates must mean the same

@@ -20,7 +20,6 @@ use crate::{
     start_files::{self, FileError, SEEDS_FILE},
     tls::{self, TlsError},
     token::{JoinToken, Role},
-    writer::now_ms,
 };
 use std::{
     net::TcpListener,
@@ -32,7 +31,7 @@ use tokio::runtime::Handle;
 use tonic::Code;
 use troop_proto::peer::{self as wire, admit_client::AdmitClient, join_reply};
 use troop_raft_store::disk::Layout;
-use troop_stdx::Backoff;
+use troop_stdx::{Backoff, clock::now_ms};
 use troop_store::feature_level::KNOWN_LEVEL;
 use uuid::Uuid;
 

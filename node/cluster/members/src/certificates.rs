@@ -13,7 +13,6 @@ use crate::{
     fingerprint::Fingerprint,
     identity::{IdentityError, validity_ms},
     member_records::{self, Admitted, MemberRecordsError},
-    writer::now_ms,
 };
 use futures_util::future::join_all;
 use std::{
@@ -23,6 +22,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_proto::peer as wire;
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, Outcome, ProposeError, ReadError, Store, feature_level, read};
 
 /// A certificate is renewed when less than this part of its validity is left: four months of a year.

@@ -1,8 +1,9 @@
 //! Finds members whose clock differs from that of the others. Certificates, tokens and expiry dates mean the same only
 //! if the clocks agree. What is deleted for its age must be that old by the clocks of a majority.
 
-use crate::{admit::CLOCK_SKEW_MAX_MS, cluster::Cluster, members::MemberStatus, writer::now_ms};
+use crate::{admit::CLOCK_SKEW_MAX_MS, cluster::Cluster, members::MemberStatus};
 use futures_util::future::join_all;
+use troop_stdx::clock::now_ms;
 
 impl Cluster {
     /// The latest time that has passed on this node and on a majority of the voters, in milliseconds since 1970. Zero

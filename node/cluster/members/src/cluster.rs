@@ -13,7 +13,7 @@ use crate::{
     other_cluster::OtherCluster,
     process::{Duplicate, Process},
     silent_members::SilentMembers,
-    writer::{Writer, now_ms},
+    writer::Writer,
 };
 use bytes::Bytes;
 use std::{
@@ -25,6 +25,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
 use troop_raft_store::{Connector, DiskSpace, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
+use troop_stdx::clock::now_ms;
 use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
 
 /// Longest one cluster management call to another node may take.

@@ -12,7 +12,6 @@ use crate::{
     member_records::FIRST_NODE_ID,
     peer::PeerIdentity,
     tls::{self, TlsError},
-    writer::now_ms,
 };
 use std::{
     io,
@@ -24,6 +23,7 @@ use thiserror::Error;
 use tokio::{runtime::Handle, sync::oneshot, task::JoinHandle};
 use tonic::{Request, Response, Status, transport::Server};
 use troop_proto::peer::{self as wire, admit_server, probe_reply};
+use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
 /// A call of a member counts for this long: members retry at least every second.

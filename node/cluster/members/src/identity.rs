@@ -320,7 +320,8 @@ fn parsed<'a>(
 mod tests {
     use super::*;
     use crate::authority::Authority;
-    use crate::testing::{cluster, node_of, now_ms};
+    use crate::testing::{cluster, node_of};
+    use troop_stdx::clock::now_ms;
 
     fn identity() -> NodeIdentity {
         node_of(&cluster(1), 7)

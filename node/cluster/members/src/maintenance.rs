@@ -10,7 +10,6 @@ use crate::{
     restored_twice, state_log,
     token::Role,
     voters::{CAUGHT_UP_ENTRIES, VOTERS_MAX, VoterChange},
-    writer::now_ms,
 };
 use std::{
     collections::{BTreeSet, HashMap},
@@ -19,6 +18,7 @@ use std::{
 };
 use tokio::time::Instant;
 use troop_raft_store::MemberInfo;
+use troop_stdx::clock::now_ms;
 use troop_store::read;
 
 /// Pause between two checks.

@@ -3,7 +3,6 @@
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
     member_records,
-    writer::now_ms,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{collections::BTreeSet, time::Duration};
@@ -11,6 +10,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError, RaftStatus};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, ProposeError, Revision, Store, read};
 
 /// A dead member must not block the status.

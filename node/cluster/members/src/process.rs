@@ -1,8 +1,8 @@
 //! Distinguishes two processes with one identity: a copied data directory holds the same certificate.
 
-use crate::writer::now_ms;
 use tokio::time::Instant;
 use troop_proto::peer as wire;
+use troop_stdx::clock::now_ms;
 
 /// Ordered by start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

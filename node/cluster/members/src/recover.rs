@@ -6,12 +6,13 @@ use crate::{
     identity::NodeIdentity,
     member_records::{self, MemberRecordsError},
     token::Role,
-    writer::{Writer, now_ms},
+    writer::Writer,
 };
 use std::{collections::BTreeSet, sync::Arc};
 use thiserror::Error;
 use tokio::runtime::Handle;
 use troop_raft_store::recover::StoppedNode;
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, ProposeError, Store, read};
 
 #[derive(Debug, Error)]

@@ -6,7 +6,6 @@ use crate::{
     bootstrap::{self, Seed},
     cluster::{CALL_TIMEOUT, Cluster, within},
     member_records::{self, Admitted, MemberRecordsError, NodeRow},
-    writer::now_ms,
 };
 use bytes::Bytes;
 use std::{
@@ -14,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_proto::peer as wire;
+use troop_stdx::clock::now_ms;
 use troop_store::{
     Guard, Op, Outcome, ReadView, Revision,
     feature_level::{AUTOMATIC_LEVEL, FeatureLevel},

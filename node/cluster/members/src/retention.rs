@@ -2,8 +2,9 @@
 //! an age. It adds up sizes and times in groups of events, and reads each event once. A new leader begins with
 //! the oldest, so for a minute or so it removes by number and age only.
 
-use crate::{cluster::Cluster, writer::now_ms};
+use crate::cluster::Cluster;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
+use troop_stdx::clock::now_ms;
 use troop_store::{
     ChangeNote, EventBody, History, Op, Revision, Store, ViewError, read, state_machine::COMPACT_MAX_EVENTS,
 };

@@ -5,14 +5,8 @@ use crate::{
     identity::NodeIdentity,
     peer::PeerIdentity,
 };
-use std::time::SystemTime;
+use troop_stdx::clock::now_ms;
 use uuid::Uuid;
-
-/// The real time: the TLS library compares certificates with it.
-pub(crate) fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-    u64::try_from(now.as_millis()).unwrap()
-}
 
 /// A new authority for a cluster with this id. Each call makes another key.
 pub(crate) fn cluster(id: u128) -> Authority {

@@ -5,11 +5,11 @@ use crate::{
     feature_levels::{LEVEL_CHANGED, SECOND_LEVEL},
     member_records::{self, MemberRecordsError},
     token::{JoinToken, Role, TokenId, TokenOptions, TokenRow},
-    writer::now_ms,
 };
 use bytes::Bytes;
 use std::time::Duration;
 use thiserror::Error;
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, ProposeError, read};
 
 /// Longest lifetime of a token. It gives access to the cluster: a month is a rollout, a year is a leak.

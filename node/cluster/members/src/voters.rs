@@ -9,13 +9,13 @@ use crate::{
     member_records::{self, Admitted, NodeRow},
     members::MemberChangeError,
     token::Role,
-    writer::now_ms,
 };
 use futures_util::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, ProposeError, read};
 
 /// A learner has caught up when it is at most this many entries behind: less than one append message.

@@ -5,9 +5,10 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 use tokio::time::timeout;
+use troop_stdx::clock::now_ms;
 use troop_store::{
     Ensure, Guard, Op, Outcome, ProposeError, ReadError, RequestId, Revision, Store, Txn, store::wait_applied,
 };
@@ -76,14 +77,6 @@ pub(crate) async fn wait_until_applied(
         }),
     };
     applied.map_err(|error| format!("the change was made, but {error}"))
-}
-
-/// Milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map(|d| d.as_millis() as u64)
-        .unwrap_or_default()
 }
 
 #[cfg(test)]

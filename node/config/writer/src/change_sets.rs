@@ -2,8 +2,8 @@
 //! validated without adding defaults. Abandoned change sets are removed when a new one is opened.
 
 use crate::{
-    author::Author, error::ChangeError, idempotency::applied_rows, request_ids::now_ms, roles::Approval,
-    staging::Staging, writer::Writer,
+    author::Author, error::ChangeError, idempotency::applied_rows, roles::Approval, staging::Staging,
+    writer::Writer,
 };
 use serde_json::Value;
 use std::{
@@ -13,6 +13,7 @@ use std::{
 };
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
 use troop_schema::{Entity, Record};
+use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@
 use crate::{
     author::Author,
     error::{ChangeError, no_change},
-    request_ids::{RequestIds, now_ms},
+    request_ids::RequestIds,
     roles::{Approval, Role, VisibleView, is_sent_back_unchanged},
     writer::Writer,
 };
@@ -16,6 +16,7 @@ use tokio::task::spawn_blocking;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
 use troop_declarative::{Change, ChangeSet, Document, Format, LoadError, Loader, Records, diff};
 use troop_schema::{Registry, WriteContext};
+use troop_stdx::clock::now_ms;
 use troop_store::{Key, Op, ReadView, Revision, Store, ViewError, read};
 use uuid::Uuid;
 

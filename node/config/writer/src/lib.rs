@@ -22,7 +22,7 @@ pub use document::{
 };
 pub use error::{ChangeError, no_change};
 pub use idempotency::{IdempotencyKey, StoredResponse, applied_at, stale_rows};
-pub use request_ids::{RequestIds, now_ms};
+pub use request_ids::RequestIds;
 pub use staging::Staging;
 pub use write_queues::WriteQueues;
 pub use writer::Writer;

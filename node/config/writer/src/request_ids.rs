@@ -1,9 +1,6 @@
 //! Request ids of this process, and the time that its writes are stamped with.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 use troop_store::RequestId;
 
 /// A random half that no other process has, and a counter.
@@ -27,10 +24,4 @@ impl RequestIds {
             sequence: self.next.fetch_add(1, Ordering::Relaxed),
         }
     }
-}
-
-/// Wall clock, milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

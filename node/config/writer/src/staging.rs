@@ -4,12 +4,7 @@
 //! concerns them: where people log in, there are new ones all the time. Chunks that a crashed node left behind
 //! are removed by the leader.
 
-use crate::{
-    author::Author,
-    error::ChangeError,
-    request_ids::{RequestIds, now_ms},
-    roles::Role,
-};
+use crate::{author::Author, error::ChangeError, request_ids::RequestIds, roles::Role};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
@@ -17,6 +12,7 @@ use std::{
 };
 use troop_catalog::Conditions;
 use troop_schema::Registry;
+use troop_stdx::clock::now_ms;
 use troop_store::{
     EventBody, FailedCondition, Guard, Op, Outcome, ProposeError, Revision, StageId, Store, Txn, codec,
     entry::ENTRY_MAX_BYTES,

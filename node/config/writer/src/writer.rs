@@ -3,12 +3,13 @@
 use crate::{
     author::Author,
     error::ChangeError,
-    request_ids::{RequestIds, now_ms},
+    request_ids::RequestIds,
     roles::Role,
     staging::{ENVELOPE_BYTES, Staging},
 };
 use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, PreparedWrite};
+use troop_stdx::clock::now_ms;
 use troop_store::{Outcome, Revision, Store, Txn, codec, entry::ENTRY_MAX_BYTES};
 
 #[derive(Clone)]

@@ -19,10 +19,10 @@ use futures_util::{StreamExt as _, future::BoxFuture};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header, request};
 use serde_json::Value;
 use std::sync::Arc;
-use troop_stdx::ClientAddr;
+use troop_stdx::{ClientAddr, clock::now_ms};
 use troop_store::read;
 use troop_telemetry::AuditEntry;
-use troop_writer::{ChangeError, now_ms, roles::Role};
+use troop_writer::{ChangeError, roles::Role};
 
 /// Kong Enterprise: clients of Kong can send it, such as decK and Kong Manager.
 const KONG_ADMIN_TOKEN: HeaderName = HeaderName::from_static("kong-admin-token");

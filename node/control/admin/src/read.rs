@@ -5,8 +5,8 @@
 
 use crate::{context::ApiContext, endpoint::ApiRequest, error::ApiError};
 use tokio::time::timeout;
+use troop_stdx::clock::now_ms;
 use troop_store::{ReadError, ReadView, Revision, read, store::wait_applied};
-use troop_writer::now_ms;
 
 impl ApiContext {
     pub(crate) async fn ready_to_read(&self, request: &ApiRequest) -> Result<(), ApiError> {

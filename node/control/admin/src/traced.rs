@@ -4,10 +4,8 @@ use crate::{admin::Admin, error::ApiError, options::Options, response::Response,
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, request};
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
+use troop_stdx::clock::now_ns;
 use troop_telemetry::trace::{AttributeValue, RequestTrace, Span, SpanKind, Spans, TraceContext};
 
 pub struct Traced {
@@ -66,11 +64,6 @@ impl Traced {
         self.spans.take(span);
         response
     }
-}
-
-fn now_ns() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn is_write(method: &Method) -> bool {

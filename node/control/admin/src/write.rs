@@ -20,9 +20,10 @@ use std::{
 use tokio::time::timeout;
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
+use troop_stdx::clock::now_ms;
 use troop_store::{Prepared, ReadView, Revision, read};
 use troop_writer::{
-    StoredResponse, no_change, now_ms,
+    StoredResponse, no_change,
     roles::{Approval, masked_write},
 };
 

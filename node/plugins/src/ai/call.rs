@@ -10,7 +10,6 @@ use super::{
 };
 use crate::shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
-    clock::now_s,
     config::{Config, wrong},
     http_client::{HttpClient, Trust},
     http_proxy::{HttpProxy, Proxies},
@@ -22,6 +21,7 @@ use serde_json::{Value, json};
 use std::{env, time::Instant};
 use troop_plugin_api::{Misconfigured, Setup};
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 
 /// Answers are some kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;

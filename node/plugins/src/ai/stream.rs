@@ -6,11 +6,11 @@ use super::{
     options::RouteType,
     usage::tokens_of_words,
 };
-use crate::shared::clock::now_s;
 use aws_smithy_eventstream::frame::{DecodedFrame, MessageFrameDecoder};
 use aws_smithy_types::event_stream::Message;
 use bytes::{Bytes, BytesMut};
 use serde_json::{Value, json};
+use troop_stdx::clock::now_s;
 
 /// Models call a few tools at once. Further calls count as the last one.
 const CALLS_MAX: usize = 1_024;

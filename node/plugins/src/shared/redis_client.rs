@@ -7,7 +7,6 @@ mod server;
 
 pub(crate) use server::RedisServer;
 
-use crate::shared::clock::now_s;
 use connection::{Connection, Fault, State};
 use redis::{Cmd, FromRedisValue, RedisError, aio::MultiplexedConnection};
 use std::{
@@ -26,6 +25,7 @@ use tokio::{
     time::{Instant, error::Elapsed, timeout_at},
 };
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::now_s;
 
 /// How often the log says that a server refuses commands. It may refuse every one.
 const REPORT_INTERVAL_S: u64 = 60;

@@ -1,10 +1,10 @@
 //! A bounded cache of what is known of secrets, such as the claims of a token. Keys are salted hashes, so the
 //! secrets are not kept. A new entry replaces the one of a few that ends first. Reads take no lock.
 
-use crate::shared::clock::now_s;
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
 use std::sync::Arc;
+use troop_stdx::clock::now_s;
 
 /// An entry has its place in one group of this size.
 const GROUP: usize = 4;

@@ -10,14 +10,12 @@ pub(crate) mod record_writer;
 use crate::lookup::cache::{CachedEntity, Expiry, GROUPS, LookupCache, LookupKey};
 use http::HeaderValue;
 use serde_json::Value;
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector};
 use troop_plugin_api::{Consumer, Credential, Groups, Lookup, LookupError, LookupFuture};
 use troop_runtime::DiskReads;
 use troop_schema::Record;
+use troop_stdx::clock::now_ms;
 use troop_store::{Key, ReadView, Store, read};
 use uuid::Uuid;
 
@@ -200,13 +198,6 @@ fn pick_groups(cached: CachedEntity) -> Option<Arc<Groups>> {
         CachedEntity::Groups(groups) => Some(groups),
         CachedEntity::Consumer(_) | CachedEntity::Credential(..) => None,
     }
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn id_text(id: Uuid) -> HeaderValue {

@@ -17,13 +17,14 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 use thiserror::Error;
 use tokio::{runtime::Handle, sync::watch};
 use troop_catalog::{Catalog, CatalogError, CurrentCatalog, Selector};
 use troop_runtime::DiskReads;
 use troop_schema::FieldErrors;
+use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, Store, read};
 
 /// Reads at the same time. Each takes a thread for microseconds, or longer if the disk is slow.
@@ -161,10 +162,4 @@ impl Database {
             .map_err(|error| DatabaseError::Unavailable(error.to_string()))?;
         Ok(found?)
     }
-}
-
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

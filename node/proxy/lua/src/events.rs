@@ -5,7 +5,7 @@
 pub(crate) mod feed;
 
 use crate::{
-    database::{Database, now_ms},
+    database::Database,
     modules::{base::error_text, threads, timers::CallWrapper},
     records::from_json,
     stage,
@@ -31,6 +31,7 @@ use troop_plugin_api::{
     ClusterEvent,
     cluster_event::{CHANNEL_MAX_BYTES, DATA_MAX_BYTES},
 };
+use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
 /// Events that wait for the slowest worker. One is some hundred bytes, and never more than

@@ -4,9 +4,10 @@ use super::*;
 use crate::{
     authority::Authority,
     peer::{PeerIdentity, peer_identity},
-    testing::{cluster, node_made_at, node_of, now_ms},
+    testing::{cluster, node_made_at, node_of},
 };
 use rustls::{ClientConnection, Connection, ProtocolVersion, ServerConnection};
+use troop_stdx::clock::now_ms;
 
 const DAY_MS: u64 = 86_400_000;
 

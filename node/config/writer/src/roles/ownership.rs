@@ -6,7 +6,6 @@
 
 use crate::{
     error::ChangeError,
-    request_ids::now_ms,
     roles::{
         claims::{Claim, Use},
         role::{EntityRights, Role, roles},
@@ -18,6 +17,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 use troop_catalog::Catalog;
 use troop_schema::{Entity, Record, Registry};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, ReadView, ViewError, feature_level::level_guard};
 
 /// The entities that can take something, each with the fields that decide what, and who gets it.

@@ -1,13 +1,11 @@
 //! A plugin that a role may not configure stays in force: the role cannot change or delete it, neither by itself nor
 //! with its parent, and cannot move a route or a credential to where it does not run.
 
-use crate::{
-    request_ids::now_ms,
-    roles::{role::EntityRights, visible::is_parent},
-};
+use crate::roles::{role::EntityRights, visible::is_parent};
 use serde_json::Value;
 use troop_catalog::{Catalog, CatalogError, PageQuery, Parent};
 use troop_schema::{Entity, Record};
+use troop_stdx::clock::now_ms;
 use troop_store::ReadView;
 use uuid::Uuid;
 

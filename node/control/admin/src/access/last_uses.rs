@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, Op, ReadView, Store, Txn, ViewError, read};
-use troop_writer::{RequestIds, now_ms};
+use troop_writer::RequestIds;
 
 /// How old the stored time may get while a token is in use.
 const PRECISION_MS: u64 = 60 * 60 * 1_000;

@@ -17,11 +17,9 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, ReadView};
-use troop_writer::{
-    now_ms,
-    roles::{Role, StoredRole, is_role_name},
-};
+use troop_writer::roles::{Role, StoredRole, is_role_name};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/admin-tokens", Needs::Admin, handler!(list)).summary("The Admin tokens"),

@@ -22,8 +22,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Revision, read};
-use troop_writer::{Batch, ChangeError, PendingWrites, StoredResponse, no_change, now_ms};
+use troop_writer::{Batch, ChangeError, PendingWrites, StoredResponse, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] =
     &[EndpointDef::post("/troop/batch", Needs::Write, handler!(batch))

@@ -20,8 +20,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_catalog::{Catalog, PluginCode};
+use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
-use troop_writer::{applied_at, joined, no_change, now_ms};
+use troop_writer::{applied_at, joined, no_change};
 
 // `GET /troop/records`: lines of JSON: `{"revision": R, "router_flavor": …, "plugins": …}`, then
 // `["services", {…}]` per record.

@@ -23,8 +23,9 @@ use std::{collections::HashMap, sync::Arc};
 use tokio::task::spawn_blocking;
 use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
 use troop_schema::{NamedChildren, Record, Registry};
+use troop_stdx::clock::now_ms;
 use troop_store::read;
-use troop_writer::{Loaded, Source, joined, loaded_fingerprint, now_ms, records, roles::masked};
+use troop_writer::{Loaded, Source, joined, loaded_fingerprint, records, roles::masked};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/config", Needs::AnyRole, handler!(show))

@@ -16,8 +16,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_catalog::Catalog;
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, ReadView, Revision, Txn, read, state_machine::COMPACT_MAX_EVENTS};
-use troop_writer::{joined, no_change, now_ms};
+use troop_writer::{joined, no_change};
 
 // `GET /troop/history?entity=routes/NAME&since=2d&size=20`: revisions, newest first.
 // `GET /troop/history/{revision}`: all that one changed.

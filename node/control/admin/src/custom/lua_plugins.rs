@@ -20,8 +20,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
 use troop_catalog::{Catalog, PluginCode, PluginCodeError};
 use troop_schema::WriteContext;
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, ReadView, Revision, read};
-use troop_writer::{ChangeError, joined, no_change, now_ms};
+use troop_writer::{ChangeError, joined, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/plugins", Needs::AllEntities, handler!(list))

@@ -23,8 +23,9 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_catalog::PreparedWrite;
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, Revision};
-use troop_writer::{ChangeError, no_change, now_ms};
+use troop_writer::{ChangeError, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] =
     &[

@@ -14,7 +14,7 @@ use crate::{
 use http::StatusCode;
 use troop_catalog::CatalogError;
 use troop_schema::{Entity, WriteContext};
-use troop_writer::now_ms;
+use troop_stdx::clock::now_ms;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/schemas/{name}", Needs::AnyRole, handler!(entity_schema))

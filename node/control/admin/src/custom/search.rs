@@ -12,7 +12,8 @@ use crate::{
 };
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
-use troop_writer::{joined, now_ms};
+use troop_stdx::clock::now_ms;
+use troop_writer::joined;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
     "/troop/search",

@@ -2,9 +2,10 @@
 //! for what.
 
 use std::io::Write;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use troop_stdx::clock;
 
 use super::token::{rows, span, valid_for};
 use crate::args::{AdminRoleCommand, AdminTokenCommand};
@@ -69,7 +70,7 @@ pub(super) fn tokens(
 }
 
 fn token_table(document: &Value) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = clock::since_1970();
     let rows = rows(document, "tokens").iter().map(|token| {
         let mut row = valid_for(token);
         let last_used = token["last_used_at"].as_u64().map(Duration::from_secs);

@@ -1,9 +1,10 @@
 //! `troop token create | list | revoke`: the tokens with which new nodes join.
 
 use std::io::Write;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use troop_stdx::clock;
 
 use crate::args::TokenCommand;
 use crate::columns::{Column, cell, print, render};
@@ -63,7 +64,7 @@ fn list(document: &Value) -> String {
 
 /// A row with `expires_at`, and `valid_for` counted from now.
 pub(super) fn valid_for(row: &Value) -> Value {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = clock::since_1970();
     with_validity(row, now)
 }
 

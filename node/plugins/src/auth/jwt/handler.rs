@@ -3,10 +3,7 @@
 use super::{credentials, key::Key, token::Token};
 use crate::{
     auth::authentication::{AuthError, admit_owner, find_credential, finish, header_value, is_satisfied},
-    shared::{
-        clock::now_s,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
 use serde_json::{Map, Value, json};
@@ -15,6 +12,7 @@ use troop_plugin_api::{
     PluginError, Reply, Shared,
 };
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 
 const CREDENTIALS: &str = "jwt_secrets";
 

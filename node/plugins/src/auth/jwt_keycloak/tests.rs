@@ -3,10 +3,10 @@
 use super::*;
 use crate::{
     auth::openid::test_provider::TestProvider,
-    shared::clock::now_s,
     test_exchange::{TestExchange, configured, consumer},
 };
 use serde_json::Value;
+use troop_stdx::clock::now_s;
 
 async fn status(config: Value, headers: Vec<(&'static str, &'static str)>) -> Option<u16> {
     let request = TestExchange {

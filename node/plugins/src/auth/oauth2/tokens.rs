@@ -1,12 +1,12 @@
 //! Tokens in the replicated store: making new ones, and checking those of requests.
 
 use super::{reply::Members, settings::Settings};
-use crate::shared::clock::now_s;
 use rand::{Rng as _, distr::Alphanumeric};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Credential, PluginError, RecordError, Records};
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
 pub(super) const TOKENS: &str = "oauth2_tokens";

@@ -10,11 +10,12 @@ use super::{
     request_facts::own_url,
     subject::Subject,
 };
-use crate::shared::{base64_engines::BASE64, clock::now_s};
+use crate::shared::base64_engines::BASE64;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::HeaderValue;
 use troop_plugin_api::Exchange;
+use troop_stdx::clock::now_s;
 
 /// What a value for proofs is encrypted for.
 const NONCE: &str = "dpop";

@@ -12,7 +12,7 @@ use super::{
     session::{OpenSession, Session},
     subject::Subject,
 };
-use crate::shared::{clock::now_s, form::Field};
+use crate::shared::form::Field;
 use http::{
     HeaderValue,
     header::{CACHE_CONTROL, LOCATION},
@@ -23,6 +23,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 use troop_plugin_api::{Exchange, Reply};
+use troop_stdx::clock::now_s;
 
 impl Engine {
     /// Binds cookies to the provider and the client, so that those of another plugin do not count.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     auth::jwt::token::Token,
-    shared::{clock::now_s, http_client::HttpError, query::written},
+    shared::{http_client::HttpError, query::written},
 };
 use bytes::Bytes;
 use http::{
@@ -17,6 +17,7 @@ use http::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
+use troop_stdx::clock::now_s;
 
 /// What a provider returns for a grant. It has no `Debug`, because of the tokens.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,11 @@ use super::{
     own_keys::OwnKeys,
     signing_keys::{SECRET_ALGORITHMS, SigningKey},
 };
-use crate::shared::{base64_engines::BASE64, clock::now_s, query::encoded};
+use crate::shared::{base64_engines::BASE64, query::encoded};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::json;
 use std::sync::Arc;
+use troop_stdx::clock::now_s;
 
 /// Life of a signed assertion: the time of one call.
 const ASSERTION_S: u64 = 60;

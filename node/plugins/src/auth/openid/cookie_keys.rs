@@ -2,7 +2,6 @@
 //! made a week before it is used; older ones still decrypt for some weeks.
 //! Data is bound to a purpose, so that one cookie cannot stand for another.
 
-use crate::shared::clock::now_s;
 use arc_swap::ArcSwap;
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey},
@@ -23,6 +22,7 @@ use tokio::{
 };
 use troop_plugin_api::{BackgroundTasks, RecordError, Records};
 use troop_schema::{Entity, Field, Shape, typedef};
+use troop_stdx::clock::now_s;
 
 /// How long a key encrypts.
 const PERIOD_S: u64 = 7 * 24 * 3_600;

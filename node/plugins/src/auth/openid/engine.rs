@@ -19,7 +19,6 @@ use super::{
 };
 use crate::shared::{
     base64_engines::BASE64_URL,
-    clock::now_s,
     http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
     shared_calls::SharedCalls,
@@ -31,6 +30,7 @@ use std::{
     time::Duration,
 };
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::now_s;
 
 /// Clients and tokens that are remembered per instance and node. One takes some KiB.
 const SUBJECTS_MAX: usize = 4_096;

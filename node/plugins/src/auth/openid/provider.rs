@@ -4,7 +4,6 @@
 
 use super::keys::KeySet;
 use crate::shared::{
-    clock::now_s,
     http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
     shared_calls::{Call, SharedCalls},
@@ -22,6 +21,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::now_s;
 
 /// After a failure the next attempt may follow this soon.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -9,7 +9,6 @@ use super::{
     session::{Session, TokenExpiry},
     signature::TokenError,
 };
-use crate::shared::clock::now_s;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use std::{
@@ -17,6 +16,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
+use troop_stdx::clock::now_s;
 
 /// Renewed tokens are remembered for requests that a browser sent before it had the new cookie.
 const RENEWED_S: u64 = 60;

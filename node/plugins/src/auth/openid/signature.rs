@@ -6,14 +6,12 @@ use super::{
     keys::PUBLIC_KEY_ALGORITHMS,
     provider::{Facts, Provider},
 };
-use crate::{
-    auth::jwt::{key::Key, token::Token},
-    shared::clock::now_s,
-};
+use crate::auth::jwt::{key::Key, token::Token};
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use thiserror::Error;
+use troop_stdx::clock::now_s;
 
 /// Types of tokens that clients present and that providers return after a login. Others, such as logout tokens, have
 /// types of their own.

@@ -3,10 +3,7 @@
 use super::{keys::KeySet, test_client_key::merged};
 use crate::{
     auth::jwt::{key::Key, token::Token},
-    shared::{
-        clock::now_s,
-        query::{self, written},
-    },
+    shared::query::{self, written},
     test_server::{Received, TestServer, response},
 };
 use aws_lc_rs::{
@@ -23,6 +20,7 @@ use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard},
 };
+use troop_stdx::clock::now_s;
 
 pub(crate) struct TestProvider {
     pub issuer: String,

@@ -15,7 +15,6 @@ use crate::{
         },
     },
     shared::{
-        clock::now_s,
         config::{Config, wrong},
         form::{Field, FormBody},
         query,
@@ -30,6 +29,7 @@ use troop_plugin_api::{
     Phases, PluginError, Reply, Response, ScriptValue, Setup, Shared,
 };
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
 const SESSIONS: &str = "sessions";

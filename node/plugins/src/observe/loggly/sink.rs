@@ -5,10 +5,7 @@ use crate::{
         log_queue::{SendError, Sink, datagrams::Datagrams},
         severity::Severities,
     },
-    shared::{
-        clock::now_ms,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -16,6 +13,7 @@ use serde_json::{Map, Value};
 use troop_plugin_api::Misconfigured;
 use troop_runtime::hostname;
 use troop_schema::Record;
+use troop_stdx::clock::now_ms;
 use troop_telemetry::write_iso;
 
 /// The number that IANA assigned to Loggly.

@@ -6,10 +6,7 @@ use crate::{
         log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, QueueOptions},
         trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
     },
-    shared::{
-        clock::now_us,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue, Version};
 use serde_json::json;
@@ -21,6 +18,7 @@ use troop_plugin_api::{
     AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, PluginError,
     Response, Scripts, Setup, Shared,
 };
+use troop_stdx::clock::now_us;
 use troop_telemetry::trace::{AttributeValue, Span, SpanKind};
 
 /// The name under which the state of a request is shared.

@@ -9,10 +9,7 @@ use crate::{
         log_queue::{BoundedQueue, DroppedRecords, QueueOptions},
         trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
     },
-    shared::{
-        clock::now_us,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue};
 use serde_json::{Map, Value};
@@ -21,6 +18,7 @@ use troop_plugin_api::{
     AccessResult, Attempt, ClientAddr, Exchange, Handler, LogRecord, Matched, Misconfigured, Phases,
     PluginError, Response, SessionRecord, Setup, Shared,
 };
+use troop_stdx::clock::now_us;
 
 /// The name under which the state of a request is shared.
 const STATE: &str = "zipkin";

@@ -4,7 +4,6 @@ use super::{
     known::{Known, KnownCertificate, Wish},
     storage::{Storage, lock_key},
 };
-use crate::shared::clock::now_s;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -16,6 +15,7 @@ use std::{
 };
 use tokio::time::sleep;
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
+use troop_stdx::clock::now_s;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// An order takes up to some minutes. Clients wait for it.

@@ -265,7 +265,7 @@ impl CertificateSource for Known {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::clock::now_s;
+    use troop_stdx::clock::now_s;
 
     const HOUR_S: u64 = 3_600;
     const DAY_S: u64 = 24 * HOUR_S;

@@ -7,7 +7,6 @@ use super::{
     known::{CERTIFICATES_MAX, Known, Message, WISHES_MAX, Wish},
     storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, lock_key},
 };
-use crate::shared::clock::now_s;
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
 use std::{
@@ -20,6 +19,7 @@ use tokio::{
     time::interval,
 };
 use troop_plugin_api::{BackgroundTasks, RecordError, Records};
+use troop_stdx::clock::now_s;
 
 /// Certificates that are read at the same time.
 const READS_MAX: usize = 8;

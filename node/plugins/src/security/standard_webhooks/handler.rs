@@ -2,7 +2,6 @@
 
 use crate::shared::{
     base64_engines::BASE64,
-    clock::now_s,
     config::{Config, wrong},
     stop::{Stop, finish, read_body},
 };
@@ -11,6 +10,7 @@ use base64::Engine as _;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 
 pub(super) struct SignatureCheck {
     key: Key,

@@ -4,10 +4,7 @@
 //! counted once when it is sent again.
 
 use super::counters::{Counters, Key};
-use crate::shared::{
-    clock::now_s,
-    redis_client::{Lease, RedisClient, RedisFailure},
-};
+use crate::shared::redis_client::{Lease, RedisClient, RedisFailure};
 use futures_util::future::{BoxFuture, join_all};
 use std::{
     collections::HashMap,
@@ -16,6 +13,7 @@ use std::{
 };
 use tokio::{sync::mpsc, time::sleep};
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::now_s;
 
 /// Beyond this, new counters are not sent. They are counted on this node all the same.
 const PENDING_MAX: usize = 100_000;

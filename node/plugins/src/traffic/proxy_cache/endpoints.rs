@@ -2,13 +2,13 @@
 //! nodes.
 
 use super::cache::{CacheKey, CacheState, PLUGIN, StoredResponse, key_text, parse_key};
-use crate::shared::clock::now_ms;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
+use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
 pub(super) struct CacheEndpoints {

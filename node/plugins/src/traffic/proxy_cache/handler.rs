@@ -10,10 +10,7 @@ use super::{
     key::{Forwarded, KeyRules},
     media_type::MediaType,
 };
-use crate::shared::{
-    clock::now_ms,
-    config::{Config, wrong},
-};
+use crate::shared::config::{Config, wrong};
 use http::{HeaderName, HeaderValue, header};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -22,6 +19,7 @@ use troop_plugin_api::{
     ReplyBody, Response, ScriptValue, Shared, Source,
 };
 use troop_schema::Record;
+use troop_stdx::clock::now_ms;
 
 /// Names of the shared values: the result of the lookup, and the response that is being stored.
 const LOOKUP: &str = PLUGIN;

@@ -4,10 +4,7 @@
 //! limit, all are decremented again. As in Kong, refused requests are not counted.
 
 use crate::{
-    shared::{
-        clock::now_s,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
     traffic::limits::{
         Allowance, LimitBy, Owner, Quota,
         admission::{Admission, CounterSets},
@@ -20,6 +17,7 @@ use http::{HeaderName, HeaderValue};
 use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
 };
+use troop_stdx::clock::now_s;
 
 pub(super) const PLUGIN: &str = "rate-limiting";
 

@@ -4,10 +4,7 @@
 //! so concurrent requests can exceed the limit.
 
 use crate::{
-    shared::{
-        clock::now_s,
-        config::{Config, wrong},
-    },
+    shared::config::{Config, wrong},
     traffic::limits::{
         Count, LimitBy, Owner, Quota,
         admission::{Admission, CounterSets},
@@ -24,6 +21,7 @@ use troop_plugin_api::{
     Setup, Shared,
 };
 use troop_schema::Record;
+use troop_stdx::clock::now_s;
 
 pub(super) const PLUGIN: &str = "response-ratelimiting";
 

@@ -1,6 +1,5 @@
 //! Records that plugins read and write, and messages that they send to all nodes.
 
-use super::now_ms;
 use bytes::Bytes;
 use std::{
     fmt::Display,
@@ -15,6 +14,7 @@ use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite, Select
 use troop_plugin_api::{RecordError, RecordFuture, Records};
 use troop_runtime::DiskReads;
 use troop_schema::{Record, WriteContext};
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, Outcome, ReadView, RequestId, Revision, Store, Txn, WriteError, read};
 use uuid::Uuid;
 

@@ -31,6 +31,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
+use troop_stdx::clock::now_us;
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`
 const DATE_LENGTH: usize = 29;
@@ -153,7 +154,7 @@ impl Worker {
             command: Cell::new(command),
             stops_accepting: Cell::new(false),
             commands: parts.commands,
-            clock: WallClock::new(unix_us()),
+            clock: WallClock::new(now_us()),
             date: Cell::new(formatted_date()),
             options: parts.options,
         })
@@ -266,13 +267,6 @@ fn formatted_date() -> [u8; DATE_LENGTH] {
     let mut date = [0; DATE_LENGTH];
     date.copy_from_slice(httpdate::fmt_http_date(SystemTime::now()).as_bytes());
     date
-}
-
-fn unix_us() -> u64 {
-    let since = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
-    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
 impl Worker {

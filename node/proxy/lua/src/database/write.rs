@@ -1,6 +1,6 @@
 //! Records that scripts write, and messages that they send to all nodes.
 
-use super::{Database, DatabaseError, RecordKey, now_ms};
+use super::{Database, DatabaseError, RecordKey};
 use std::{
     future::poll_fn,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -10,6 +10,7 @@ use std::{
 use tokio::time::{sleep, timeout};
 use troop_catalog::{Catalog, CatalogError, PreparedWrite};
 use troop_schema::{Record, WriteContext};
+use troop_stdx::clock::now_ms;
 use troop_store::{Op, Prepared, ProposeError, ReadView, RequestId, Revision, Txn, WriteError};
 
 /// As for writes through the Admin API.

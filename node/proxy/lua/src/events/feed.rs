@@ -2,7 +2,7 @@
 //! of the node, a change on every worker that asked for it. A worker that does not keep up delays the others
 //! for some seconds at most; then it loses a change, which is logged.
 
-use crate::database::{Database, now_ms};
+use crate::database::Database;
 use bytes::Bytes;
 use serde_json::Value;
 use std::{
@@ -16,6 +16,7 @@ use tokio::{
 };
 use troop_catalog::Catalog;
 use troop_plugin_api::ClusterEvent;
+use troop_stdx::clock::now_ms;
 use troop_store::{EventBody, EventsError, Operation, Subscription};
 use uuid::Uuid;
 

@@ -15,11 +15,9 @@ use crate::{
 };
 use http::{HeaderName, HeaderValue};
 use mlua::{Error, Lua, LuaString, Result, Value};
-use std::{
-    net::IpAddr,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::net::IpAddr;
 use troop_router::normalize_path;
+use troop_stdx::clock::now_us;
 
 pub(super) fn get(lua: &Lua, name: Value) -> Result<Option<LuaString>> {
     let Value::String(name) = name else {
@@ -292,11 +290,6 @@ fn of_connection(stage: &mut dyn Stage, name: &str) -> Result<Option<String>> {
         "ssl_client_verify" => tls.map(|tls| tls.shown().client_verify().to_owned()),
         _ => None,
     })
-}
-
-fn now_us() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_micros()).unwrap_or(u64::MAX)
 }
 
 pub(super) fn set(_: &Lua, (name, value): (String, Value)) -> Result<()> {

@@ -264,7 +264,7 @@ fn changes_and_events_reach_the_callbacks_in_order() {
             assert(kong.cluster_events:broadcast('news', 'own events do not come back'))",
         )
         .await;
-        let now_ms = crate::database::now_ms();
+        let now_ms = troop_stdx::clock::now_ms();
         node.emit(Some(Uuid::from_u128(1)), "news", "late", Some(now_ms + 4_000));
         node.emit(Some(Uuid::from_u128(1)), "news", "of a node", None);
         node.emit(Some(Uuid::from_u128(1)), "other", "nobody listens", None);

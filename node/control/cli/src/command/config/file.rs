@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use troop_declarative::{
     Dialect, Document, DocumentFile, FilesError, LoadedFiles, Loader, Outside,
@@ -11,6 +10,7 @@ use troop_declarative::{
     limits,
 };
 use troop_schema::{Registry, WriteContext};
+use troop_stdx::clock::now_ms;
 
 use super::folder::Found;
 use super::messages::{unusable, warn};
@@ -165,9 +165,4 @@ fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
 pub(super) fn with_context<R>(work: impl FnOnce(&mut WriteContext<'_>) -> R) -> R {
     let mut random = rand::random::<[u8; 16]>;
     work(&mut WriteContext::new(now_ms(), &mut random))
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use troop_backup::SnapshotReader;
 use troop_catalog::{Catalog, CatalogError, PLUGIN_CODE, PluginCode};
 use troop_declarative::Records;
 use troop_encryption::{DecryptedView, KeyError, Keys, is_used, ring_key};
 use troop_schema::{Flavor, Registry};
+use troop_stdx::clock;
 use troop_store::{
     Key, ReadView, Revision, Table,
     memory::RevisionView,
@@ -109,8 +109,7 @@ impl SnapshotRecords {
     /// The configuration: all records but those that nodes make at run time.
     pub(super) fn configuration(&self, registry: &Arc<Registry>) -> Result<Records, CommandError> {
         let catalog = Catalog::new(Arc::clone(registry));
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+        let now_ms = clock::now_ms();
         let mut records = Records::new();
         for entity in registry.entities() {
             let mut insert = |id, record| {

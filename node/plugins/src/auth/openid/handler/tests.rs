@@ -9,7 +9,6 @@ mod sessions;
 
 use crate::{
     auth::{openid::test_provider::TestProvider, openid_connect::OpenIdConnect},
-    shared::clock::now_s,
     test_exchange::{TestExchange, TestResult, TestTasks, configured_with, consumer},
 };
 use aws_lc_rs::hmac;
@@ -17,6 +16,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::Handler;
+use troop_stdx::clock::now_s;
 
 pub(super) fn leak(text: String) -> &'static str {
     Box::leak(text.into_boxed_str())

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderName, Response, StatusCode, Version, header::CONTENT_TYPE};
-use std::time::{SystemTime, UNIX_EPOCH};
 use troop_plugin_api::{
     Action, AdminRequest, BodyError, BodySource, Client, ClientAddr, Consumer, Credential, Exchange, Groups,
     Head, Lookup, LookupError, LookupFuture, Node, Peer, ReplyBody, Request, RequestInfo, Scheme,
 };
 use troop_schema::Record;
+use troop_stdx::clock;
 use uuid::Uuid;
 
 pub(super) struct AdminExchange {
@@ -39,7 +39,7 @@ impl AdminExchange {
     }
 
     pub fn exchange(&mut self) -> Exchange<'_> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = clock::since_1970();
         let info = RequestInfo {
             request_id: &self.id,
             client: Client {

@@ -3,14 +3,15 @@
 use mlua::{Lua, Result, Table, Value};
 use std::{
     sync::LazyLock,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
+use troop_stdx::clock::since_1970;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
-    ngx.raw_set("time", lua.create_function(|_, ()| Ok(since_epoch().as_secs()))?)?;
-    ngx.raw_set("now", lua.create_function(|_, ()| Ok(seconds(since_epoch())))?)?;
+    ngx.raw_set("time", lua.create_function(|_, ()| Ok(since_1970().as_secs()))?)?;
+    ngx.raw_set("now", lua.create_function(|_, ()| Ok(seconds(since_1970())))?)?;
     ngx.raw_set("update_time", lua.create_function(|_, ()| Ok(()))?)?;
     let parse = |_: &Lua, text: String| {
         let time = httpdate::parse_http_date(&text).ok();
@@ -22,15 +23,11 @@ pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
 /// Clocks for modules: `time_ns`, and `monotonic` in seconds.
 pub(crate) fn load(lua: &Lua) -> Result<Value> {
     let clocks = lua.create_table()?;
-    let nanoseconds = |_: &Lua, ()| Ok(since_epoch().as_nanos() as f64);
+    let nanoseconds = |_: &Lua, ()| Ok(since_1970().as_nanos() as f64);
     clocks.raw_set("time_ns", lua.create_function(nanoseconds)?)?;
     let monotonic = |_: &Lua, ()| Ok(START.elapsed().as_secs_f64());
     clocks.raw_set("monotonic", lua.create_function(monotonic)?)?;
     Ok(Value::Table(clocks))
-}
-
-fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// With milliseconds, as scripts know it: more digits would show up in their output.

@@ -3,12 +3,12 @@
 use super::{check, leak, plugin};
 use crate::{
     auth::{oidc::Oidc, openid::test_provider::TestProvider},
-    shared::clock::now_s,
     test_exchange::{TestExchange, TestResult, configured},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_plugin_api::Handler;
+use troop_stdx::clock::now_s;
 
 /// The cookies of a browser.
 #[derive(Clone, Default)]

@@ -3,12 +3,13 @@
 use super::{check, leak, plugin, with_token};
 use crate::{
     auth::openid::{test_client_key::ClientKeyPair, test_provider::TestProvider},
-    shared::{base64_engines::BASE64, clock::now_s},
+    shared::base64_engines::BASE64,
     test_exchange::{TestExchange, TestResult},
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use troop_stdx::clock::now_s;
 
 const URL: &str = "http://shop.test/x";
 

@@ -1,8 +1,9 @@
 //! Where providers differ: their clocks, and endpoints that they do not have.
 
 use super::{check, plugin, with_token};
-use crate::{auth::openid::test_provider::TestProvider, shared::clock::now_s};
+use crate::auth::openid::test_provider::TestProvider;
 use serde_json::json;
+use troop_stdx::clock::now_s;
 
 #[tokio::test]
 async fn a_provider_whose_clock_is_some_seconds_ahead_needs_no_leeway() {
