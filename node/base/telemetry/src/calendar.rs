@@ -1,37 +1,21 @@
 //! Timestamps of logs, such as `22/Nov/2025:02:30:00 +0000`. Always UTC: logs of a cluster are read
 //! across time zones.
-//!
-//! Days are converted with Howard Hinnant's civil-from-days method: years start in March, so that a leap day
-//! comes last and needs no special case.
 
 use std::cell::Cell;
+use time::{Date, Month, UtcDateTime};
 
 const MONTHS: [[u8; 3]; 12] = [
     *b"Jan", *b"Feb", *b"Mar", *b"Apr", *b"May", *b"Jun", *b"Jul", *b"Aug", *b"Sep", *b"Oct", *b"Nov",
     *b"Dec",
 ];
 
-const DAY_SECONDS: u64 = 86_400;
-/// Days in 400 years, after which the calendar repeats.
-const ERA_DAYS: u64 = 146_097;
-/// Days from 1 March of year 0 to 1 January 1970.
-const EPOCH_SHIFT_DAYS: u64 = 719_468;
-
-/// Year, month (1 to 12) and day of a day counted from 1 January 1970.
-fn civil(days: u64) -> (u64, u64, u64) {
-    let shifted = days + EPOCH_SHIFT_DAYS;
-    let (era, day_of_era) = (shifted / ERA_DAYS, shifted % ERA_DAYS);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / (ERA_DAYS - 1)) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+/// Year, month (1 to 12) and day of a second counted from 1970. The calendar ends with the year 9999.
+fn civil(seconds: u64) -> (u64, u64, u64) {
+    let moment = i64::try_from(seconds)
+        .ok()
+        .and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
+    let (year, month, day) = moment.unwrap_or(UtcDateTime::MAX).to_calendar_date();
+    (year.unsigned_abs().into(), u8::from(month).into(), day.into())
 }
 
 thread_local! {
@@ -51,7 +35,7 @@ pub fn write_time_local(unix_ms: u64, out: &mut Vec<u8>) {
 }
 
 fn time_local(seconds: u64) -> [u8; 26] {
-    let (year, month, day) = civil(seconds / DAY_SECONDS);
+    let (year, month, day) = civil(seconds);
     let [m, o, n] = MONTHS[usize::try_from(month - 1).expect("invariant: a month is 1 to 12")];
     let [[d1, d2], [y1, y2], [y3, y4]] = [day, year / 100, year].map(two_digits);
     let [[h1, h2], [m1, m2], [s1, s2]] =
@@ -79,7 +63,7 @@ pub(crate) fn write_unix(unix_ms: u64, out: &mut Vec<u8>) {
 /// Appends the time in the form of ISO 8601, with milliseconds.
 pub fn write_iso(unix_ms: u64, out: &mut Vec<u8>) {
     let seconds = unix_ms / 1_000;
-    let (year, month, day) = civil(seconds / DAY_SECONDS);
+    let (year, month, day) = civil(seconds);
     let mut text = *b"0000-00-00T00:00:00.000+00:00";
     for (number, place) in [
         (year, 0..4),
@@ -110,12 +94,11 @@ pub fn read_iso(text: &str) -> Option<u64> {
     let mut time = time.splitn(3, ':').map(number);
     let (hour, minute) = (time.next()??, time.next()??);
     let second = time.next().unwrap_or(Some(0))?;
-    if !(1..=12).contains(&month) || year < 1970 || hour > 23 || minute > 59 || second > 59 {
+    if year < 1970 || hour > 23 || minute > 59 || second > 59 {
         return None;
     }
-    let days = days_of(year, month, day).filter(|days| civil(*days) == (year, month, day))?;
-    let seconds = days * DAY_SECONDS + hour * 3_600 + minute * 60 + second;
-    let utc = i64::try_from(seconds).ok()? - offset_minutes * 60;
+    let time_of_day = i64::try_from(hour * 3_600 + minute * 60 + second).ok()?;
+    let utc = midnight(year, month, day)? + time_of_day - offset_minutes * 60;
     u64::try_from(utc)
         .ok()?
         .checked_mul(1_000)?
@@ -137,13 +120,11 @@ fn offset(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -minutes } else { minutes })
 }
 
-/// The inverse of [`civil`]. The day may be too large for its month.
-fn days_of(year: u64, month: u64, day: u64) -> Option<u64> {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year / 400, year % 400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day.checked_sub(1)?;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    (era * ERA_DAYS + day_of_era).checked_sub(EPOCH_SHIFT_DAYS)
+/// Seconds from 1970 to the start of a day; `None` if there is no such day.
+fn midnight(year: u64, month: u64, day: u64) -> Option<i64> {
+    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+    let date = Date::from_calendar_date(year.try_into().ok()?, month, day.try_into().ok()?).ok()?;
+    Some(date.midnight().assume_utc().unix_timestamp())
 }
 
 /// Writes the last digits of a number, as many as there is place for.

@@ -2,6 +2,8 @@
 //! A window does not begin with the first request. It is the current minute, month or year, the same for all
 //! clients.
 
+use time::{Date, UtcDateTime, util::days_in_year};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Period {
     Second,
@@ -62,58 +64,34 @@ impl Period {
 
     /// The start of the current window, in seconds since 1970.
     pub fn start_s(self, now_s: u64) -> u64 {
-        match self {
-            Period::Month => first_of(date(now_s).0, date(now_s).1),
-            Period::Year => first_of(date(now_s).0, 1),
-            short => now_s - now_s % short.length_s(),
-        }
+        let day = match self {
+            Period::Month => date(now_s).day().into(),
+            Period::Year => date(now_s).ordinal(),
+            short => return now_s - now_s % short.length_s(),
+        };
+        Period::Day.start_s(now_s) - u64::from(day - 1) * DAY_S
     }
 
     /// The start of the next window, in seconds since 1970.
     pub fn end_s(self, now_s: u64) -> u64 {
-        match self {
-            Period::Month => match date(now_s) {
-                (year, 12) => first_of(year + 1, 1),
-                (year, month) => first_of(year, month + 1),
-            },
-            Period::Year => first_of(date(now_s).0 + 1, 1),
-            short => short.start_s(now_s) + short.length_s(),
-        }
+        let days = match self {
+            Period::Month => {
+                let (year, month, _) = date(now_s).to_calendar_date();
+                month.length(year).into()
+            }
+            Period::Year => days_in_year(date(now_s).year()),
+            short => return short.start_s(now_s) + short.length_s(),
+        };
+        self.start_s(now_s) + u64::from(days) * DAY_S
     }
 }
 
-fn is_leap(year: u64) -> bool {
-    (year.is_multiple_of(4) && !year.is_multiple_of(100)) || year.is_multiple_of(400)
-}
-
-/// Days from 1970 to the beginning of a year.
-fn days_before_year(year: u64) -> u64 {
-    let leaps = |year: u64| year / 4 - year / 100 + year / 400;
-    (year - 1970) * 365 + leaps(year - 1) - leaps(1969)
-}
-
-fn days_before_month(year: u64, month: u64) -> u64 {
-    const BEFORE: [u64; 12] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
-    let at = usize::try_from(month - 1).expect("invariant: a month is a small number");
-    BEFORE[at] + u64::from(month > 2 && is_leap(year))
-}
-
-fn first_of(year: u64, month: u64) -> u64 {
-    (days_before_year(year) + days_before_month(year, month)) * DAY_S
-}
-
-/// Year and month.
-fn date(now_s: u64) -> (u64, u64) {
-    let days = now_s / DAY_S;
-    let mut year = 1970 + days / 366;
-    while days_before_year(year + 1) <= days {
-        year += 1;
-    }
-    let day = days - days_before_year(year);
-    let month = (1..=12)
-        .rev()
-        .find(|month| days_before_month(year, *month) <= day);
-    (year, month.unwrap_or(1))
+/// The calendar ends with the year 9999.
+fn date(now_s: u64) -> Date {
+    let moment = i64::try_from(now_s)
+        .ok()
+        .and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
+    moment.map_or(Date::MAX, UtcDateTime::date)
 }
 
 #[cfg(test)]
