@@ -4,11 +4,6 @@ use crate::shared::{
     http_client::{HttpClient, Trust},
     renewed::{Expiring, Renewed},
 };
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{RSA_PKCS1_SHA256, RsaKeyPair},
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::Request;
 use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
@@ -19,6 +14,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use thiserror::Error;
+use troop_jose::SigningKey;
 use troop_plugin_api::BackgroundTasks;
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
@@ -45,7 +41,7 @@ pub(crate) struct GoogleAccount {
 struct Key {
     email: String,
     token_url: String,
-    pair: RsaKeyPair,
+    pair: SigningKey,
 }
 
 impl GoogleAccount {
@@ -86,7 +82,7 @@ impl Key {
         let pem = text("private_key").ok_or("the key file has no private key")?;
         let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes());
         let der = der.map_err(|_| "the private key is not valid PEM")?;
-        let pair = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der());
+        let pair = SigningKey::of_pkcs8(der.secret_pkcs8_der(), "RS256");
         Ok(Key {
             email: text("client_email").ok_or("the key file has no account")?,
             token_url: text("token_uri").unwrap_or_else(|| "https://oauth2.googleapis.com/token".to_owned()),
@@ -100,16 +96,9 @@ impl Key {
         let claims = json!({
             "iss": self.email, "scope": SCOPE, "aud": self.token_url, "iat": now_s, "exp": now_s + LIFETIME.as_secs(),
         });
-        let part = |document: Value| URL_SAFE_NO_PAD.encode(document.to_string());
-        let statement = format!("{}.{}", part(json!({"alg": "RS256", "typ": "JWT"})), part(claims));
-        let mut signature = vec![0; self.pair.public_modulus_len()];
-        let random = SystemRandom::new();
-        self.pair
-            .sign(&RSA_PKCS1_SHA256, &random, statement.as_bytes(), &mut signature)
-            .ok()?;
-        let signature = URL_SAFE_NO_PAD.encode(signature);
+        let assertion = self.pair.token(&claims).ok()?;
         let grant = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
-        let body = format!("grant_type={grant}&assertion={statement}.{signature}");
+        let body = format!("grant_type={grant}&assertion={assertion}");
         let request =
             Request::post(&self.token_url).header("content-type", "application/x-www-form-urlencoded");
         request.body(body.into()).ok()
@@ -145,7 +134,8 @@ mod tests {
         test_exchange::TestTasks,
         test_server::{TestServer, response},
     };
-    use aws_lc_rs::{encoding::AsDer, rsa::KeySize};
+    use aws_lc_rs::{encoding::AsDer, rsa::KeySize, signature::RsaKeyPair};
+    use base64::Engine as _;
 
     #[tokio::test]
     async fn a_signed_statement_is_exchanged_for_a_token() {

@@ -2,8 +2,7 @@
 
 mod credentials;
 mod handler;
-pub(crate) mod key;
-pub(crate) mod token;
+mod key;
 
 use crate::shared::config::{anonymous, flag, realm, run_on_preflight};
 use serde_json::json;

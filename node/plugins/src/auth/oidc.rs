@@ -12,13 +12,13 @@ use crate::{
         cookie_keys::{self, CookieKeys},
         engine::{Engine, Resources},
         handler::OpenId,
-        keys::PUBLIC_KEY_ALGORITHMS,
         providers::Providers,
     },
     shared::config::{Config, is_header_name},
 };
 use serde_json::json;
 use std::sync::Arc;
+use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Field, PluginSchema, typedef};
 

@@ -8,7 +8,6 @@ use crate::{
         cookie_keys::{self, CookieKeys},
         engine::{Engine, Resources},
         handler::OpenId,
-        keys::PUBLIC_KEY_ALGORITHMS,
         logout::{LogoutOptions, LogoutPath},
         options::{Methods, Options, UserInfoUse},
         provider::ProviderOptions,
@@ -25,6 +24,7 @@ use crate::{
 use http::HeaderName;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
+use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Field, PluginSchema, typedef};
 

@@ -16,7 +16,6 @@ pub(crate) mod cookies;
 mod dpop;
 pub(crate) mod engine;
 pub(crate) mod handler;
-pub(crate) mod keys;
 pub(crate) mod login;
 pub(crate) mod logout;
 pub(crate) mod options;
@@ -31,7 +30,6 @@ pub(crate) mod request_facts;
 pub(crate) mod session;
 pub(crate) mod session_storage;
 pub(crate) mod signature;
-pub(crate) mod signing_keys;
 pub(crate) mod subject;
 #[cfg(test)]
 pub(crate) mod test_client_key;

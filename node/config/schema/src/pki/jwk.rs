@@ -1,12 +1,7 @@
 //! Validates JSON Web Keys (RFC 7517).
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
-
-/// Curves of `EC` keys and the length of a coordinate (RFC 7518, 6.2.1; RFC 8812).
-const CURVES: [(&str, usize); 4] = [("P-256", 32), ("P-384", 48), ("P-521", 66), ("secp256k1", 32)];
-/// Curves of `OKP` keys and the length of the public key (RFC 8037).
-const EDWARDS_CURVES: [(&str, usize); 4] = [("Ed25519", 32), ("X25519", 32), ("Ed448", 57), ("X448", 56)];
+use troop_jose::jwk::is_complete;
 
 /// Whether `text` is a public or private key with this `kid`.
 ///
@@ -21,23 +16,6 @@ pub(crate) fn validate(text: &str, kid: &str) -> Result<(), &'static str> {
         Ok(())
     } else {
         Err("could not load JWK, likely not a valid key")
-    }
-}
-
-fn is_complete(key: &Value) -> bool {
-    let member = |name: &str| key.get(name).and_then(Value::as_str);
-    let bytes = |name: &str| member(name).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-    let of_length = |name: &str, curves: &[(&str, usize)]| {
-        let curve = curves.iter().find(|(curve, _)| member("crv") == Some(*curve));
-        curve.is_some_and(|(_, len)| bytes(name).is_some_and(|coordinate| coordinate.len() == *len))
-    };
-    match member("kty") {
-        Some("RSA") => ["n", "e"]
-            .iter()
-            .all(|name| bytes(name).is_some_and(|number| !number.is_empty())),
-        Some("EC") => of_length("x", &CURVES) && of_length("y", &CURVES),
-        Some("OKP") => of_length("x", &EDWARDS_CURVES),
-        _ => false,
     }
 }
 

@@ -1,12 +1,13 @@
 //! Finds the token and its credential, then checks signature and claims.
 
-use super::{credentials, key::Key, token::Token};
+use super::{credentials, key};
 use crate::{
     auth::authentication::{AuthError, admit_owner, find_credential, finish, header_value, is_satisfied},
     shared::config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
 use serde_json::{Map, Value, json};
+use troop_jose::Token;
 use troop_plugin_api::{
     AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
     PluginError, Reply, Shared,
@@ -109,13 +110,13 @@ impl TokenCheck {
         if token.algorithm != algorithm {
             return Err(self.invalid("Invalid algorithm"));
         }
-        let shared = Key::shared(credential, algorithm, self.secret_is_base64);
+        let shared = key::shared(credential, algorithm, self.secret_is_base64);
         // Parsing a public key takes longer than checking a signature with it, so the parsed key is kept with
         // the credential.
         let key = match &shared {
             Some(key) => Some(key),
             None => credential
-                .derived(|credential| Key::public(credential, algorithm))
+                .derived(|credential| key::public(credential, algorithm))
                 .and_then(Option::as_ref),
         };
         let key = key.ok_or_else(|| self.invalid("Invalid key/secret"))?;

@@ -5,7 +5,7 @@ use super::{
     client::{CallError, ProviderCalls},
     cookie_keys::NoKey,
     cookies::{self, SET_COOKIE},
-    engine::{Engine, failed, payload},
+    engine::{Engine, failed},
     presented::read_form,
     refusal::Refusal,
     request_facts::{self, crosses_sites},
@@ -22,6 +22,7 @@ use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
+use troop_jose::unverified_claims;
 use troop_plugin_api::{Exchange, Reply};
 use troop_stdx::clock::now_s;
 
@@ -153,10 +154,14 @@ impl Engine {
         let tokens = &session.tokens;
         // They were checked when the provider returned them, and nobody else can write a session.
         let claims = Claims {
-            access: payload(&tokens.access)
+            access: unverified_claims(&tokens.access)
                 .filter(|_| !tokens.is_opaque)
                 .unwrap_or_default(),
-            id: tokens.id.as_deref().and_then(payload).unwrap_or_default(),
+            id: tokens
+                .id
+                .as_deref()
+                .and_then(unverified_claims)
+                .unwrap_or_default(),
             user: session.user.clone(),
         };
         let issuer = self

@@ -5,10 +5,7 @@ use super::{
     provider::{Endpoints, Facts, Provider},
     signature::ClaimMap,
 };
-use crate::{
-    auth::jwt::token::Token,
-    shared::{http_client::HttpError, query::written},
-};
+use crate::shared::{http_client::HttpError, query::written};
 use bytes::Bytes;
 use http::{
     Request, Response,
@@ -17,6 +14,7 @@ use http::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
+use troop_jose::Token;
 use troop_stdx::clock::now_s;
 
 /// What a provider returns for a grant. It has no `Debug`, because of the tokens.

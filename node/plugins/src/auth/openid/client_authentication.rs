@@ -1,13 +1,11 @@
 //! How a client proves to its provider who it is: by its secret, by something that it signs, or by its certificate.
 
-use super::{
-    own_keys::OwnKeys,
-    signing_keys::{SECRET_ALGORITHMS, SigningKey},
-};
+use super::own_keys::OwnKeys;
 use crate::shared::{base64_engines::BASE64, query::encoded};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::json;
 use std::sync::Arc;
+use troop_jose::{SECRET_ALGORITHMS, SigningKey};
 use troop_stdx::clock::now_s;
 
 /// Life of a signed assertion: the time of one call.
@@ -153,7 +151,11 @@ impl Client {
             ClientAuthentication::Post => proof.form.push(("client_secret", secret.to_owned())),
             ClientAuthentication::SecretJwt => {
                 let algorithm = self.algorithm.as_deref().unwrap_or(SECRET_ALGORITHMS[0]);
-                self.add_assertion(&mut proof, &SigningKey::of_secret(secret, algorithm)?, url)?;
+                self.add_assertion(
+                    &mut proof,
+                    &SigningKey::of_secret(secret.as_bytes(), algorithm)?,
+                    url,
+                )?;
             }
             ClientAuthentication::PrivateKeyJwt => match &self.key {
                 Some(ClientKey::Configured(key)) => self.add_assertion(&mut proof, key, url)?,

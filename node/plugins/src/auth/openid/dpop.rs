@@ -1,15 +1,12 @@
 //! Proofs that a client holds the key to which its token is bound (RFC 9449).
 //! A proof is a signed token of its own, for one access token, one method and one URL.
 
-use super::{
-    keys::{KeySet, thumbprint},
-    signature::time,
-};
-use crate::auth::jwt::token::Token;
+use super::signature::time;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::Uri;
 use serde_json::{Value, json};
+use troop_jose::{KeySet, Token, jwk::thumbprint};
 use troop_schema::typedef;
 
 const TYPE: &str = "dpop+jwt";
@@ -51,7 +48,7 @@ pub(crate) fn verify(
     let mut keys = KeySet::default();
     keys.add(&json!({ "keys": [key] }))?;
     let verifies = keys
-        .candidates(None, &proof.algorithm)
+        .candidates(None, proof.algorithm)
         .any(|key| key.verifies(proof.signed, &proof.signature));
     if !verifies {
         return Err("invalid signature of the proof");

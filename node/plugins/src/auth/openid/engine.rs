@@ -18,17 +18,16 @@ use super::{
     subject::Subject,
 };
 use crate::shared::{
-    base64_engines::BASE64_URL,
     http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
     shared_calls::SharedCalls,
 };
-use base64::Engine as _;
 use serde_json::Value;
 use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
+use troop_jose::unverified_claims;
 use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::now_s;
 
@@ -148,7 +147,7 @@ impl Engine {
         if let Some(found) = self.subjects.get(key) {
             return found.value.clone();
         }
-        let is_signed = payload(&token).is_some();
+        let is_signed = unverified_claims(&token).is_some();
         if is_signed && methods.bearer && !methods.introspects_signed {
             let subject = Arc::new(self.verified(&token).await?);
             self.keep(key, &Ok(Arc::clone(&subject)));
@@ -314,7 +313,8 @@ impl Engine {
 
     /// A client with a token that is checked here.
     async fn verified(&self, token: &str) -> Result<Subject, Refusal> {
-        let issuer = payload(token).and_then(|claims| Some(claims.get("iss")?.as_str()?.to_owned()));
+        let issuer =
+            unverified_claims(token).and_then(|claims| Some(claims.get("iss")?.as_str()?.to_owned()));
         let of_issuer = |provider: &&Arc<Provider>| Some(provider.configured_issuer()) == issuer.as_deref();
         let provider = match self.providers.as_slice() {
             [only] => Some(only),
@@ -438,13 +438,6 @@ impl Engine {
         };
         self.subjects.put(key, outcome.clone(), ends_s);
     }
-}
-
-/// The claims of a signed token, without checking it.
-pub(crate) fn payload(token: &str) -> Option<ClaimMap> {
-    let mut parts = token.splitn(3, '.');
-    let (_, claims, _) = (parts.next()?, parts.next()?, parts.next()?);
-    serde_json::from_slice(&BASE64_URL.decode(claims).ok()?).ok()
 }
 
 pub(crate) fn failed(reason: &str) -> Refusal {

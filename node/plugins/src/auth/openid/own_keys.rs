@@ -1,20 +1,8 @@
 //! Key pairs of the cluster, for clients that sign and have no key in their configuration.
 //! They are one record, so all nodes have the same. Providers get the public halves from the Admin API.
 
-use super::{
-    keys::{KeySet, thumbprint},
-    signing_keys::SigningKey,
-};
 use crate::shared::base64_engines::BASE64_URL;
 use arc_swap::ArcSwapOption;
-use aws_lc_rs::{
-    encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der},
-    rsa::KeySize,
-    signature::{
-        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING,
-        EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair,
-    },
-};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,10 +11,10 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 use tokio::task::spawn_blocking;
+use troop_jose::{CURVES, Key, KeySet, KeyType, SigningKey, jwk};
 use troop_plugin_api::Records;
 use troop_schema::{Entity, Field, Record, Shape, typedef};
 use uuid::Uuid;
-use x509_parser::{prelude::FromDer as _, public_key::PublicKey, x509::SubjectPublicKeyInfo};
 
 /// Name of the record.
 const CURRENT: &str = "current";
@@ -109,7 +97,7 @@ impl OwnKeys {
         let private = BASE64_URL.decode(&key.private);
         let private = private.map_err(|_| "a stored key is not valid")?;
         let id = key.public["kid"].as_str().unwrap_or_default();
-        Ok(SigningKey::of_pkcs8(&private, id, algorithm)?)
+        Ok(SigningKey::of_pkcs8(&private, algorithm)?.with_id(Some(id)))
     }
 
     /// Replaces the keys. Other nodes go on with the old ones until they are told to forget them.
@@ -177,11 +165,12 @@ impl OwnKeys {
 }
 
 impl OwnKey {
-    fn new(private: &[u8], mut public: Value) -> Option<Self> {
-        public["kid"] = thumbprint(&public)?.into();
+    fn new(key: &Key) -> Option<Self> {
+        let mut public = jwk::public(key).ok()?;
+        public["kid"] = jwk::thumbprint(&public)?.into();
         public["use"] = "sig".into();
         Some(OwnKey {
-            private: URL_SAFE_NO_PAD.encode(private),
+            private: URL_SAFE_NO_PAD.encode(key.private_der().ok()?),
             public,
         })
     }
@@ -214,40 +203,13 @@ async fn made() -> Result<Vec<OwnKey>, String> {
 
 /// One pair for each type of key.
 fn generate() -> Option<Vec<OwnKey>> {
-    let encoded = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-    let mut keys = vec![generate_rsa()?];
-    for (curve, algorithm) in [
-        ("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING),
-        ("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING),
-        ("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING),
-    ] {
-        let pair = EcdsaKeyPair::generate(algorithm).ok()?;
-        // Both coordinates behind a byte that tells the format.
-        let point = pair.public_key().as_ref().get(1..)?;
-        let (x, y) = point.split_at(point.len() / 2);
-        let public = json!({"kty": "EC", "crv": curve, "x": encoded(x), "y": encoded(y)});
-        keys.push(OwnKey::new(pair.to_pkcs8v1().ok()?.as_ref(), public)?);
-    }
-    let pair = Ed25519KeyPair::generate().ok()?;
-    let public = json!({"kty": "OKP", "crv": "Ed25519", "x": encoded(pair.public_key().as_ref())});
-    keys.push(OwnKey::new(pair.to_pkcs8v1().ok()?.as_ref(), public)?);
-    Some(keys)
-}
-
-fn generate_rsa() -> Option<OwnKey> {
-    let pair = RsaKeyPair::generate(KeySize::Rsa2048).ok()?;
-    let private: Pkcs8V1Der<'static> = pair.as_der().ok()?;
-    let public: PublicKeyX509Der<'static> = pair.public_key().as_der().ok()?;
-    let (_, public) = SubjectPublicKeyInfo::from_der(public.as_ref()).ok()?;
-    let PublicKey::RSA(numbers) = public.parsed().ok()? else {
-        return None;
-    };
-    let number = |bytes: &[u8]| {
-        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-        URL_SAFE_NO_PAD.encode(&bytes[zeros..])
-    };
-    let jwk = json!({"kty": "RSA", "n": number(numbers.modulus), "e": number(numbers.exponent)});
-    OwnKey::new(private.as_ref(), jwk)
+    let kinds = [KeyType::Rsa]
+        .into_iter()
+        .chain(CURVES.map(KeyType::Ec))
+        .chain([KeyType::Ed25519]);
+    kinds
+        .map(|kind| OwnKey::new(&Key::generate(kind).ok()?))
+        .collect()
 }
 
 #[cfg(test)]

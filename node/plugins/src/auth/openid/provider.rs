@@ -2,7 +2,6 @@
 //! Requests use what was read last. Old facts are read again in the background, and stay usable if that fails.
 //! All instances with the same settings share them, so the provider is asked at most once per interval, whoever asks.
 
-use super::keys::KeySet;
 use crate::shared::{
     http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
@@ -20,6 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 use thiserror::Error;
+use troop_jose::KeySet;
 use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::now_s;
 

@@ -4,7 +4,7 @@
 use super::{
     client::{ProviderCalls, Tokens},
     cluster_storage::ClusterStorage,
-    engine::{Engine, failed, payload, refusal},
+    engine::{Engine, failed, refusal},
     refusal::Refusal,
     session::{Session, TokenExpiry},
     signature::TokenError,
@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
+use troop_jose::unverified_claims;
 use troop_stdx::clock::now_s;
 
 /// Renewed tokens are remembered for requests that a browser sent before it had the new cookie.
@@ -157,7 +158,12 @@ impl Engine {
             }
             claims => claims?,
         };
-        let old = session.tokens.id.as_deref().and_then(payload).unwrap_or_default();
+        let old = session
+            .tokens
+            .id
+            .as_deref()
+            .and_then(unverified_claims)
+            .unwrap_or_default();
         if !claims.id.is_empty() && claims.id.get("sub") != old.get("sub") {
             return Err(Refusal::Invalid(
                 "the new ID token is for another user".to_owned(),

@@ -2,15 +2,11 @@
 //! The allowed algorithms come from the configuration, never from the token, and a shared secret is never a public
 //! key: the two have different algorithms.
 
-use super::{
-    keys::PUBLIC_KEY_ALGORITHMS,
-    provider::{Facts, Provider},
-};
-use crate::auth::jwt::{key::Key, token::Token};
-use aws_lc_rs::hmac;
+use super::provider::{Facts, Provider};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use thiserror::Error;
+use troop_jose::{PUBLIC_KEY_ALGORITHMS, SECRET_ALGORITHMS, Token, VerifyingKey};
 use troop_stdx::clock::now_s;
 
 /// Types of tokens that clients present and that providers return after a login. Others, such as logout tokens, have
@@ -148,14 +144,14 @@ impl TokenRules {
         if token.has_extensions() {
             return Err(TokenError::Malformed);
         }
-        let algorithm = token.algorithm.as_str();
-        let verifies = |key: &Key| key.verifies(token.signed, &token.signature);
-        if let Some(hash) = shared_secret(algorithm) {
+        let algorithm = token.algorithm;
+        let verifies = |key: &VerifyingKey| key.verifies(token.signed, &token.signature);
+        if SECRET_ALGORITHMS.contains(&algorithm) {
             if !self.allows_secrets {
                 return Err(TokenError::Algorithm);
             }
             let keys = secrets.iter().filter(|secret| !secret.trim().is_empty());
-            let mut keys = keys.map(|secret| Key::Shared(hmac::Key::new(hash, secret.as_bytes())));
+            let mut keys = keys.filter_map(|secret| VerifyingKey::of_secret(secret.as_bytes(), algorithm));
             return if keys.any(|key| verifies(&key)) {
                 Ok(())
             } else {
@@ -201,15 +197,6 @@ impl TokenRules {
             }
         }
         Ok(())
-    }
-}
-
-fn shared_secret(algorithm: &str) -> Option<hmac::Algorithm> {
-    match algorithm {
-        "HS256" => Some(hmac::HMAC_SHA256),
-        "HS384" => Some(hmac::HMAC_SHA384),
-        "HS512" => Some(hmac::HMAC_SHA512),
-        _ => None,
     }
 }
 

@@ -1,6 +1,5 @@
 //! The key of a client that proves to hold it.
 
-use super::keys::thumbprint;
 use aws_lc_rs::{
     digest::{SHA256, digest},
     rand::SystemRandom,
@@ -8,6 +7,7 @@ use aws_lc_rs::{
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
+use troop_jose::jwk::thumbprint;
 
 pub(crate) struct ClientKeyPair(EcdsaKeyPair);
 

@@ -1,14 +1,12 @@
 //! A small identity provider over real sockets. Tests choose its keys and see what it was asked.
 
-use super::{keys::KeySet, test_client_key::merged};
+use super::test_client_key::merged;
 use crate::{
-    auth::jwt::{key::Key, token::Token},
     shared::query::{self, written},
     test_server::{Received, TestServer, response},
 };
 use aws_lc_rs::{
     digest::{SHA256, digest},
-    hmac,
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
@@ -20,6 +18,7 @@ use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard},
 };
+use troop_jose::{KeySet, Token, VerifyingKey};
 use troop_stdx::clock::now_s;
 
 pub(crate) struct TestProvider {
@@ -242,10 +241,10 @@ impl State {
             && token.claims["exp"].as_u64().expect("a time") > now_s();
         let mut keys = KeySet::default();
         keys.add(&json!({ "keys": self.client_keys })).expect("a JWK set");
-        let secret = Key::Shared(hmac::Key::new(hmac::HMAC_SHA256, b"secret"));
+        let secret = VerifyingKey::of_secret(b"secret", "HS256").expect("a key");
         let secret = Some(&secret).filter(|_| token.algorithm == "HS256");
         let mut keys = keys
-            .candidates(token.header("kid"), &token.algorithm)
+            .candidates(token.header("kid"), token.algorithm)
             .chain(secret);
         is_for_us && keys.any(|key| key.verifies(token.signed, &token.signature))
     }

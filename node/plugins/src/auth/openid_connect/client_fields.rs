@@ -2,12 +2,10 @@
 
 use super::fields::{Fields, seconds, unused};
 use crate::{
-    auth::openid::{
-        client_authentication::ClientAuthentication, config::texts, keys::PUBLIC_KEY_ALGORITHMS,
-        signing_keys::SECRET_ALGORITHMS,
-    },
+    auth::openid::{client_authentication::ClientAuthentication, config::texts},
     shared::config::flag,
 };
+use troop_jose::{PUBLIC_KEY_ALGORITHMS, SECRET_ALGORITHMS};
 use troop_schema::{Field, Masking, typedef};
 
 pub(super) fn of_clients() -> Fields {

@@ -4,12 +4,12 @@ use crate::{
     auth::openid::{
         client_authentication::{Client, ClientAuthentication, ClientKey},
         own_keys::OwnKeys,
-        signing_keys::SigningKey,
     },
     shared::config::{Config, wrong},
 };
 use serde_json::Value;
 use std::sync::Arc;
+use troop_jose::SigningKey;
 use troop_plugin_api::Misconfigured;
 
 /// The last way to authenticate and the last redirect URI also count for the clients after it.
@@ -30,7 +30,7 @@ pub(super) fn read(config: &Config<'_>, own_keys: &Arc<OwnKeys>) -> Result<Vec<C
             key: match (way, key) {
                 (Some(ClientAuthentication::PrivateKeyJwt), Some(jwk)) => {
                     let key = SigningKey::of_jwk(jwk, algorithm.as_deref());
-                    let key = key.map_err(|reason| wrong("client_jwk", reason))?;
+                    let key = key.map_err(|reason| wrong("client_jwk", &reason.to_string()))?;
                     Some(ClientKey::Configured(Arc::new(key)))
                 }
                 (Some(ClientAuthentication::PrivateKeyJwt), None) => {

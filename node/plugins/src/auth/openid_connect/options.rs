@@ -6,7 +6,6 @@ use crate::{
         claims::{ClaimPath, Requirement},
         config::{claim_headers, header, http_client, places},
         cookies::{CookieOptions, SameSite},
-        keys::PUBLIC_KEY_ALGORITHMS,
         login::{LoginOptions, LoginResult},
         logout::{LogoutOptions, LogoutPath},
         options::{Methods, Options, UserInfoUse},
@@ -29,6 +28,7 @@ use crate::{
 use http::{HeaderName, Uri, header::AUTHORIZATION};
 use regex::RegexSet;
 use std::{sync::Arc, time::Duration};
+use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{BackgroundTasks, Misconfigured};
 use troop_schema::Record;
 

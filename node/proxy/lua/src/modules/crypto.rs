@@ -6,7 +6,6 @@ pub(super) mod cipher;
 pub(super) mod derivation;
 pub(super) mod digest;
 pub(super) mod hmac;
-mod jwk;
 pub(super) mod jws;
 mod key;
 pub(super) mod number;

@@ -3,21 +3,12 @@
 use super::{
     Outcome, bytes,
     digest::{Digest, Hasher},
-    jwk,
-    key::{Key, Kind, PADDINGS, Padding, Signed},
+    key::{Key, PADDINGS, Padding, Signed},
     number::Number,
     outcome,
 };
 use mlua::{Lua, LuaString, MultiValue, Result, Table, UserData, UserDataMethods, Value};
-
-/// From PEM, DER or JWK.
-pub(super) fn read(text: &[u8]) -> Outcome<Key> {
-    if text.trim_ascii_start().starts_with(b"{") {
-        jwk::read(text)
-    } else {
-        Key::read(text)
-    }
-}
+use troop_jose::KeyType;
 
 fn signed(value: &Value, digest: Option<String>) -> Outcome<Signed> {
     match value {
@@ -50,7 +41,7 @@ pub(crate) fn load(lua: &Lua) -> Result<Value> {
 /// Reads a key, or makes a new one for a table with `type`, `bits` and `curve`.
 fn new(lua: &Lua, (source, _options): (Value, Option<Table>)) -> Result<MultiValue> {
     let key = match &source {
-        Value::String(text) => read(&text.as_bytes()),
+        Value::String(text) => Key::read(&text.as_bytes()),
         Value::Nil => Key::generate("RSA", None, None),
         Value::Table(wanted) => {
             let kind: Option<String> = wanted.get("type")?;
@@ -112,7 +103,7 @@ impl UserData for Key {
                     };
                     bytes(lua, der.map(<[u8]>::to_vec))
                 }
-                Some("JWK") => outcome(lua, jwk::write(key)),
+                Some("JWK") => outcome(lua, key.to_jwk()),
                 _ => outcome(lua, key.to_pem(private)),
             }
         });
@@ -126,9 +117,9 @@ impl UserData for Key {
         });
         methods.add_method("get_key_type", |lua, key, ()| {
             let (id, short, long) = match key.kind() {
-                Kind::Rsa => (6, "rsaEncryption", "rsaEncryption"),
-                Kind::Ec(_) => (408, "id-ecPublicKey", "id-ecPublicKey"),
-                Kind::Ed25519 => (1087, "ED25519", "ED25519"),
+                KeyType::Rsa => (6, "rsaEncryption", "rsaEncryption"),
+                KeyType::Ec(_) => (408, "id-ecPublicKey", "id-ecPublicKey"),
+                KeyType::Ed25519 => (1087, "ED25519", "ED25519"),
             };
             let kind = lua.create_table_from([("sn", short), ("ln", long)])?;
             kind.raw_set("id", id)?;

@@ -5,10 +5,7 @@ local base64 = require "ngx.base64"
 local add_error = require("kong.tools.table").add_error
 local time = ngx.time
 
-local ALGORITHMS = {
-  HS256 = true, HS384 = true, HS512 = true, RS256 = true, RS384 = true, RS512 = true, ES256 = true,
-  ES384 = true, ES512 = true, PS256 = true, PS384 = true, PS512 = true, EdDSA = true,
-}
+local ALGORITHMS = native.algorithms
 
 local M = {}
 M.__index = M

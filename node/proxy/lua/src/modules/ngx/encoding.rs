@@ -13,8 +13,7 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_allow_trailing_bits(true);
 const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, LENIENT);
 const BASE64_PLAIN: GeneralPurpose = GeneralPurpose::new(&STANDARD, LENIENT.with_encode_padding(false));
-pub(crate) const BASE64_URL: GeneralPurpose =
-    GeneralPurpose::new(&URL_SAFE, LENIENT.with_encode_padding(false));
+const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, LENIENT.with_encode_padding(false));
 
 /// nginx: more arguments are left out unless a script asks for another number.
 const ARGS_MAX: usize = 100;

@@ -1,79 +1,9 @@
-//! Curves, and the algorithms that belong to a digest.
+//! The algorithms of RSA that belong to a padding and a digest.
 
 use aws_lc_rs::{
     digest,
-    signature::{self as s, EcdsaSigningAlgorithm, RsaEncoding, VerificationAlgorithm},
+    signature::{self as s, RsaEncoding, VerificationAlgorithm},
 };
-
-pub(super) const ED25519_OID: &str = "1.3.101.112";
-
-/// A curve with the digest that belongs to it. Others with the same curve are not used for signatures.
-pub(in crate::modules::crypto) struct Curve {
-    /// OpenSSL's name.
-    pub name: &'static str,
-    /// The name in a JWK.
-    pub jwk: &'static str,
-    pub oid: &'static str,
-    pub digest: &'static str,
-    /// Bytes of a coordinate.
-    pub bytes: usize,
-    pub signing_asn1: &'static EcdsaSigningAlgorithm,
-    pub signing_fixed: &'static EcdsaSigningAlgorithm,
-    pub verify_asn1: &'static dyn VerificationAlgorithm,
-    pub verify_fixed: &'static dyn VerificationAlgorithm,
-}
-
-impl PartialEq for Curve {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for Curve {}
-
-impl std::fmt::Debug for Curve {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name)
-    }
-}
-
-static P256: Curve = Curve {
-    name: "prime256v1",
-    jwk: "P-256",
-    oid: "1.2.840.10045.3.1.7",
-    digest: "sha256",
-    bytes: 32,
-    signing_asn1: &s::ECDSA_P256_SHA256_ASN1_SIGNING,
-    signing_fixed: &s::ECDSA_P256_SHA256_FIXED_SIGNING,
-    verify_asn1: &s::ECDSA_P256_SHA256_ASN1,
-    verify_fixed: &s::ECDSA_P256_SHA256_FIXED,
-};
-
-static P384: Curve = Curve {
-    name: "secp384r1",
-    jwk: "P-384",
-    oid: "1.3.132.0.34",
-    digest: "sha384",
-    bytes: 48,
-    signing_asn1: &s::ECDSA_P384_SHA384_ASN1_SIGNING,
-    signing_fixed: &s::ECDSA_P384_SHA384_FIXED_SIGNING,
-    verify_asn1: &s::ECDSA_P384_SHA384_ASN1,
-    verify_fixed: &s::ECDSA_P384_SHA384_FIXED,
-};
-
-static P521: Curve = Curve {
-    name: "secp521r1",
-    jwk: "P-521",
-    oid: "1.3.132.0.35",
-    digest: "sha512",
-    bytes: 66,
-    signing_asn1: &s::ECDSA_P521_SHA512_ASN1_SIGNING,
-    signing_fixed: &s::ECDSA_P521_SHA512_FIXED_SIGNING,
-    verify_asn1: &s::ECDSA_P521_SHA512_ASN1,
-    verify_fixed: &s::ECDSA_P521_SHA512_FIXED,
-};
-
-pub(in crate::modules::crypto) const CURVES: [&Curve; 3] = [&P256, &P384, &P521];
 
 /// OpenSSL's numbers.
 pub(in crate::modules::crypto) const PADDINGS: [(&str, u8); 4] = [

@@ -1,17 +1,16 @@
 //! Parses a token: `header.claims.signature`, each in base64.
 //! Nothing in it is trusted until the signature is verified; the contents only select the key.
 
-use crate::shared::base64_engines::{BASE64, BASE64_URL};
-use base64::Engine as _;
+use crate::{algorithm::known, base64_url::decode_either_alphabet};
 use serde_json::{Map, Value};
 
 /// A parsed token whose signature is not verified yet.
 #[derive(Debug)]
-pub(crate) struct Token<'a> {
+pub struct Token<'a> {
     header: Map<String, Value>,
     pub claims: Map<String, Value>,
     /// The algorithm named in the header.
-    pub algorithm: String,
+    pub algorithm: &'static str,
     /// The part of the token that the signature covers.
     pub signed: &'a [u8],
     pub signature: Vec<u8>,
@@ -23,12 +22,9 @@ impl<'a> Token<'a> {
         let mut parts = text.splitn(3, '.');
         let header = object(parts.next())?;
         let claims = object(parts.next())?;
-        let algorithm = header
-            .get("alg")
-            .and_then(Value::as_str)
-            .filter(|name| is_known(name));
-        let algorithm = algorithm.ok_or("invalid alg")?.to_owned();
-        let signature = parts.next().and_then(decoded);
+        let algorithm = header.get("alg").and_then(Value::as_str).and_then(known);
+        let algorithm = algorithm.ok_or("invalid alg")?;
+        let signature = parts.next().and_then(decode_either_alphabet);
         let signature = signature.ok_or("invalid signature")?;
         let signed_bytes = text.rfind('.').unwrap_or(text.len());
         Ok(Token {
@@ -72,31 +68,26 @@ impl<'a> Token<'a> {
     }
 }
 
+/// The claims of a token whatever its header says, for one that was verified before or needs no trust.
+pub fn unverified_claims(text: &str) -> Option<Map<String, Value>> {
+    let mut parts = text.splitn(3, '.');
+    let (_, claims, _) = (parts.next()?, parts.next()?, parts.next()?);
+    object(Some(claims)).ok()
+}
+
 fn object(part: Option<&str>) -> Result<Map<String, Value>, &'static str> {
-    let bytes = part.and_then(decoded);
+    let bytes = part.and_then(decode_either_alphabet);
     let object = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     object.ok_or("invalid JSON")
-}
-
-/// Kong: either alphabet.
-fn decoded(part: &str) -> Option<Vec<u8>> {
-    BASE64_URL.decode(part).or_else(|_| BASE64.decode(part)).ok()
-}
-
-fn is_known(name: &str) -> bool {
-    super::key::ALGORITHMS.contains(&name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base64_url::encode;
 
     fn token(header: &str, claims: &str, rest: &str) -> String {
-        format!(
-            "{}.{}{rest}",
-            BASE64_URL.encode(header),
-            BASE64_URL.encode(claims)
-        )
+        format!("{}.{}{rest}", encode(header), encode(claims))
     }
 
     fn check(text: &str, complaint: &str) {

@@ -2,35 +2,21 @@
 //! and keys for encryption are left out.
 
 use crate::{
-    auth::jwt::key::{Key, verification},
-    shared::base64_engines::BASE64_URL,
+    jwk::{self, ShortCoordinates},
+    verifying_key::{RsaSizes, VerifyingKey},
 };
-use aws_lc_rs::{
-    digest::{SHA256, digest},
-    encoding::AsDer,
-    signature::{ParsedPublicKey, RsaPublicKeyComponents},
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 
 /// Providers have two to ten keys.
 const KEYS_MAX: usize = 64;
 
-/// Algorithms with public keys. `none` and those with a shared secret are never among them.
-pub(crate) const PUBLIC_KEY_ALGORITHMS: [&str; 10] = [
-    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA",
-];
-
-/// Those that an RSA key can verify.
-const RSA_ALGORITHMS: [&str; 6] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
-
 #[derive(Default)]
-pub(crate) struct KeySet(Vec<ProviderKey>);
+pub struct KeySet(Vec<ProviderKey>);
 
 struct ProviderKey {
     id: Option<String>,
     /// The key, parsed for each algorithm that it can verify.
-    algorithms: Vec<(&'static str, Key)>,
+    algorithms: Vec<(&'static str, VerifyingKey)>,
 }
 
 impl KeySet {
@@ -52,7 +38,7 @@ impl KeySet {
         &'a self,
         id: Option<&'a str>,
         algorithm: &'a str,
-    ) -> impl Iterator<Item = &'a Key> {
+    ) -> impl Iterator<Item = &'a VerifyingKey> {
         let named = move |key: &&ProviderKey| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
         self.0.iter().filter(named).filter_map(move |key| {
             let fitting = key.algorithms.iter().find(|(own, _)| *own == algorithm);
@@ -64,31 +50,23 @@ impl KeySet {
 impl ProviderKey {
     fn read(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| BASE64_URL.decode(text(name)?).ok();
         let operations = jwk.get("key_ops").and_then(Value::as_array);
         if text("use").is_some_and(|use_| use_ != "sig")
             || operations.is_some_and(|all| !all.iter().any(|operation| operation == "verify"))
         {
             return None;
         }
-        let point = |length: usize| {
-            let (x, y) = (bytes("x")?, bytes("y")?);
-            (x.len() == length && y.len() == length).then(|| [&[4][..], &x, &y].concat())
-        };
-        let (algorithms, key): (&[&'static str], Vec<u8>) = match (text("kty")?, text("crv")) {
-            ("RSA", _) => (&RSA_ALGORITHMS, rsa(&bytes("n")?, &bytes("e")?)?),
-            ("EC", Some("P-256")) => (&["ES256"], point(32)?),
-            ("EC", Some("P-384")) => (&["ES384"], point(48)?),
-            ("EC", Some("P-521")) => (&["ES512"], point(66)?),
-            ("OKP", Some("Ed25519")) => (&["EdDSA"], bytes("x")?),
-            _ => return None,
-        };
-        let wanted = algorithms
+        let kind = jwk::key_type(jwk).ok()?;
+        let key = jwk::public_bytes(jwk, kind, ShortCoordinates::Refused).ok()?;
+        let wanted = kind
+            .algorithms()
             .iter()
             .filter(|algorithm| text("alg").is_none_or(|own| own == **algorithm));
         let parsed = wanted.filter_map(|algorithm| {
-            let key = ParsedPublicKey::new(verification(algorithm)?, &key).ok()?;
-            Some((*algorithm, Key::Public(key)))
+            Some((
+                *algorithm,
+                VerifyingKey::of_public(&key, algorithm, RsaSizes::From2048)?,
+            ))
         });
         Some(ProviderKey {
             id: text("kid").map(str::to_owned),
@@ -97,41 +75,13 @@ impl ProviderKey {
     }
 }
 
-/// The hash that names a public key (RFC 7638).
-pub(crate) fn thumbprint(jwk: &Value) -> Option<String> {
-    let members: &[&str] = match jwk.get("kty")?.as_str()? {
-        "RSA" => &["e", "kty", "n"],
-        "EC" => &["crv", "kty", "x", "y"],
-        "OKP" => &["crv", "kty", "x"],
-        _ => return None,
-    };
-    let member = |name: &&str| {
-        let value = jwk.get(*name).filter(|value| value.is_string())?;
-        Some(format!("\"{name}\":{value}"))
-    };
-    let members: Option<Vec<String>> = members.iter().map(member).collect();
-    let text = format!("{{{}}}", members?.join(","));
-    Some(URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes())))
-}
-
-fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Vec<u8>> {
-    let trimmed = |number: &[u8]| {
-        let zeros = number.iter().take_while(|byte| **byte == 0).count();
-        number[zeros..].to_vec()
-    };
-    let components = RsaPublicKeyComponents {
-        n: trimmed(modulus),
-        e: trimmed(exponent),
-    };
-    Some(components.as_der().ok()?.as_ref().to_vec())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jwk::thumbprint;
     use serde_json::json;
 
-    /// RFC 8037, appendix A.2; the other two are public keys of the same length as theirs.
+    /// RFC 8037, appendix A.2
     const X: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
 
     fn count(jwk: Value, id: Option<&str>, algorithm: &str) -> usize {
