@@ -166,20 +166,30 @@ impl Key {
         Ok(pem("PUBLIC KEY", self.public_der()))
     }
 
-    /// The numbers of the public key by their names in OpenSSL.
+    /// The numbers of the key by their names in OpenSSL.
     pub fn parameters(&self) -> Outcome<Numbers> {
         let mut numbers = self.0.public_numbers()?;
+        if self.is_private() {
+            numbers.extend(self.0.private_numbers()?);
+        }
         for (name, _) in &mut numbers {
             *name = match (self.kind(), *name) {
                 (KeyType::Ed25519, "x") => "public",
+                (KeyType::Ed25519 | KeyType::Ec(_), "d") => "private",
+                (_, "dp") => "dmp1",
+                (_, "dq") => "dmq1",
+                (_, "qi") => "iqmp",
                 (_, same) => same,
             };
         }
         Ok(numbers)
     }
 
-    pub fn to_jwk(&self) -> Outcome<String> {
-        Ok(jwk::public(&self.0)?.to_string())
+    pub fn to_jwk(&self, private: bool) -> Outcome<String> {
+        let write = if private { jwk::private } else { jwk::public };
+        Ok(write(&self.0)
+            .map_err(|error| format!("pkey: {error}"))?
+            .to_string())
     }
 }
 

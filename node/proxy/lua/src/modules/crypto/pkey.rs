@@ -86,14 +86,11 @@ impl UserData for Key {
         methods.add_method("decrypt", |lua, key, (data, padding): (LuaString, Option<u8>)| {
             bytes(lua, key.decrypt(&data.as_bytes(), padding))
         });
-        methods.add_method("to_PEM", |lua, key, kind: Option<String>| {
-            outcome(lua, key.to_pem(kind.as_deref() == Some("private")))
+        methods.add_method("to_PEM", |lua, key, kind: Value| {
+            outcome(lua, key.to_pem(asks_for_private(&kind)))
         });
         methods.add_method("tostring", |lua, key, (kind, format): (Value, Option<String>)| {
-            let private = match &kind {
-                Value::String(kind) => &*kind.as_bytes() == b"private",
-                other => matches!(other, Value::Boolean(true)),
-            };
+            let private = asks_for_private(&kind);
             match format.as_deref() {
                 Some("DER") => {
                     let der = if private {
@@ -103,7 +100,7 @@ impl UserData for Key {
                     };
                     bytes(lua, der.map(<[u8]>::to_vec))
                 }
-                Some("JWK") => outcome(lua, key.to_jwk()),
+                Some("JWK") => outcome(lua, key.to_jwk(private)),
                 _ => outcome(lua, key.to_pem(private)),
             }
         });
@@ -132,6 +129,14 @@ impl UserData for Key {
 
 type SignArguments = (Value, Option<String>, Option<u8>, Option<Table>);
 type VerifyArguments = (LuaString, Value, Option<String>, Option<u8>, Option<Table>);
+
+/// `resty.openssl` has two names for the private half.
+fn asks_for_private(kind: &Value) -> bool {
+    match kind {
+        Value::String(kind) => matches!(&*kind.as_bytes(), b"private" | b"PrivateKey"),
+        other => matches!(other, Value::Boolean(true)),
+    }
+}
 
 fn flag(options: Option<&Table>, name: &str) -> Result<bool> {
     match options {

@@ -107,6 +107,20 @@ tests["keys sign, encrypt and change their form"] = function()
   check(key:get_parameters().e:to_number(), 65537)
 end
 
+tests["the private half of a key is written in every form"] = function()
+  local pkey = require "resty.openssl.pkey"
+  for _, kind in ipairs({ { type = "RSA" }, { type = "EC", curve = "secp521r1" }, { type = "Ed25519" } }) do
+    local key = pkey.new(kind)
+    local private = key:to_PEM("private")
+    check(pkey.new(key:tostring("private", "JWK")):to_PEM("private"), private)
+    check({ key:to_PEM("PrivateKey"), (key:tostring("PrivateKey", "PEM")) }, { private, private })
+    local public = pkey.new((key:tostring("public", "JWK")))
+    check({ public:tostring("private", "JWK") }, { nil, "pkey: not a private key" })
+    local name = kind.type == "RSA" and "iqmp" or "private"
+    check({ key:get_parameters()[name] ~= nil, public:get_parameters()[name] ~= nil }, { true, false })
+  end
+end
+
 tests["certificates tell what they say"] = function()
   local x509 = require "resty.openssl.x509"
   local file = assert(io.open("/etc/ssl/certs/ca-certificates.crt"))
