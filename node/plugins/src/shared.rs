@@ -1,6 +1,5 @@
 //! What plugins of several families use. Nothing here imports a plugin.
 
-pub(crate) mod arguments;
 pub(crate) mod aws;
 pub(crate) mod base64_engines;
 pub(crate) mod client_certificate;
@@ -13,7 +12,6 @@ pub(crate) mod http_proxy;
 pub(crate) mod json_object;
 pub(crate) mod log_fields;
 pub(crate) mod named_file;
-pub(crate) mod query;
 pub(crate) mod redis_client;
 pub(crate) mod redis_fields;
 pub(crate) mod renewed;

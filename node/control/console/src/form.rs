@@ -1,7 +1,6 @@
 //! Bodies of web forms and query strings as pairs, in their order. A name may come several times.
 
-use percent_encoding::percent_decode;
-use std::borrow::Cow;
+use troop_web::query::browser_form;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Form(Vec<(String, String)>);
@@ -19,18 +18,7 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Form {
 
 impl Form {
     pub(crate) fn parse(text: &[u8]) -> Self {
-        let pairs = text.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
-        Form(
-            pairs
-                .map(|pair| {
-                    let at = pair.iter().position(|byte| *byte == b'=').unwrap_or(pair.len());
-                    (
-                        decoded(&pair[..at]),
-                        decoded(pair.get(at + 1..).unwrap_or_default()),
-                    )
-                })
-                .collect(),
-        )
+        Form(browser_form(text).collect())
     }
 
     /// The first value, without blanks around it; none if it is empty.
@@ -55,18 +43,6 @@ impl Form {
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
-}
-
-fn decoded(text: &[u8]) -> String {
-    let blanks: Cow<'_, [u8]> = if text.contains(&b'+') {
-        text.iter()
-            .map(|byte| if *byte == b'+' { b' ' } else { *byte })
-            .collect::<Vec<_>>()
-            .into()
-    } else {
-        text.into()
-    };
-    percent_decode(&blanks).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

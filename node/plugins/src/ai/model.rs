@@ -4,15 +4,13 @@ use super::{
     formats::Format,
     options::{RouteType, Sampling},
 };
-use crate::shared::{
-    config::{Config, wrong},
-    query::encoded,
-};
+use crate::shared::config::{Config, wrong};
 use http::{HeaderName, HeaderValue, Uri};
 use serde_json::Value;
 use std::borrow::Cow;
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
+use troop_web::query::encoded;
 
 #[derive(Clone)]
 pub(crate) struct Model {

@@ -1,11 +1,9 @@
 //! Request bodies of AI plugins, and how they refuse requests.
 
-use crate::shared::{
-    query::arguments,
-    stop::{Stop, read_body},
-};
+use crate::shared::stop::{Stop, read_body};
 use serde_json::{Value, json};
 use troop_plugin_api::{Exchange, Reply};
+use troop_web::query::arguments;
 
 /// The body as JSON. `None` if it is something else.
 ///

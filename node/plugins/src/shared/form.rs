@@ -4,11 +4,12 @@
 
 mod multipart;
 
-use crate::shared::{arguments::Arguments, edits::Target, json_object::JsonObject, query};
+use crate::shared::json_object::JsonObject;
 use bytes::Bytes;
 pub(crate) use multipart::Multipart;
 use serde_json::{Map, Value};
 use troop_plugin_api::Exchange;
+use troop_web::{Arguments, query};
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum FormBody {

@@ -3,13 +3,11 @@
 //! Field values are extracted when the first expression uses them and kept for the next ones of the same
 //! request.
 
-use std::borrow::Cow;
-
-use percent_encoding::percent_decode_str;
 use troop_expression::ast::Value;
 use troop_expression::context::{self, Context};
 use troop_expression::interpreter::Execute;
 use troop_expression::{Expression, Field, Subsystem, field_schema};
+use troop_web::query::{decode_lossy, pairs};
 
 use crate::host::{lower_case, split_host};
 use crate::matched::{Group, PathMatch};
@@ -114,21 +112,10 @@ fn segments_between(path: &str, first: usize, last: usize) -> Option<&str> {
 
 /// Kong: an argument without a value has an empty one.
 fn each_argument(query: &str, name: &str, add: &mut dyn FnMut(String)) {
-    let arguments = query.split('&').filter(|argument| !argument.is_empty());
-    for argument in arguments.take(QUERY_ARGUMENTS_MAX) {
-        let (own, value) = argument.split_once('=').unwrap_or((argument, ""));
-        if plain(own) == name {
-            add(plain(value).into_owned());
+    for (own, value) in pairs(query.as_bytes()).take(QUERY_ARGUMENTS_MAX) {
+        if decode_lossy(own) == name {
+            add(decode_lossy(value.unwrap_or_default()).into_owned());
         }
-    }
-}
-
-fn plain(text: &str) -> Cow<'_, str> {
-    if text.contains('+') {
-        let spaced = text.replace('+', " ");
-        Cow::Owned(percent_decode_str(&spaced).decode_utf8_lossy().into_owned())
-    } else {
-        percent_decode_str(text).decode_utf8_lossy()
     }
 }
 

@@ -5,6 +5,7 @@
 
 use super::values::escaped;
 use std::borrow::Cow;
+use troop_web::query::{decode, split};
 
 const MASK: &[u8] = b"***";
 
@@ -40,36 +41,17 @@ pub(super) fn shown<'a>(target: &'a [u8], hidden: &[String]) -> Cow<'a, [u8]> {
     for argument in query.split(|byte| *byte == b'&') {
         out.push(before);
         before = b'&';
-        let name = argument.split(|byte| *byte == b'=').next().unwrap_or_default();
+        let (name, value) = split(argument);
         out.extend_from_slice(name);
-        if name.len() < argument.len() {
-            let secret = hidden
-                .iter()
-                .any(|own| decoded(name).eq_ignore_ascii_case(own.as_bytes()));
+        if let Some(value) = value {
+            // As a plugin reads it: `api%6bey` is `apikey`, too.
+            let name = decode(name);
+            let secret = hidden.iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()));
             out.push(b'=');
-            out.extend_from_slice(if secret { MASK } else { &argument[name.len() + 1..] });
+            out.extend_from_slice(if secret { MASK } else { value });
         }
     }
     Cow::Owned(out)
-}
-
-/// Percent-decodes the name as a plugin does: `api%6bey` is `apikey`, too.
-fn decoded(name: &[u8]) -> Vec<u8> {
-    let digit = |at: usize| name.get(at).and_then(|byte| char::from(*byte).to_digit(16));
-    let mut out = Vec::with_capacity(name.len());
-    let mut at = 0;
-    while at < name.len() {
-        match (name[at], digit(at + 1), digit(at + 2)) {
-            (b'%', Some(high), Some(low)) => {
-                out.push((high * 16 + low) as u8);
-                at += 2;
-            }
-            (b'+', ..) => out.push(b' '),
-            (byte, ..) => out.push(byte),
-        }
-        at += 1;
-    }
-    out
 }
 
 #[cfg(test)]

@@ -3,44 +3,21 @@
 //! path may contain, so that such a value is refused or not found instead of matching another one.
 
 use crate::error::ApiError;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-/// What `ngx.escape_uri` leaves alone: letters, digits and `-._~`.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+use percent_encoding::percent_decode_str;
+pub use troop_web::query::encoded as escape;
+use troop_web::query::{decode, pairs};
 
 /// A name with its value; `None` without `=`.
 pub type Pair = (String, Option<String>);
 
 pub fn parse_pairs(text: &str, max: usize) -> Result<Vec<Pair>, ApiError> {
-    let parts: Vec<&str> = text
-        .split('&')
-        .filter(|part| !part.is_empty())
-        .take(max + 1)
-        .collect();
-    if parts.len() > max {
+    if pairs(text.as_bytes()).nth(max).is_some() {
         return Err(ApiError::TooManyArguments);
     }
-    Ok(parts.into_iter().map(pair).collect())
-}
-
-fn pair(part: &str) -> Pair {
-    match part.split_once('=') {
-        Some((name, value)) => (unescape_plus(name), Some(unescape_plus(value))),
-        None => (unescape_plus(part), None),
-    }
-}
-
-/// Decodes percent escapes, and `+` as a space, as in forms.
-fn unescape_plus(text: &str) -> String {
-    if text.contains('+') {
-        unescape(&text.replace('+', " "))
-    } else {
-        unescape(text)
-    }
+    let decoded = |written| readable(&decode(written));
+    Ok(pairs(text.as_bytes())
+        .map(|(name, value)| (decoded(name), value.map(decoded)))
+        .collect())
 }
 
 /// Decodes percent escapes, as in paths.
@@ -59,11 +36,6 @@ pub fn readable(bytes: &[u8]) -> String {
         }
     }
     out
-}
-
-/// Escapes a value for a URL the way Kong does.
-pub fn escape(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 #[derive(Clone, Debug, Default)]
@@ -152,10 +124,5 @@ mod tests {
             (size("size=0"), size("size=101"), size("size=x")),
             (None, None, None)
         );
-    }
-
-    #[test]
-    fn escaping_is_kongs() {
-        assert_eq!(escape("a,b c/d~e-f"), "a%2Cb%20c%2Fd~e-f");
     }
 }

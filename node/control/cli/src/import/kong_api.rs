@@ -20,6 +20,7 @@ use std::{
 };
 use troop_schema::{Entity, Record, Registry};
 use troop_settings::Secret;
+use troop_web::query::encoded;
 
 /// A page of records with 128 KiB each. What is longer is no answer of a Kong.
 const RESPONSE_MAX_BYTES: usize = 64 << 20;
@@ -131,7 +132,7 @@ impl KongApi {
 
     /// The schema of a plugin, if the node has the plugin.
     pub(super) fn plugin_schema(&self, name: &str) -> Result<Option<Value>, CommandError> {
-        let response = self.get_with_retries(&format!("/schemas/plugins/{}", escape(name)))?;
+        let response = self.get_with_retries(&format!("/schemas/plugins/{}", encoded(name)))?;
         match response.status {
             404 => Ok(None),
             _ => self.read(response).map(Some),
@@ -189,7 +190,7 @@ impl KongApi {
         loop {
             let start = offset
                 .as_deref()
-                .map(|offset| format!("&offset={}", escape(offset)));
+                .map(|offset| format!("&offset={}", encoded(offset)));
             let path = format!("{path}?size={PAGE_SIZE}{}", start.unwrap_or_default());
             let response = self.get_with_retries(&path)?;
             if response.status == 404 && offset.is_none() {
@@ -363,15 +364,6 @@ impl ImportSource for KongApi {
 /// The one workspace that every Kong has.
 fn is_default_workspace(path: &str, row: &Record) -> bool {
     path == "/workspaces" && row.get("name").is_some_and(|name| name == "default")
-}
-
-/// Offsets are base64, which has three characters with another meaning in a query.
-fn escape(text: &str) -> String {
-    text.replace('%', "%25")
-        .replace('+', "%2B")
-        .replace('/', "%2F")
-        .replace('=', "%3D")
-        .replace('&', "%26")
 }
 
 #[cfg(test)]

@@ -3,11 +3,12 @@
 //! the operator's will and passes, but for the client's cookies and tokens. With `allow_override`, the client's key for
 //! the provider passes.
 
-use crate::{ai::model::Model, shared::query::arguments};
+use crate::ai::model::Model;
 use http::HeaderName;
 use serde_json::Value;
 use std::borrow::Cow;
 use troop_plugin_api::{Edits, Exchange, is_same_field};
+use troop_web::query::arguments;
 
 /// Parts of the names of headers with credentials, also those that scripts or proxies in front of the gateway read.
 /// `Referer` has the query of a page, and keys may be there.

@@ -1,12 +1,10 @@
 //! Finds tokens in query arguments, cookies and headers.
 //! The same token in several places counts once. Two different tokens are an error.
 
-use crate::shared::{
-    config::{Config, wrong},
-    query,
-};
+use crate::shared::config::{Config, wrong};
 use http::HeaderName;
 use troop_plugin_api::{Exchange, Misconfigured};
+use troop_web::query;
 
 pub(super) struct TokenSources {
     arguments: Vec<String>,

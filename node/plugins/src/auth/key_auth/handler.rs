@@ -5,11 +5,8 @@
 use crate::{
     auth::authentication::{AuthError, admit_cached, admit_owner, find_credential, finish, is_satisfied},
     shared::{
-        arguments::Arguments,
         config::{Config, wrong},
-        edits::Target as _,
         form::{Field, FormBody},
-        query,
     },
 };
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
@@ -17,6 +14,7 @@ use troop_plugin_api::{
     AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
 };
 use troop_schema::Record;
+use troop_web::{Arguments, query};
 
 const CREDENTIALS: &str = "keyauth_credentials";
 

@@ -5,16 +5,14 @@ use super::{
     reply::{Failure, Members, OAuthError, refused},
     settings::Settings,
 };
-use crate::{
-    auth::authentication::find_credential,
-    shared::{base64_engines::BASE64, query::encoded},
-};
+use crate::{auth::authentication::find_credential, shared::base64_engines::BASE64};
 use base64::Engine as _;
 use serde_json::Value;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{Credential, Exchange, PluginError};
 use troop_schema::password;
+use troop_web::query::encoded;
 
 const APPLICATIONS: &str = "oauth2_credentials";
 

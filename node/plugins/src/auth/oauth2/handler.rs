@@ -17,7 +17,7 @@ use crate::{
         },
         openid::request_facts::forwarded_https,
     },
-    shared::{arguments::Arguments, edits::Target as _, form::FormBody, query},
+    shared::form::FormBody,
 };
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use troop_plugin_api::{
     AccessResult, Action, BodyError, Consumer, Credential, Exchange, Handler, Misconfigured, Phases,
     PluginError, Reply, Scheme, Setup,
 };
+use troop_web::{Arguments, query};
 use uuid::Uuid;
 
 const APPLICATIONS: &str = "oauth2_credentials";

@@ -1,11 +1,9 @@
 //! Parameters of the endpoints: query arguments and fields of the body, which count first.
 
-use crate::shared::{
-    form::{Field, FormBody},
-    query,
-};
+use crate::shared::form::{Field, FormBody};
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{BodyError, Exchange};
+use troop_web::query;
 
 /// It has no `Debug`, because there are secrets among them.
 pub(super) struct Parameters {

@@ -14,7 +14,7 @@ use super::{
     session::Session,
     signature::{TokenError, time},
 };
-use crate::shared::{form::Field, query};
+use crate::shared::form::Field;
 use http::{
     HeaderValue, Uri,
     header::{CACHE_CONTROL, LOCATION},
@@ -23,6 +23,7 @@ use serde_json::json;
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 use troop_plugin_api::{Exchange, Reply};
 use troop_stdx::clock::now_s;
+use troop_web::query;
 
 /// A browser that does not keep the session would go back and forth between gateway and provider for ever.
 const LOGINS_MAX: u64 = 5;

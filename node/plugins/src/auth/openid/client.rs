@@ -5,7 +5,7 @@ use super::{
     provider::{Endpoints, Facts, Provider},
     signature::ClaimMap,
 };
-use crate::shared::{http_client::HttpError, query::written};
+use crate::shared::http_client::HttpError;
 use bytes::Bytes;
 use http::{
     Request, Response,
@@ -16,6 +16,7 @@ use serde_json::Value;
 use thiserror::Error;
 use troop_jose::Token;
 use troop_stdx::clock::now_s;
+use troop_web::query::written;
 
 /// What a provider returns for a grant. It has no `Debug`, because of the tokens.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,12 +1,13 @@
 //! How a client proves to its provider who it is: by its secret, by something that it signs, or by its certificate.
 
 use super::own_keys::OwnKeys;
-use crate::shared::{base64_engines::BASE64, query::encoded};
+use crate::shared::base64_engines::BASE64;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::json;
 use std::sync::Arc;
 use troop_jose::{SECRET_ALGORITHMS, SigningKey};
 use troop_stdx::clock::now_s;
+use troop_web::query::encoded;
 
 /// Life of a signed assertion: the time of one call.
 const ASSERTION_S: u64 = 60;

@@ -5,7 +5,6 @@ use super::{
     client_authentication::random_text,
     cookies::{CookieOptions, SameSite, is_first_part},
 };
-use crate::shared::query::written;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
@@ -13,6 +12,7 @@ use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::Request;
 use troop_stdx::clock::now_s;
+use troop_web::query::written;
 
 /// Characters of the state that are part of the cookie's name, so that each tab has its own login.
 const NAME_CHARACTERS: usize = 8;

@@ -1,8 +1,8 @@
 //! Which requests are logouts, and where the browser goes afterwards.
 
 use super::client_authentication::random_text;
-use crate::shared::query::{self, written};
 use troop_schema::typedef;
+use troop_web::query::{self, written};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogoutOptions {

@@ -2,15 +2,13 @@
 
 use super::cookies;
 use crate::shared::{
-    arguments::Arguments,
     base64_engines::BASE64,
-    edits::Target as _,
     form::{Field, FormBody},
-    query,
 };
 use base64::Engine as _;
 use http::HeaderName;
 use troop_plugin_api::Exchange;
+use troop_web::{Arguments, query};
 
 /// The largest body in which credentials are looked for. Forms with credentials are small.
 const BODY_MAX_BYTES: u64 = 64 * 1024;

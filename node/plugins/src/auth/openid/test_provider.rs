@@ -1,10 +1,7 @@
 //! A small identity provider over real sockets. Tests choose its keys and see what it was asked.
 
 use super::test_client_key::merged;
-use crate::{
-    shared::query::{self, written},
-    test_server::{Received, TestServer, response},
-};
+use crate::test_server::{Received, TestServer, response};
 use aws_lc_rs::{
     digest::{SHA256, digest},
     rand::SystemRandom,
@@ -20,6 +17,7 @@ use std::{
 };
 use troop_jose::{KeySet, Token, VerifyingKey};
 use troop_stdx::clock::now_s;
+use troop_web::query::{self, written};
 
 pub(crate) struct TestProvider {
     pub issuer: String,

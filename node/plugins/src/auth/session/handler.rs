@@ -17,7 +17,6 @@ use crate::{
     shared::{
         config::{Config, wrong},
         form::{Field, FormBody},
-        query,
     },
 };
 use http::{HeaderName, HeaderValue, header::COOKIE};
@@ -30,6 +29,7 @@ use troop_plugin_api::{
 };
 use troop_schema::Record;
 use troop_stdx::clock::now_s;
+use troop_web::query;
 use uuid::Uuid;
 
 const SESSIONS: &str = "sessions";

@@ -16,6 +16,7 @@ use std::{
 use tokio::time::sleep;
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
 use troop_stdx::clock::now_s;
+use troop_web::query::pairs;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// An order takes up to some minutes. Clients wait for it.
@@ -81,9 +82,7 @@ impl AcmeEndpoints {
                 None => message(404, "Certificate for host is not found in storage"),
             };
         }
-        let only_invalid = query
-            .split('&')
-            .any(|argument| argument.starts_with("invalid_only"));
+        let only_invalid = pairs(query.as_bytes()).any(|(name, _)| name == b"invalid_only");
         let mut all: Vec<_> = certificates
             .iter()
             .map(|(name, own)| described(name, own))

@@ -13,7 +13,6 @@ use crate::shared::{
     config::{Config, wrong},
     http_client::{HttpClient, Trust},
     http_proxy::{HttpProxy, Proxies},
-    query::encoded,
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
@@ -23,6 +22,7 @@ use serde_json::{Value, json};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody, Setup,
 };
+use troop_web::query::encoded;
 
 /// AWS: a result has up to 6 MiB, and the end of the log comes on top.
 const RESPONSE_MAX_BYTES: usize = 8 * 1024 * 1024;

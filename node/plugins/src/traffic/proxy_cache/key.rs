@@ -2,11 +2,12 @@
 //! Requests that the service can tell apart by a part of the key never have the same one.
 
 use super::cache::CacheKey;
-use crate::shared::{config::Config, query};
+use crate::shared::config::Config;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::HeaderValue;
 use serde_json::Value;
 use troop_plugin_api::{ClientAddr, Destination, Exchange, Head, Misconfigured, is_same_field};
+use troop_web::query;
 
 /// What distinguishes most requests fits into this.
 const KEY_TEXT_BYTES: usize = 512;
@@ -140,19 +141,17 @@ impl KeyRules {
 
     fn add_query(&self, parts: &mut Parts, text: &str) {
         // As bytes: as text, all values that are not UTF-8 would look alike.
-        let pieces = text.split('&').filter(|piece| !piece.is_empty());
-        let mut arguments: Vec<(Vec<u8>, Option<Vec<u8>>)> = pieces
-            .map(|piece| query::split(piece.as_bytes()))
+        let mut arguments: Vec<_> = query::pairs(text.as_bytes())
             .map(|(name, value)| (query::decode(name), value.map(query::decode)))
             .filter(|(name, _)| match &self.query_arguments {
-                Some(names) => names.iter().any(|own| own.as_bytes() == name.as_slice()),
+                Some(names) => names.iter().any(|own| own.as_bytes() == &**name),
                 None => true,
             })
             .collect();
         // Values of one name keep their order: services take the first or the last one.
         arguments.sort_by(|(one, _), (other, _)| one.cmp(other));
         for (name, value) in &arguments {
-            parts.add(name);
+            parts.add(&**name);
             parts.add(value.as_deref().unwrap_or_default());
         }
         parts.end_list();

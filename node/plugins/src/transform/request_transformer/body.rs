@@ -1,9 +1,10 @@
 //! Changes fields of the request body: web forms, JSON objects and multipart forms.
 //! A body that does not match its `Content-Type` is forwarded unchanged.
 
-use crate::shared::{arguments::Arguments, edits::Target, form::Multipart, json_object::JsonObject};
+use crate::shared::{edits::Target, form::Multipart, json_object::JsonObject};
 use bytes::Bytes;
 use serde_json::Value;
+use troop_web::Arguments;
 
 enum Kind {
     Web,
@@ -75,6 +76,28 @@ pub(super) fn changed<E>(
 /// New values are always strings.
 fn text(value: &[u8]) -> Value {
     String::from_utf8_lossy(value).into()
+}
+
+impl Target<Vec<u8>> for Arguments {
+    fn has(&self, name: &str) -> bool {
+        Arguments::has(self, name)
+    }
+
+    fn remove(&mut self, name: &str) {
+        Arguments::remove(self, name);
+    }
+
+    fn rename(&mut self, old: &str, new: &str) {
+        Arguments::rename(self, old, new);
+    }
+
+    fn set(&mut self, name: &str, value: Vec<u8>) {
+        Arguments::set(self, name, &value);
+    }
+
+    fn append(&mut self, name: &str, value: Vec<u8>) {
+        Arguments::append(self, name, &value);
+    }
 }
 
 impl Target<Vec<u8>> for JsonObject {

@@ -5,11 +5,7 @@ use super::{
     fields::HeaderChanges,
     template::{Owner, RequestValues, Template, split_query},
 };
-use crate::shared::{
-    arguments::{Arguments, NOT_IN_QUERIES},
-    config::wrong,
-    edits::Changes,
-};
+use crate::shared::{config::wrong, edits::Changes};
 use http::{HeaderName, HeaderValue, Method};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use std::cell::RefCell;
@@ -17,6 +13,7 @@ use troop_plugin_api::{
     AccessResult, Action, BodyError, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
     Scripts, Setup,
 };
+use troop_web::{Arguments, query::NOT_IN_QUERIES};
 
 /// Characters that must be encoded in a path. `%` is not one of them, so that encoded characters are not
 /// encoded twice.

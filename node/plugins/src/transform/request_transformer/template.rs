@@ -2,8 +2,8 @@
 //! The expression in `$(…)` is Lua. One that only reads a value of the request is read without a Lua VM:
 //! most templates are like that, and Lua would take a microsecond more.
 
-use crate::shared::arguments::Arguments;
 use troop_plugin_api::{Exchange, PluginError, Scripts, TextScript, UriCapture};
+use troop_web::Arguments;
 use uuid::Uuid;
 
 pub(super) struct Template(Vec<Piece>);

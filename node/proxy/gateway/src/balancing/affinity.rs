@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use troop_balancer::hash_key;
 use troop_plugin_api::{Identity, UriCapture};
 use troop_stdx::ClientAddr;
+use troop_web::query::{decode_lossy, pairs};
 use uuid::Uuid;
 
 /// What requests to one upstream are hashed by.
@@ -168,23 +169,12 @@ fn cookie_key<'a>(headers: HeaderOverlay<'a>, name: &str) -> Option<&'a [u8]> {
 
 /// Kong: several values are sorted and joined by commas; one without a value counts as `true`.
 fn query_key(query: &str, name: &str) -> Option<Vec<u8>> {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty());
-    let mut values: Vec<String> = pairs
-        .filter_map(|pair| {
-            let (key, value) = match pair.split_once('=') {
-                Some((key, value)) => (key, Some(value)),
-                None => (pair, None),
-            };
-            (decode(key) == name).then(|| value.map_or_else(|| "true".to_owned(), decode))
-        })
+    let mut values: Vec<_> = pairs(query.as_bytes())
+        .filter(|(own, _)| decode_lossy(own) == name)
+        .map(|(_, value)| value.map_or("true".into(), decode_lossy))
         .collect();
     values.sort_unstable();
     (!values.is_empty()).then(|| values.join(",").into_bytes())
-}
-
-fn decode(text: &str) -> String {
-    let spaced = text.replace('+', " ");
-    percent_decode_str(&spaced).decode_utf8_lossy().into_owned()
 }
 
 /// By name, or by position if `name` is a number.

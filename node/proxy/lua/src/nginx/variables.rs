@@ -18,6 +18,7 @@ use mlua::{Error, Lua, LuaString, Result, Value};
 use std::net::IpAddr;
 use troop_router::normalize_path;
 use troop_stdx::clock::now_us;
+use troop_web::query;
 
 pub(super) fn get(lua: &Lua, name: Value) -> Result<Option<LuaString>> {
     let Value::String(name) = name else {
@@ -42,7 +43,9 @@ fn value(stage: &mut dyn Stage, name: &str) -> Result<Option<Vec<u8>>> {
         return Ok(first_header(stage, b"cookie")?.and_then(|header| pair(&header, b';', cookie)));
     }
     if let Some(argument) = name.strip_prefix("arg_") {
-        return Ok(pair(request::query(stage)?.as_bytes(), b'&', argument));
+        let text = request::query(stage)?;
+        let with_values = query::pairs(text.as_bytes()).filter_map(|(name, value)| Some((name, value?)));
+        return Ok(first_named(with_values, argument));
     }
     if let Some(header) = forwarded_header(name) {
         return forwarded(stage, &header);
@@ -117,6 +120,12 @@ fn pair(list: &[u8], separator: u8, name: &str) -> Option<Vec<u8>> {
         let at = pair.iter().position(|byte| *byte == b'=')?;
         (pair[..at].eq_ignore_ascii_case(name.as_bytes())).then(|| pair[at + 1..].to_vec())
     })
+}
+
+/// nginx: names are compared without case, and nothing is decoded.
+fn first_named<'a>(mut pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>, name: &str) -> Option<Vec<u8>> {
+    let (_, value) = pairs.find(|(own, _)| own.eq_ignore_ascii_case(name.as_bytes()))?;
+    Some(value.to_vec())
 }
 
 /// The header that the service gets with the value of this variable.

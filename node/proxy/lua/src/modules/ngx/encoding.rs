@@ -7,6 +7,7 @@ use base64::{
 };
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use percent_encoding::percent_encode_byte;
+use troop_web::query;
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
@@ -68,7 +69,7 @@ pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
         lua.create_string(escaped)
     };
     ngx.raw_set("escape_uri", lua.create_function(escape)?)?;
-    let unescape = |lua: &Lua, data: Value| lua.create_string(unescape(&text(lua, data)?));
+    let unescape = |lua: &Lua, data: Value| lua.create_string(&*query::decode(&text(lua, data)?));
     ngx.raw_set("unescape_uri", lua.create_function(unescape)?)?;
     ngx.raw_set("encode_args", lua.create_function(encode_args)?)?;
     ngx.raw_set("decode_args", lua.create_function(decode_args)?)?;
@@ -109,14 +110,6 @@ fn escape(data: &[u8], escaped: &mut Vec<u8>, is_plain: fn(u8) -> bool) {
             escaped.extend_from_slice(percent_encode_byte(*byte).as_bytes());
         }
     }
-}
-
-fn unescape(data: &[u8]) -> Vec<u8> {
-    let spaces: Vec<u8> = data
-        .iter()
-        .map(|byte| if *byte == b'+' { b' ' } else { *byte })
-        .collect();
-    percent_encoding::percent_decode(&spaces).collect()
 }
 
 /// A form with files is sent in another way.
@@ -181,21 +174,19 @@ pub(crate) fn read_args(lua: &Lua, query: &[u8], max: Option<usize>, args: &Tabl
         Some(0) => usize::MAX,
         max => max.unwrap_or(ARGS_MAX),
     };
-    let parts = query.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
-    for (index, part) in parts.enumerate() {
+    for (index, (key, value)) in query::pairs(query).enumerate() {
         if index == max {
             return Ok(true);
         }
-        let equals = part.iter().position(|byte| *byte == b'=');
-        let key = unescape(&part[..equals.unwrap_or(part.len())]);
+        let key = query::decode(key);
         if key.is_empty() {
             continue;
         }
-        let value = match equals {
-            Some(at) => Value::String(lua.create_string(unescape(&part[at + 1..]))?),
+        let value = match value {
+            Some(value) => Value::String(lua.create_string(&*query::decode(value))?),
             None => Value::Boolean(true),
         };
-        let key = lua.create_string(key)?;
+        let key = lua.create_string(&*key)?;
         match args.raw_get(&key)? {
             Value::Nil => args.raw_set(key, value)?,
             Value::Table(values) => values.raw_push(value)?,

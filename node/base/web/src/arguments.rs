@@ -2,19 +2,13 @@
 //! Each argument is stored as it was written, so an argument that is not changed keeps its bytes, whatever
 //! its character set.
 
-use crate::shared::{
-    edits::Target,
-    query::{ENCODED, decode, split},
-};
-use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use std::collections::HashSet;
-
-/// Bytes that are valid in a form but not in a query: they would end the request line.
-pub(crate) const NOT_IN_QUERIES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>');
+use crate::query::{ENCODED, NOT_IN_QUERIES, decode, split};
+use percent_encoding::percent_encode;
+use std::{borrow::Cow, collections::HashSet};
 
 /// Arguments in order, as written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Arguments(Vec<Vec<u8>>);
+pub struct Arguments(Vec<Vec<u8>>);
 
 impl Arguments {
     /// Splits a form, or a query without its question mark.
@@ -32,12 +26,12 @@ impl Arguments {
     /// The decoded value of the first argument with this name; the inner `None` stands for a bare name.
     pub fn first(&self, name: &str) -> Option<Option<Vec<u8>>> {
         let found = self.0.iter().find(|own| has_name(own, name))?;
-        Some(split(found).1.map(decode))
+        Some(split(found).1.map(decode).map(Cow::into_owned))
     }
 
     /// Adds the arguments of a form. They replace arguments of the same name.
     pub fn merge(&mut self, form: Arguments) {
-        let name = |argument: &Vec<u8>| decode(split(argument).0);
+        let name = |argument: &Vec<u8>| decode(split(argument).0).into_owned();
         let theirs: HashSet<Vec<u8>> = form.0.iter().map(name).collect();
         self.0.retain(|own| !theirs.contains(&name(own)));
         let fit = |argument: &Vec<u8>| percent_encode(argument, NOT_IN_QUERIES).to_string().into_bytes();
@@ -53,26 +47,16 @@ impl Arguments {
     pub fn write_query(&self) -> String {
         String::from_utf8_lossy(&self.write()).into_owned()
     }
-}
 
-fn has_name(argument: &[u8], name: &str) -> bool {
-    decode(split(argument).0) == name.as_bytes()
-}
-
-fn encoded(bytes: &[u8]) -> Vec<u8> {
-    percent_encode(bytes, ENCODED).to_string().into_bytes()
-}
-
-impl Target<Vec<u8>> for Arguments {
-    fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.0.iter().any(|argument| has_name(argument, name))
     }
 
-    fn remove(&mut self, name: &str) {
+    pub fn remove(&mut self, name: &str) {
         self.0.retain(|argument| !has_name(argument, name));
     }
 
-    fn rename(&mut self, old: &str, new: &str) {
+    pub fn rename(&mut self, old: &str, new: &str) {
         self.remove(new);
         for argument in self.0.iter_mut().filter(|argument| has_name(argument, old)) {
             let name_ends = split(argument).0.len();
@@ -81,19 +65,27 @@ impl Target<Vec<u8>> for Arguments {
         }
     }
 
-    fn set(&mut self, name: &str, value: Vec<u8>) {
+    pub fn set(&mut self, name: &str, value: &[u8]) {
         self.remove(name);
         self.append(name, value);
     }
 
-    fn append(&mut self, name: &str, value: Vec<u8>) {
+    pub fn append(&mut self, name: &str, value: &[u8]) {
         // `a=1&` ends with an empty argument; use that one.
         if self.0.last().is_some_and(Vec::is_empty) {
             self.0.pop();
         }
         self.0
-            .push([encoded(name.as_bytes()), encoded(&value)].join(&b'='));
+            .push([encoded(name.as_bytes()), encoded(value)].join(&b'='));
     }
+}
+
+fn has_name(argument: &[u8], name: &str) -> bool {
+    *decode(split(argument).0) == *name.as_bytes()
+}
+
+fn encoded(bytes: &[u8]) -> Vec<u8> {
+    percent_encode(bytes, ENCODED).to_string().into_bytes()
 }
 
 #[cfg(test)]
@@ -112,9 +104,9 @@ mod tests {
         check("b=%20&api%6Bey=s&apikey", |a| a.remove("apikey"), "b=%20");
         check("a=1&b=3", |a| a.rename("a", "b"), "b=1");
         check("a&c", |a| a.rename("a", "b c"), "b%20c&c");
-        check("a=1", |a| a.set("a", b"x y&=".to_vec()), "a=x%20y%26%3D");
-        check("a=1&", |a| a.append("a", b"2".to_vec()), "a=1&a=2");
-        check("", |a| a.append("a", b"\xe9".to_vec()), "a=%E9");
+        check("a=1", |a| a.set("a", b"x y&="), "a=x%20y%26%3D");
+        check("a=1&", |a| a.append("a", b"2"), "a=1&a=2");
+        check("", |a| a.append("a", b"\xe9"), "a=%E9");
     }
 
     #[test]

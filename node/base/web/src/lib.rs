@@ -1,0 +1,12 @@
+//! The small formats of the web. Parsers work on bytes and borrow from their input, so what a proxy does not
+//! change keeps its bytes, and looking for a name allocates nothing unless it has escapes.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `query.rs` | [`query`]: reading and writing of queries and web forms |
+//! | `arguments.rs` | [`Arguments`]: editing them |
+
+mod arguments;
+pub mod query;
+
+pub use crate::arguments::Arguments;
