@@ -5,8 +5,10 @@
 //! |---|---|
 //! | `query.rs` | [`query`]: reading and writing of queries and web forms |
 //! | `arguments.rs` | [`Arguments`]: editing them |
+//! | `cookie.rs` | [`cookie`]: the `Cookie` header |
 
 mod arguments;
+pub mod cookie;
 pub mod query;
 
 pub use crate::arguments::Arguments;

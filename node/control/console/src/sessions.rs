@@ -8,6 +8,7 @@ use std::{
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+use troop_web::cookie::pairs_lossy;
 
 /// Followed by the port: browsers send a cookie to all ports of a host, and several nodes may be there.
 const COOKIE: &str = "troop_console";
@@ -106,11 +107,11 @@ fn cookie_name(headers: &HeaderMap) -> String {
 
 fn id(headers: &HeaderMap) -> Option<String> {
     let name = cookie_name(headers);
-    let cookies = headers.get_all(header::COOKIE).into_iter();
-    let mut cookies = cookies
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(';'));
-    cookies.find_map(|cookie| Some(cookie.trim().strip_prefix(&name)?.strip_prefix('=')?.to_owned()))
+    let lines = headers.get_all(header::COOKIE).into_iter();
+    let (_, id) = lines
+        .flat_map(|line| pairs_lossy(line.as_bytes()))
+        .find(|(own, _)| *own == name)?;
+    Some(id.into_owned())
 }
 
 #[cfg(test)]

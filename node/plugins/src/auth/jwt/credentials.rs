@@ -4,7 +4,7 @@
 use crate::shared::config::{Config, wrong};
 use http::HeaderName;
 use troop_plugin_api::{Exchange, Misconfigured};
-use troop_web::query;
+use troop_web::{cookie, query};
 
 pub(super) struct TokenSources {
     arguments: Vec<String>,
@@ -47,9 +47,9 @@ impl TokenSources {
         }
         if !self.cookies.is_empty() {
             exchange.request.each_header("cookie", &mut |line| {
-                cookies(&String::from_utf8_lossy(line))
+                cookie::pairs_lossy(line)
                     .filter(|(name, _)| self.cookies.iter().any(|own| own == name))
-                    .for_each(|(_, value)| add(value.to_owned()));
+                    .for_each(|(_, value)| add(value.into_owned()));
             });
         }
         for name in &self.headers {
@@ -60,10 +60,6 @@ impl TokenSources {
         }
         tokens
     }
-}
-
-fn cookies(line: &str) -> impl Iterator<Item = (&str, &str)> {
-    line.split(';').filter_map(|pair| pair.trim().split_once('='))
 }
 
 /// Kong: the scheme may begin with a lower-case letter.

@@ -4,6 +4,7 @@
 use http::{HeaderName, HeaderValue, header::COOKIE};
 use std::time::Duration;
 use troop_plugin_api::{Exchange, Request};
+use troop_web::{cookie, query::split};
 
 /// With name and attributes, a cookie stays below 4 KiB.
 const PART_BYTES: usize = 3_600;
@@ -212,23 +213,20 @@ pub(crate) fn hide(exchange: &mut Exchange<'_>, is_hidden: impl Fn(&str) -> bool
 
 /// The same by name and value. The other cookies keep their bytes.
 pub(crate) fn hide_where(exchange: &mut Exchange<'_>, is_hidden: impl Fn(&str, &[u8]) -> bool) {
-    fn pairs(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-        let pairs = line.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
-        pairs.filter(|pair| !pair.is_empty())
-    }
     let is_hidden = |pair: &[u8]| {
-        let mut parts = pair.splitn(2, |byte| *byte == b'=');
-        let name = str::from_utf8(parts.next().unwrap_or_default());
-        name.is_ok_and(|name| is_hidden(name, parts.next().unwrap_or_default()))
+        let (name, value) = split(pair);
+        str::from_utf8(name).is_ok_and(|name| is_hidden(name, value.unwrap_or_default()))
     };
     let (request, mut is_found) = (&exchange.request, false);
-    request.each_header("cookie", &mut |line| is_found |= pairs(line).any(is_hidden));
+    request.each_header("cookie", &mut |line| {
+        is_found |= cookie::written(line).any(is_hidden)
+    });
     if !is_found {
         return;
     }
     let mut rest: Vec<u8> = Vec::new();
     request.each_header("cookie", &mut |line| {
-        for pair in pairs(line).filter(|pair| !is_hidden(pair)) {
+        for pair in cookie::written(line).filter(|pair| !is_hidden(pair)) {
             rest.extend(if rest.is_empty() { "" } else { "; " }.bytes());
             rest.extend(pair);
         }
@@ -245,9 +243,8 @@ pub(crate) fn each(request: &Request<'_>, visit: &mut dyn FnMut(&str, &str)) {
 }
 
 fn each_in(line: &[u8], visit: &mut dyn FnMut(&str, &str)) {
-    let line = String::from_utf8_lossy(line);
-    for (name, value) in line.split(';').filter_map(|pair| pair.trim().split_once('=')) {
-        visit(name, value);
+    for (name, value) in cookie::pairs_lossy(line) {
+        visit(&name, &value);
     }
 }
 

@@ -10,7 +10,10 @@ use std::borrow::Cow;
 use troop_balancer::hash_key;
 use troop_plugin_api::{Identity, UriCapture};
 use troop_stdx::ClientAddr;
-use troop_web::query::{decode_lossy, pairs};
+use troop_web::{
+    cookie,
+    query::{decode_lossy, pairs},
+};
 use uuid::Uuid;
 
 /// What requests to one upstream are hashed by.
@@ -159,12 +162,10 @@ fn header_key<'a>(headers: HeaderOverlay<'a>, name: &HeaderName) -> Option<Cow<'
 
 fn cookie_key<'a>(headers: HeaderOverlay<'a>, name: &str) -> Option<&'a [u8]> {
     let lines = headers.all("cookie").into_iter();
-    let mut pairs = lines.flat_map(|line| line.split(|b| *b == b';'));
-    pairs.find_map(|pair| {
-        let pair = pair.trim_ascii();
-        let at = pair.iter().position(|b| *b == b'=')?;
-        (&pair[..at] == name.as_bytes()).then(|| &pair[at + 1..])
-    })
+    let (_, value) = lines
+        .flat_map(cookie::pairs)
+        .find(|(own, _)| *own == name.as_bytes())?;
+    Some(value)
 }
 
 /// Kong: several values are sorted and joined by commas; one without a value counts as `true`.

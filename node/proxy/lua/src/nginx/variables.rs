@@ -18,7 +18,7 @@ use mlua::{Error, Lua, LuaString, Result, Value};
 use std::net::IpAddr;
 use troop_router::normalize_path;
 use troop_stdx::clock::now_us;
-use troop_web::query;
+use troop_web::{cookie, query};
 
 pub(super) fn get(lua: &Lua, name: Value) -> Result<Option<LuaString>> {
     let Value::String(name) = name else {
@@ -39,8 +39,10 @@ fn value(stage: &mut dyn Stage, name: &str) -> Result<Option<Vec<u8>>> {
     if let Some(header) = name.strip_prefix("upstream_http_") {
         return joined(|visit| each_response_header(stage, &normalized(header.as_bytes()), visit));
     }
-    if let Some(cookie) = name.strip_prefix("cookie_") {
-        return Ok(first_header(stage, b"cookie")?.and_then(|header| pair(&header, b';', cookie)));
+    if let Some(name) = name.strip_prefix("cookie_") {
+        return Ok(
+            first_header(stage, b"cookie")?.and_then(|header| first_named(cookie::pairs(&header), name))
+        );
     }
     if let Some(argument) = name.strip_prefix("arg_") {
         let text = request::query(stage)?;
@@ -111,15 +113,6 @@ fn joined(each: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<()>) -> Result<Opti
         Some(all) => all.extend([b", ", value].concat()),
     })?;
     Ok(all)
-}
-
-/// The value of `name=value` in a list.
-fn pair(list: &[u8], separator: u8, name: &str) -> Option<Vec<u8>> {
-    list.split(|byte| *byte == separator).find_map(|pair| {
-        let pair = pair.trim_ascii();
-        let at = pair.iter().position(|byte| *byte == b'=')?;
-        (pair[..at].eq_ignore_ascii_case(name.as_bytes())).then(|| pair[at + 1..].to_vec())
-    })
 }
 
 /// nginx: names are compared without case, and nothing is decoded.
