@@ -6,9 +6,11 @@
 //! | `query.rs` | [`query`]: reading and writing of queries and web forms |
 //! | `arguments.rs` | [`Arguments`]: editing them |
 //! | `cookie.rs` | [`cookie`]: the `Cookie` header |
+//! | `multipart.rs` | [`multipart`]: reading and editing of multipart forms |
 
 mod arguments;
 pub mod cookie;
+pub mod multipart;
 pub mod query;
 
 pub use crate::arguments::Arguments;

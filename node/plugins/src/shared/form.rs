@@ -2,14 +2,11 @@
 //! Supports finding a field by name and removing it. A body in another format has no fields; the plugin
 //! decides whether that is an error.
 
-mod multipart;
-
 use crate::shared::json_object::JsonObject;
 use bytes::Bytes;
-pub(crate) use multipart::Multipart;
 use serde_json::{Map, Value};
 use troop_plugin_api::Exchange;
-use troop_web::{Arguments, query};
+use troop_web::{Arguments, multipart::Multipart, query};
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum FormBody {

@@ -1,10 +1,10 @@
 //! Changes fields of the request body: web forms, JSON objects and multipart forms.
 //! A body that does not match its `Content-Type` is forwarded unchanged.
 
-use crate::shared::{edits::Target, form::Multipart, json_object::JsonObject};
+use crate::shared::{edits::Target, json_object::JsonObject};
 use bytes::Bytes;
 use serde_json::Value;
-use troop_web::Arguments;
+use troop_web::{Arguments, multipart::Multipart};
 
 enum Kind {
     Web,

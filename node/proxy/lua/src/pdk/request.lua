@@ -56,34 +56,8 @@ local function add(fields, name, value)
   end
 end
 
--- Some clients write the name of the file first, or names without quotes.
-local function name_of(head)
-  local at = head:lower():find("content-disposition:", 1, true)
-  local line = at and head:match("[^\r\n]*", at) or ""
-  return line:match('[;%s][Nn][Aa][Mm][Ee]%s*=%s*"([^"]*)"') or line:match('[;%s][Nn][Aa][Mm][Ee]%s*=%s*([^;%s"]+)')
-end
-
--- Each part begins with a line of two hyphens and the boundary; two more hyphens end the last one.
-local function multipart(body, boundary)
-  local fields, mark = {}, "--" .. boundary
-  local _, at = body:find(mark, 1, true)
-  while at do
-    if body:sub(at + 1, at + 2) == "--" then
-      return fields
-    end
-    local head_end, content = body:find("\r\n\r\n", at, true)
-    local next_mark, next_at = body:find("\r\n" .. mark, at, true)
-    if not head_end or not next_mark or head_end >= next_mark then
-      return nil
-    end
-    local name = name_of(body:sub(at + 1, head_end))
-    if name then
-      add(fields, name, body:sub(content + 1, next_mark - 1))
-    end
-    at = next_at
-  end
-  return nil
-end
+local each_field = request.each_multipart_field
+request.each_multipart_field = nil
 
 function request.get_body(mimetype, max)
   checked(max, "max_args")
@@ -115,9 +89,8 @@ function request.get_body(mimetype, max)
   if not body then
     return nil, err, MULTIPART
   end
-  local boundary = kind:match('boundary="([^"]+)"') or kind:match("boundary=([^;%s]+)")
-  local fields = boundary and multipart(body, boundary)
-  if not fields then
+  local fields = {}
+  if not each_field(kind, body, add, fields) then
     return nil, "unable to decode multipart body", MULTIPART
   end
   return fields, nil, MULTIPART

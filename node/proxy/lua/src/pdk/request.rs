@@ -15,6 +15,7 @@ use crate::{
 use mlua::{Error, Function, Lua, LuaString, Result, Table, Value};
 use troop_plugin_api::{BodyError, UriCapture};
 use troop_router::{normalize_path, split_host};
+use troop_web::multipart::{self, Syntax};
 
 pub(super) fn new(lua: &Lua) -> Result<Table> {
     let request = lua.create_table()?;
@@ -80,8 +81,28 @@ pub(super) fn new(lua: &Lua) -> Result<Table> {
     };
     request.raw_set("get_headers", lua.create_function(headers)?)?;
     request.raw_set("captures", lua.create_function(captures)?)?;
+    request.raw_set("each_multipart_field", lua.create_function(each_multipart_field)?)?;
     request.raw_set("get_raw_body", lua.create_async_function(raw_body)?)?;
     Ok(request)
+}
+
+/// Calls `add` with `table` and each name and value. Returns whether the body is well formed.
+fn each_multipart_field(
+    lua: &Lua,
+    (content_type, body, add, table): (LuaString, LuaString, Function, Table),
+) -> Result<bool> {
+    let body = body.as_bytes();
+    let Some(fields) = multipart::fields(&content_type.as_bytes(), &body, Syntax::Tolerant) else {
+        return Ok(false);
+    };
+    for field in fields {
+        add.call::<()>((
+            &table,
+            lua.create_string(&*field.name)?,
+            lua.create_string(field.content)?,
+        ))?;
+    }
+    Ok(true)
 }
 
 fn header(lua: &Lua, name: Value) -> Result<Option<LuaString>> {

@@ -2,17 +2,14 @@
 //! Parts that are not changed keep their bytes, and so does the text before the first boundary and after the
 //! last. A file in a form therefore survives a change of another field.
 
+use super::parser::{Syntax::Strict, content_at, each_part, name_in};
 use bytes::Bytes;
 use std::ops::Range;
 
-/// RFC 2046 §5.1.1. The whole body is searched for the boundary, which takes the longer the more of it is compared at
-/// each place.
-const BOUNDARY_MAX_BYTES: usize = 70;
-
 #[derive(Debug, PartialEq)]
-pub(crate) struct Multipart {
+pub struct Multipart {
     /// The boundary with the two leading hyphens.
-    delimiter: Vec<u8>,
+    delimiter: Bytes,
     before: Bytes,
     parts: Vec<Part>,
     /// The text after the last delimiter.
@@ -30,9 +27,9 @@ struct Part {
 
 impl Part {
     fn read(raw: Bytes) -> Option<Part> {
-        let body_at = find(&raw, b"\r\n\r\n")? + 4;
+        let body_at = content_at(&raw, Strict)?;
         Some(Part {
-            name: name_in(&raw[..body_at]),
+            name: name_in(&raw[..body_at], Strict),
             raw,
             body_at,
         })
@@ -65,23 +62,15 @@ impl Part {
 impl Multipart {
     /// Parses a body; `None` if the last boundary is missing, the boundary is too long, or lines do not end with CRLF.
     pub fn read(content_type: &str, body: &Bytes) -> Option<Multipart> {
-        let boundary = parameter(content_type.as_bytes(), "boundary")
-            .filter(|found| (1..=BOUNDARY_MAX_BYTES).contains(&found.len()))?;
-        let delimiter = format!("--{}", &content_type[boundary]).into_bytes();
-        let first = find(body, &delimiter)?;
-        let next = [b"\r\n", delimiter.as_slice()].concat();
-        let mut at = first + delimiter.len();
         let mut parts = Vec::new();
-        while body[at..].starts_with(b"\r\n") {
-            let start = at + 2;
-            let end = start + find(&body[start..], &next)?;
-            parts.push(Part::read(body.slice(start..end))?);
-            at = end + next.len();
-        }
-        body[at..].starts_with(b"--").then(|| Multipart {
-            before: body.slice(..first),
-            after: body.slice(at..),
-            delimiter,
+        let frame = each_part(content_type.as_bytes(), body, Strict, |part| {
+            parts.push(Part::read(body.slice(part))?);
+            Some(())
+        })?;
+        Some(Multipart {
+            before: body.slice(..frame.delimiter.start),
+            after: body.slice(frame.end..),
+            delimiter: body.slice(frame.delimiter),
             parts,
         })
     }
@@ -123,7 +112,7 @@ impl Multipart {
     pub fn write(&self) -> Bytes {
         let mut out = self.before.to_vec();
         for part in &self.parts {
-            for piece in [self.delimiter.as_slice(), b"\r\n", &part.raw, b"\r\n"] {
+            for piece in [&self.delimiter[..], b"\r\n", &part.raw, b"\r\n"] {
                 out.extend_from_slice(piece);
             }
         }
@@ -133,48 +122,10 @@ impl Multipart {
     }
 }
 
-/// Position of the part's name in its head.
-fn name_in(head: &[u8]) -> Option<Range<usize>> {
-    let mut line_at = 0;
-    for line in head.split(|byte| *byte == b'\n') {
-        let value_at = line.iter().position(|byte| *byte == b':').map_or(0, |at| at + 1);
-        let field = line[..value_at].trim_ascii();
-        if field.eq_ignore_ascii_case(b"content-disposition:") {
-            let Range { start, end } = parameter(&line[value_at..], "name")?;
-            return Some(line_at + value_at + start..line_at + value_at + end);
-        }
-        line_at += line.len() + 1;
-    }
-    None
-}
-
-/// Position of the value of `; name=value` or `; name="value"`.
-fn parameter(header: &[u8], name: &str) -> Option<Range<usize>> {
-    let mut at = 0;
-    for piece in header.split(|byte| *byte == b';') {
-        let equals = piece.iter().position(|byte| *byte == b'=');
-        if let Some(equals) = equals.filter(|_| at > 0)
-            && piece[..equals].trim_ascii().eq_ignore_ascii_case(name.as_bytes())
-        {
-            let value = &piece[equals + 1..];
-            let inside = |byte: &u8| !byte.is_ascii_whitespace() && *byte != b'"';
-            let start = value.iter().position(inside).unwrap_or(value.len());
-            let end = value.iter().rposition(inside).map_or(start, |last| last + 1);
-            let value_at = at + equals + 1;
-            return Some(value_at + start..value_at + end);
-        }
-        at += piece.len() + 1;
-    }
-    None
-}
-
-fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    haystack.windows(needle.len()).position(|window| window == needle)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use memchr::memmem::find;
 
     const FILE: &[u8] = b"before\r\n--b\r\ncontent-disposition: form-data; name=\"f\"; filename=\"caf\xe9.png\"\r\n\
                           Content-Type: image/png\r\n\r\n\x89PNG\r\n\xff\r\n--b\r\nX: 1\r\n\r\n\r\n--b--\r\nafter";
