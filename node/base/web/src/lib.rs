@@ -7,9 +7,11 @@
 //! | `arguments.rs` | [`Arguments`]: editing them |
 //! | `cookie.rs` | [`cookie`]: the `Cookie` header |
 //! | `multipart.rs` | [`multipart`]: reading and editing of multipart forms |
+//! | `lua_pattern.rs` | [`lua_pattern`]: patterns of Lua as regular expressions |
 
 mod arguments;
 pub mod cookie;
+pub mod lua_pattern;
 pub mod multipart;
 pub mod query;
 

@@ -1,7 +1,6 @@
 //! `oidc`: authentication by an identity provider, for browsers and for clients with tokens.
 //! The fields are those of the community plugin with this name and of its fork: switches are the texts `yes` and `no`.
 
-mod lua_pattern;
 mod options;
 
 use crate::{

@@ -1,6 +1,5 @@
 //! From the fields of `oidc` to the options of the engine.
 
-use super::lua_pattern::to_regex;
 use crate::{
     auth::openid::{
         claims::Requirement,
@@ -21,6 +20,7 @@ use http::HeaderName;
 use regex::RegexSet;
 use std::time::Duration;
 use troop_plugin_api::Misconfigured;
+use troop_web::lua_pattern::to_regex;
 
 /// The plugin accepts clocks that differ this much.
 const LEEWAY_S: u64 = 120;

@@ -5,7 +5,6 @@ mod checks;
 pub(super) mod entities;
 mod fields;
 mod functions;
-mod patterns;
 mod rules;
 mod typedefs;
 

@@ -1,9 +1,6 @@
 //! Rules for single values, in definitions of fields and in conditions.
 
-use super::{
-    functions::{Functions, SchemaFunction},
-    patterns::to_regex,
-};
+use super::functions::{Functions, SchemaFunction};
 use crate::{
     installed::texts::{kept, optional},
     records::to_json,
@@ -11,6 +8,7 @@ use crate::{
 use mlua::{Error, FromLua, Result, Table, Value};
 use serde_json::Value as Json;
 use troop_schema::{Custom, Pattern, Rule, tidy};
+use troop_web::lua_pattern::to_regex;
 
 /// Attributes that are rules.
 pub(super) const NAMES: [&str; 20] = [

@@ -1,4 +1,4 @@
-//! Patterns of Lua as regular expressions, so that schemas can print them and other programs can use them.
+//! Patterns of Lua as regular expressions, so that they match in linear time and schemas can print them.
 
 /// The letters of a class, within brackets. `None` if there is no such class, or if it needs more than that.
 fn class(letter: char) -> Option<&'static str> {
@@ -19,8 +19,14 @@ fn class(letter: char) -> Option<&'static str> {
 /// As [`class`], for capital letters, which mean all others.
 fn others(letter: char) -> Option<&'static str> {
     Some(match letter {
+        'A' => r"\x00-@\[-`{-\x{10FFFF}",
+        'C' => r" -}\x7e\x80-\x{10FFFF}",
         'D' => r"\x00-/:-\x{10FFFF}",
+        'L' => r"\x00-`{-\x{10FFFF}",
+        'P' => r"\x00- 0-9A-Za-z\x7f-\x{10FFFF}",
         'S' => r"\x00-\x08\x0e-\x1f!-\x{10FFFF}",
+        'U' => r"\x00-@\[-\x{10FFFF}",
+        'X' => r"\x00-/:-@G-`g-\x{10FFFF}",
         'W' => r"\x00-/:-@\[-`{-\x{10FFFF}",
         _ => return None,
     })
@@ -28,7 +34,7 @@ fn others(letter: char) -> Option<&'static str> {
 
 /// A regular expression that matches the same texts. `None` if the pattern has balanced pairs, frontiers or
 /// references to captures, or is malformed.
-pub(super) fn to_regex(pattern: &str) -> Option<String> {
+pub fn to_regex(pattern: &str) -> Option<String> {
     let mut regex = String::new();
     let mut rest = pattern.chars().peekable();
     if rest.next_if_eq(&'^').is_some() {
@@ -40,7 +46,6 @@ pub(super) fn to_regex(pattern: &str) -> Option<String> {
                 regex.push('$');
                 break;
             }
-            '(' if rest.peek() == Some(&')') => return None,
             '(' | ')' => {
                 regex.push(char);
                 continue;
@@ -56,9 +61,9 @@ pub(super) fn to_regex(pattern: &str) -> Option<String> {
                     None => return None,
                 },
                 digit if digit.is_ascii_digit() => return None,
-                char => regex.push_str(&regex::escape(char.encode_utf8(&mut [0; 4]))),
+                char => regex.push_str(&regex_syntax::escape(char.encode_utf8(&mut [0; 4]))),
             },
-            char => regex.push_str(&regex::escape(char.encode_utf8(&mut [0; 4]))),
+            char => regex.push_str(&regex_syntax::escape(char.encode_utf8(&mut [0; 4]))),
         }
         match rest.next_if(|char| "*+?-".contains(*char)) {
             Some('-') => regex.push_str("*?"),
@@ -158,6 +163,10 @@ mod tests {
             "^a.-b$",
             "x%+y",
             "%p",
+            "a()b",
+            "^/a-b$",
+            "^/[%w_-]+$",
+            "a{2}|",
             "",
         ] {
             check(pattern, &texts);
@@ -165,8 +174,23 @@ mod tests {
     }
 
     #[test]
+    fn every_class_has_the_characters_that_it_has_in_lua() {
+        let characters: Vec<String> = (0..128u8).map(|byte| char::from(byte).to_string()).collect();
+        let texts: Vec<&str> = characters.iter().map(String::as_str).collect();
+        for letter in "acdlpsuwxACDLPSUWX".chars() {
+            for pattern in [
+                format!("%{letter}"),
+                format!("[%{letter}]"),
+                format!("[^%{letter}_]"),
+            ] {
+                check(&pattern, &texts);
+            }
+        }
+    }
+
+    #[test]
     fn what_only_lua_can_match_has_no_regular_expression() {
-        for pattern in ["%b()", "%f[%w]a", "(a)%1", "()", "[a", "%"] {
+        for pattern in ["%b()", "%f[%w]a", "(a)%1", "[a", "%"] {
             assert_eq!(to_regex(pattern), None, "{pattern}");
         }
     }
