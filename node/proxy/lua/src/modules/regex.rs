@@ -3,9 +3,10 @@
 
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use pcre2::bytes::{CaptureLocations, Regex, RegexBuilder};
-use std::{cell::RefCell, collections::HashMap, rc::Rc};
+use quick_cache::unsync::Cache;
+use std::{cell::RefCell, rc::Rc};
 
-/// More than the scripts of one gateway have. A script that builds patterns at run time starts anew.
+/// More than the scripts of one gateway have. Patterns that a script builds for one use are dropped first.
 const PATTERNS_MAX: usize = 1024;
 
 /// Steps of a match that goes back over its text again and again: some 20 ms.
@@ -15,7 +16,10 @@ const STEPS_MAX: u32 = 1_000_000;
 const HEAP_MAX_KIB: u32 = 16 * 1024;
 
 pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
-    let patterns = Rc::new(Patterns::default());
+    let patterns = Rc::new(Patterns {
+        compiled: RefCell::new(Cache::new(PATTERNS_MAX)),
+        key: RefCell::default(),
+    });
     let native = lua.create_table()?;
     let own = Rc::clone(&patterns);
     native.raw_set(
@@ -36,9 +40,8 @@ pub(super) fn add_to(lua: &Lua, ngx: &Table) -> Result<()> {
         .call((ngx, native))
 }
 
-#[derive(Default)]
 struct Patterns {
-    compiled: RefCell<HashMap<Vec<u8>, Rc<Pattern>>>,
+    compiled: RefCell<Cache<Vec<u8>, Rc<Pattern>>>,
     /// The options and the text of the pattern that is looked for.
     key: RefCell<Vec<u8>>,
 }
@@ -67,11 +70,9 @@ impl Patterns {
             Ok(compiled) => Rc::new(compiled),
             Err(error) => return Ok(Err(error)),
         };
-        let mut patterns = self.compiled.borrow_mut();
-        if patterns.len() >= PATTERNS_MAX {
-            patterns.clear();
-        }
-        patterns.insert(key.clone(), Rc::clone(&compiled));
+        self.compiled
+            .borrow_mut()
+            .insert(key.clone(), Rc::clone(&compiled));
         Ok(Ok(compiled))
     }
 }
