@@ -1,5 +1,6 @@
 //! A bounded cache of what is known of secrets, such as the claims of a token. Keys are salted hashes, so the
-//! secrets are not kept. A new entry replaces the one of a few that ends first. Reads take no lock.
+//! secrets are not kept. A new entry replaces the one of a few that ends first. Every request with a token
+//! reads it, so it is no `quick_cache`, whose reads take a lock.
 
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};

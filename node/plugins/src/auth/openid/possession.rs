@@ -54,7 +54,8 @@ impl PossessionOptions {
     }
 }
 
-/// The proofs that this node has accepted, in two generations: the older one is dropped as a whole.
+/// The proofs that this node has accepted, in two generations: the older one is dropped as a whole. A cache
+/// would drop first what was used once, and that is every proof.
 #[derive(Default)]
 pub(crate) struct UsedProofs(Mutex<Generations>);
 

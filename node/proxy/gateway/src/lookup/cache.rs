@@ -1,4 +1,5 @@
-//! A bounded cache of consumers, credentials and groups, shared by all workers; reads take no lock.
+//! A bounded cache of consumers, credentials and groups, shared by all workers. Reads take no lock, as those of
+//! `quick_cache` would.
 //!
 //! When the young generation is full it becomes the old one, and entries unused since the last change are
 //! dropped. A value read from the store before an invalidation is returned once but not cached.

@@ -1,7 +1,7 @@
 //! Entries by key, with a limit in bytes. They form a list from the one used last to the one that was not
 //! used for the longest time, which goes first when room is needed. An expired entry is kept for `get_stale`
 //! until then. All workers wait for a call, so none but those that ask for all entries looks at more than it
-//! changes.
+//! changes. Scripts rely on nginx's order of removal, which `quick_cache` does not have.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
