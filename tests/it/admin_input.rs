@@ -17,6 +17,36 @@ const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 
 #[test]
+fn a_name_that_is_not_utf8_is_refused_and_not_stored() {
+    let node = Node::single(&[]);
+    let part = b"--b\r\nContent-Disposition: form-data; name=username\r\n\r\nJ\xfcrgen\r\n--b--";
+    let multipart = post("/consumers", "multipart/form-data; boundary=b", "").body(part.to_vec());
+    let unescaped = post("/consumers", FORM, "").body(b"username=J\xfcrgen".to_vec());
+    for (request, subject) in [
+        (post("/consumers", FORM, "username=J%FCrgen"), "username"),
+        (unescaped, "username"),
+        (multipart, "username"),
+        (
+            post("/consumers", FORM, "username=a&%FC=1"),
+            "the name of a field",
+        ),
+        (
+            Request::new("PUT", "/consumers/J%FCrgen").json(&json!({})),
+            "the path",
+        ),
+        (Request::get("/consumers?custom_id=J%FCrgen"), "custom_id"),
+    ] {
+        let refused = node.admin().send(&request).expecting(400);
+        assert_eq!(refused.json(), message(&format!("{subject}: not valid UTF-8")));
+    }
+    assert_eq!(node.admin().get("/consumers").json()["data"], json!([]));
+    let made = node
+        .admin()
+        .send(&post("/consumers", FORM, "username=J%C3%BCrgen"));
+    assert_eq!(made.expecting(201).json()["username"], "Jürgen");
+}
+
+#[test]
 fn invalid_requests_get_the_responses_of_kong() {
     let node = Node::single(&[]);
     let cases: Vec<(Request, u16, Value)> = vec![

@@ -12,7 +12,12 @@ use crate::{
     logged_path::logged_path,
     openapi,
     options::Options,
-    parsing::{idempotency_key, payload::Payload, query::Query, request_options::RequestOptions},
+    parsing::{
+        idempotency_key,
+        payload::Payload,
+        query::{self, Query},
+        request_options::RequestOptions,
+    },
     response::{self, Response},
     response_headers::{self, Sender},
     server::Service,
@@ -147,6 +152,7 @@ impl Schemas {
         let caller = head.extensions.get().cloned().unwrap_or_else(Caller::admin);
         let pattern = endpoint.pattern.to_string();
         endpoint_rules::check(&caller.role, operation.needs, &method, &pattern)?;
+        query::check_path(head.uri.path())?;
         let query = Query::parse(head.uri.query().unwrap_or_default(), self.api.options.args_max)?;
         let payload = self.payload(&method, &head.headers, body)?;
         if matches!(payload, Payload::Text(_)) && !takes.yaml {

@@ -4,7 +4,10 @@ use crate::{
     access::{Caller, endpoint_rules},
     error::{ApiError, ApiResult},
     options::Options,
-    parsing::{payload::Payload, query::Query},
+    parsing::{
+        payload::Payload,
+        query::{self, Query},
+    },
     response::{self, Body, Response},
     response_headers::{Sender, add_headers, error_response},
     server::Service,
@@ -79,7 +82,8 @@ impl WithPluginEndpoints {
         if let Some(caller) = head.extensions.get::<Caller>() {
             endpoint_rules::check_admin(&caller.role)?;
         }
-        let query = Query::parse(head.uri.query().unwrap_or_default(), self.options().args_max)?;
+        query::check_path(head.uri.path())?;
+        let query = Query::parse_lossy(head.uri.query().unwrap_or_default(), self.options().args_max)?;
         let is_read = matches!(method, Method::GET | Method::HEAD | Method::OPTIONS);
         if query.is_on("dry_run") && !is_read {
             return Err(ApiError::without_option("dry_run", &method, head.uri.path()));
@@ -88,7 +92,7 @@ impl WithPluginEndpoints {
             Method::POST | Method::PUT | Method::PATCH => {
                 let content_type = head.headers.get(header::CONTENT_TYPE);
                 let content_type = content_type.map(|value| value.to_str().unwrap_or("?"));
-                Payload::read(content_type, &body, self.options())?
+                Payload::read_for_plugin(content_type, &body, self.options())?
             }
             _ => Payload::default(),
         };

@@ -253,7 +253,7 @@ mod tests {
     use serde_json::json;
 
     fn check(form: &str, expected: Value) {
-        let pairs = crate::parsing::query::parse_pairs(form, 100).unwrap();
+        let pairs = crate::parsing::query::parse_pairs(form.as_bytes(), 100).unwrap();
         let record = nest(pairs.into_iter().map(value_of), 32).unwrap();
         assert_eq!(Value::Object(record), expected, "{form}");
     }
@@ -330,7 +330,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_form_becomes_a_record(form in "([ab]|[\\[\\].&=1]|%5B|ü){0,40}") {
-            let pairs = crate::parsing::query::parse_pairs(&form, 100).unwrap();
+            let pairs = crate::parsing::query::parse_pairs(form.as_bytes(), 100).unwrap();
             nest(pairs.into_iter().map(value_of), 100).unwrap();
         }
     }

@@ -1,30 +1,41 @@
 //! The fields of a multipart form as values: text, or JSON if a part says so.
 
-use crate::{error::ApiError, parsing::query::readable};
+use crate::{error::ApiError, parsing::query::utf8};
 use serde_json::Value;
 use troop_web::multipart::{Field, Syntax, fields};
 
+/// What happens to a part whose content is not UTF-8.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BinaryParts {
+    Refused,
+    Skipped,
+}
+
 /// Reads the fields of a body whose header is `content_type`; at most `max` of them. Without a boundary, or
 /// without a closing line, the complete parts count (Kong: as its parser does).
-pub fn parse(content_type: &str, body: &[u8], max: usize) -> Result<Vec<(String, Value)>, ApiError> {
+pub fn parse(
+    content_type: &str,
+    body: &[u8],
+    max: usize,
+    binary: BinaryParts,
+) -> Result<Vec<(String, Value)>, ApiError> {
     let fields = fields(content_type.as_bytes(), body, Syntax::Partial).unwrap_or_default();
     if fields.len() > max {
         return Err(ApiError::TooManyArguments);
     }
-    Ok(fields
-        .iter()
-        .map(|field| (readable(&field.name), value(field)))
-        .collect())
+    let is_read =
+        |field: &&Field<'_>| binary == BinaryParts::Refused || str::from_utf8(field.content).is_ok();
+    fields.iter().filter(is_read).map(named_value).collect()
 }
 
-fn value(field: &Field<'_>) -> Value {
+fn named_value(field: &Field<'_>) -> Result<(String, Value), ApiError> {
+    let name = utf8(&field.name, "the name of a field")?;
+    let text = utf8(field.content, &name)?;
     let is_json = field
         .content_type
         .is_some_and(|value| value.starts_with(b"application/json"));
-    let json = is_json
-        .then(|| serde_json::from_slice(field.content).ok())
-        .flatten();
-    json.unwrap_or_else(|| readable(field.content).into())
+    let json = is_json.then(|| serde_json::from_str(&text).ok()).flatten();
+    Ok((name, json.unwrap_or(Value::String(text))))
 }
 
 #[cfg(test)]
@@ -33,7 +44,7 @@ mod tests {
     use serde_json::json;
 
     fn check(content_type: &str, body: &str, expected: &[(&str, Value)]) {
-        let fields = parse(content_type, body.as_bytes(), 10).unwrap();
+        let fields = parse(content_type, body.as_bytes(), 10, BinaryParts::Refused).unwrap();
         let seen: Vec<_> = fields
             .iter()
             .map(|(name, value)| (name.as_str(), value.clone()))
@@ -91,12 +102,19 @@ mod tests {
     }
 
     #[test]
+    fn a_part_that_is_not_text_is_refused_or_skipped() {
+        let body = b"--XX\nContent-Disposition: form-data; name=a\n\n\x89PNG\n--XX--";
+        assert!(parse(TYPE, body, 10, BinaryParts::Refused).is_err());
+        assert!(parse(TYPE, body, 10, BinaryParts::Skipped).unwrap().is_empty());
+    }
+
+    #[test]
     fn one_part_too_many_is_refused() {
         let body = "--XX\n\nContent-Disposition: x\n".to_owned()
             + &"--XX\nContent-Disposition: form-data; name=\"a\"\n\n1\n".repeat(11)
             + "--XX--";
         assert!(matches!(
-            parse(TYPE, body.as_bytes(), 10),
+            parse(TYPE, body.as_bytes(), 10, BinaryParts::Refused),
             Err(ApiError::TooManyArguments)
         ));
     }

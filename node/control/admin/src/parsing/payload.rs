@@ -4,7 +4,11 @@
 use crate::{
     error::ApiError,
     options::Options,
-    parsing::{form, multipart, query},
+    parsing::{
+        form,
+        multipart::{self, BinaryParts},
+        query,
+    },
 };
 use bytes::Bytes;
 use serde_json::{Map, Value};
@@ -37,18 +41,37 @@ const YAML: [&str; 4] = [
 
 impl Payload {
     pub fn read(content_type: Option<&str>, body: &Bytes, options: &Options) -> Result<Self, ApiError> {
+        Payload::read_with(content_type, body, options, BinaryParts::Refused)
+    }
+
+    /// A plugin gets the body too, and finds uploaded files there.
+    pub fn read_for_plugin(
+        content_type: Option<&str>,
+        body: &Bytes,
+        options: &Options,
+    ) -> Result<Self, ApiError> {
+        Payload::read_with(content_type, body, options, BinaryParts::Skipped)
+    }
+
+    fn read_with(
+        content_type: Option<&str>,
+        body: &Bytes,
+        options: &Options,
+        binary: BinaryParts,
+    ) -> Result<Self, ApiError> {
         match kind(content_type, body.is_empty())? {
             Kind::Json => json(body).map(Payload::Json),
             Kind::Form => {
-                let pairs = query::parse_pairs(&query::readable(body), options.args_max)?;
+                let pairs = query::parse_pairs(body, options.args_max)?;
                 let record = form::nest(pairs.into_iter().map(form::value_of), options.arg_depth_max)?;
                 Ok(Payload::Form(record))
             }
             Kind::Multipart => {
-                let fields = multipart::parse(content_type.unwrap_or_default(), body, options.args_max)?;
+                let fields =
+                    multipart::parse(content_type.unwrap_or_default(), body, options.args_max, binary)?;
                 Ok(Payload::Form(form::nest(fields, options.arg_depth_max)?))
             }
-            Kind::Yaml => Ok(Payload::Text(query::readable(body))),
+            Kind::Yaml => Ok(Payload::Text(query::utf8(body, "the body")?)),
         }
     }
 

@@ -1,41 +1,47 @@
 //! Query strings and forms as pairs of names and values, decoded once. Order and repetition matter, and `a`
-//! differs from `a=`. Escapes may encode bytes that are not UTF-8. They become NUL, which no name, tag or
-//! path may contain, so that such a value is refused or not found instead of matching another one.
+//! differs from `a=`. A name, value or path that is not UTF-8 is refused: any replacement would be stored, and
+//! would make different names equal.
 
 use crate::error::ApiError;
 use percent_encoding::percent_decode_str;
 pub use troop_web::query::encoded as escape;
-use troop_web::query::{decode, pairs};
+use troop_web::query::{arguments, decode, pairs};
 
 /// A name with its value; `None` without `=`.
 pub type Pair = (String, Option<String>);
 
-pub fn parse_pairs(text: &str, max: usize) -> Result<Vec<Pair>, ApiError> {
-    if pairs(text.as_bytes()).nth(max).is_some() {
+pub fn parse_pairs(written: &[u8], max: usize) -> Result<Vec<Pair>, ApiError> {
+    if pairs(written).nth(max).is_some() {
         return Err(ApiError::TooManyArguments);
     }
-    let decoded = |written| readable(&decode(written));
-    Ok(pairs(text.as_bytes())
-        .map(|(name, value)| (decoded(name), value.map(decoded)))
-        .collect())
+    let pair = |(name, value): (&[u8], Option<&[u8]>)| {
+        let name = utf8(&decode(name), "the name of a field")?;
+        let value = value.map(|value| utf8(&decode(value), &name)).transpose()?;
+        Ok((name, value))
+    };
+    pairs(written).map(pair).collect()
 }
 
-/// Decodes percent escapes, as in paths.
+/// Refuses a path whose escapes are not UTF-8. `PUT` stores the name in it.
+pub fn check_path(path: &str) -> Result<(), ApiError> {
+    let decoded = percent_decode_str(path).decode_utf8();
+    decoded.map(drop).map_err(|_| not_utf8("the path"))
+}
+
+/// Decodes percent escapes in a part of a path that has passed [`check_path`].
 pub fn unescape(text: &str) -> String {
-    let bytes: Vec<u8> = percent_decode_str(text).collect();
-    readable(&bytes)
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// Text from bytes; what is not UTF-8 becomes NUL.
-pub fn readable(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        out.push_str(chunk.valid());
-        if !chunk.invalid().is_empty() {
-            out.push('\0');
-        }
-    }
-    out
+/// `subject` is for the error, which never has the bytes: they may be a secret.
+pub fn utf8(bytes: &[u8], subject: &str) -> Result<String, ApiError> {
+    str::from_utf8(bytes)
+        .map(str::to_owned)
+        .map_err(|_| not_utf8(subject))
+}
+
+fn not_utf8(subject: &str) -> ApiError {
+    ApiError::bad(format!("{subject}: not valid UTF-8"))
 }
 
 #[derive(Clone, Debug, Default)]
@@ -43,7 +49,15 @@ pub struct Query(Vec<Pair>);
 
 impl Query {
     pub fn parse(text: &str, max: usize) -> Result<Self, ApiError> {
-        parse_pairs(text, max).map(Query)
+        parse_pairs(text.as_bytes(), max).map(Query)
+    }
+
+    /// For a query that goes on to a plugin, which may read any bytes from it.
+    pub fn parse_lossy(text: &str, max: usize) -> Result<Self, ApiError> {
+        if arguments(text).nth(max).is_some() {
+            return Err(ApiError::TooManyArguments);
+        }
+        Ok(Query(arguments(text).map(|own| (own.name, own.value)).collect()))
     }
 
     /// The first value of `name`; empty if it has none.
@@ -78,7 +92,7 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: &[(&str, Option<&str>)]) {
-        let pairs = parse_pairs(text, 10).unwrap();
+        let pairs = parse_pairs(text.as_bytes(), 10).unwrap();
         let seen: Vec<_> = pairs.iter().map(|(n, v)| (n.as_str(), v.as_deref())).collect();
         assert_eq!(seen, expected, "{text}");
     }
@@ -92,15 +106,14 @@ mod tests {
         check("a=x+y%20z%2B", &[("a", Some("x y z+"))]);
         check("%5Ba%5D=%C3%BC", &[("[a]", Some("ü"))]);
         check("a=%zz%4", &[("a", Some("%zz%4"))]);
-        check("a=%FFb", &[("a", Some("\0b"))]);
         check("", &[]);
     }
 
     #[test]
     fn one_pair_too_many_is_refused() {
-        assert!(parse_pairs("a&b&c", 3).is_ok());
+        assert!(parse_pairs(b"a&b&c", 3).is_ok());
         assert!(matches!(
-            parse_pairs("a&b&c&d", 3),
+            parse_pairs(b"a&b&c&d", 3),
             Err(ApiError::TooManyArguments)
         ));
     }
