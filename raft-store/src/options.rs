@@ -3,19 +3,6 @@
 use crate::timing::PinnedTiming;
 use std::{path::PathBuf, time::Duration};
 
-/// Interval between heartbeats: three can be lost before the lease ends. openraft gives each one three
-/// quarters of it to be answered, so members must be less than 110 ms apart.
-pub const HEARTBEAT: Duration = Duration::from_millis(150);
-/// Shortest wait before a campaign, on top of the lease below.
-pub const ELECTION_MIN: Duration = Duration::from_millis(400);
-/// Longest wait; the spread keeps two survivors from campaigning together. It is the leader's lease, too: a
-/// follower campaigns no sooner than lease plus wait after the last heartbeat, so that a dead leader is
-/// replaced within 1.5 s. (With 750 to 1,500 ms, which is customary where the lease is not added, the first
-/// write after a kill was taken after 2.3 s.)
-pub const ELECTION_MAX: Duration = Duration::from_millis(700);
-/// A leader that got no reply from a quorum for this long reports that it has none: two leases, so that one
-/// lost round does not count.
-pub const QUORUM_SILENCE_MAX: Duration = Duration::from_millis(1_400);
 /// A write or sync that has not returned after this time hangs. Disks that work take a second at worst, and a write
 /// through the Admin API, which has five, must find the next leader in time.
 pub const DISK_HANGS_AFTER: Duration = Duration::from_secs(3);
@@ -65,9 +52,6 @@ pub const LOG_HOLD_TIME: Duration = Duration::from_secs(60);
 /// Bytes of entries since the last snapshot up to which the log is kept for such nodes: a thousand changes of a
 /// kilobyte each second for eight minutes, or a hundred for longer than most snapshots take.
 pub const LOG_HELD_MAX_BYTES: usize = 512 << 20;
-/// Longest a member may take to accept a stream of entries. Longer than openraft's own budget of three
-/// quarters of a heartbeat, which a handshake across a continent does not meet; still below an election.
-pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_millis(375);
 /// Bytes of proposals in flight on this node; more wait.
 pub const PROPOSALS_MAX_BYTES: usize = 64 << 20;
 /// What a small proposal counts for: with it at most 4,096 are in flight.

@@ -169,7 +169,7 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
         let request = convert::vote_request_in(self.admit_member(request)?)?;
-        let response = self.raft().vote(request).await.map_err(stopped)?;
+        let response = self.store.handle_vote(request).await?;
         Ok(Response::new(convert::vote_reply_out(&response)))
     }
 
@@ -178,7 +178,7 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
         let request = convert::vote_request_in(self.admit_member(request)?)?;
-        let response = self.raft().pre_vote(request).await.map_err(stopped)?;
+        let response = self.store.handle_pre_vote(request).await?;
         Ok(Response::new(convert::vote_reply_out(&response)))
     }
 
@@ -187,6 +187,7 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::TransferRequest>,
     ) -> Result<Response<wire::Empty>, Status> {
         let request = convert::transfer_in(self.admit_member(request)?)?;
+        self.store.end_lease_of(request.from_leader());
         let response = self
             .raft()
             .handle_transfer_leader(request)

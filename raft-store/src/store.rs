@@ -2,8 +2,10 @@
 //! work after Raft has stopped.
 
 mod dead_leader;
+mod elections;
 pub mod forward;
 pub(crate) mod leader;
+mod leading;
 mod measuring;
 mod read_index;
 mod turns;
@@ -18,7 +20,9 @@ use crate::{
     state_machine::{Progress, StateMachine},
     types::{Types, Vote},
 };
-use openraft::{Config, Instant as _, SnapshotPolicy, async_runtime::WatchReceiver, error::Fatal};
+use openraft::{
+    Config, Instant as _, RaftMetrics, SnapshotPolicy, async_runtime::WatchReceiver, error::Fatal,
+};
 use std::{
     error::Error as _,
     sync::{Arc, OnceLock, atomic::AtomicU64},
@@ -113,6 +117,7 @@ impl RaftStore {
         connector: Arc<dyn Connector>,
     ) -> Result<Arc<Self>, OpenError> {
         warn_if_log_is_short(&options);
+        warn_if_heartbeat_is_rare(&options);
         let layout = Layout::open(&options.data_dir)?;
         let state = StateDb::open(&layout)?;
         let log = LogStore::open(&layout, state.clone())?;
@@ -152,6 +157,8 @@ impl RaftStore {
             store.apply_own_log().await.map_err(OpenError::Start)?;
         } else {
             store.measure_members();
+            store.time_elections();
+            store.send_heartbeats();
             store.replace_dead_leaders();
         }
         Ok(store)
@@ -186,17 +193,13 @@ impl RaftStore {
             openraft::ServerState::Learner => "learner",
             openraft::ServerState::Shutdown => "stopped",
         };
-        let voters = metrics.membership_config.membership().voter_ids().count();
-        let acked = metrics
-            .last_quorum_acked
-            .as_ref()
-            .is_some_and(|at| at.elapsed() < options::QUORUM_SILENCE_MAX);
+        let silence_max = self.timing().silence_max();
         let leads = metrics.current_leader == Some(self.options.node_id);
         let leader = metrics
             .current_leader
-            .filter(|_| leads || self.leader_contact.within(options::QUORUM_SILENCE_MAX));
+            .filter(|_| leads || self.leader_contact.within(silence_max));
         let quorum = if leads {
-            voters == 1 || acked
+            is_followed(&metrics, silence_max)
         } else {
             leader.is_some()
         };
@@ -326,6 +329,26 @@ impl RaftStore {
     }
 }
 
+/// Whether a majority has answered a message that this leader sent within `span`.
+fn is_followed(metrics: &RaftMetrics<Types>, span: Duration) -> bool {
+    let voters = metrics.membership_config.membership().voter_ids();
+    let acked = metrics.last_quorum_acked.as_ref();
+    voters.eq([metrics.id]) || acked.is_some_and(|at| at.elapsed() < span)
+}
+
+fn warn_if_heartbeat_is_rare(options: &Options) {
+    let (pinned, used) = (
+        options.pinned_timing.heartbeat,
+        options.pinned_timing.heartbeat_pause(),
+    );
+    if pinned.is_some_and(|pinned| pinned != used) {
+        tracing::warn!(
+            used_ms = used.as_millis() as u64,
+            "raft_heartbeat is more than a quarter of raft_election_timeout; using a quarter"
+        );
+    }
+}
+
 fn warn_if_log_is_short(options: &Options) {
     let kept = options.log_keep_entries;
     if kept < options::LOG_KEEP_LOW {
@@ -369,9 +392,12 @@ fn config(options: &Options, cluster: &str) -> Config {
     let millis = |d: Duration| d.as_millis() as u64;
     Config {
         cluster_name: cluster.to_owned(),
-        heartbeat_interval: millis(options::HEARTBEAT),
-        election_timeout_min: millis(options::ELECTION_MIN),
-        election_timeout_max: millis(options::ELECTION_MAX),
+        // openraft's times cannot change while it runs, so its timers are off: `elections` and `leading` have their
+        // own. What is left of these three are upper limits: for a heartbeat, for a vote, and for the lease.
+        enable_tick: false,
+        heartbeat_interval: millis(options::REPLY_TIMEOUT),
+        election_timeout_min: millis(options::REPLY_TIMEOUT) + 1_000,
+        election_timeout_max: millis(options::REPLY_TIMEOUT) * 2,
         install_snapshot_timeout: millis(options::SNAPSHOT_TIMEOUT),
         max_payload_entries: options::APPEND_MAX_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_every_entries),
@@ -379,7 +405,6 @@ fn config(options: &Options, cluster: &str) -> Config {
         // A follower this far behind gets a snapshot rather than entries. Never lower than the number of
         // entries kept.
         replication_lag_threshold: options.log_keep_entries.max(1),
-        enable_pre_vote: Some(true),
         // A node whose disk was restored from an old backup is sent the missing entries. Otherwise every
         // leader would stop because of it.
         allow_log_reversion: Some(true),

@@ -61,6 +61,24 @@ impl Timing {
             is_pinned: pinned != PinnedTiming::default(),
         }
     }
+
+    /// For this long after its last message a leader counts as alive, and voters refuse other candidates. A leader
+    /// takes writes for this long after a majority has answered. At least 700 ms, unless it is pinned.
+    pub(crate) fn lease(&self) -> Duration {
+        self.election_timeout * 7 / 11
+    }
+
+    /// The wait between the end of the lease and a campaign, and between two campaigns: 400 to 700 ms on a fast
+    /// network. `share` is random, from 0 to 1, and keeps two voters from campaigning together.
+    pub(crate) fn campaign_wait(&self, share: f64) -> Duration {
+        (self.election_timeout * 4 / 11) + (self.election_timeout * 3 / 11).mul_f64(share)
+    }
+
+    /// After this long without the leader, or without a majority, a node reports that it has no quorum: two leases,
+    /// so that one lost round does not count.
+    pub(crate) fn silence_max(&self) -> Duration {
+        self.lease() * 2
+    }
 }
 
 #[cfg(test)]
@@ -86,6 +104,13 @@ mod tests {
         check(150, [None, None], [150, 1_100, 1_000]);
         check(300, [None, None], [300, 2_100, 1_000]);
         check(60_000, [None, None], [1_000, 7_000, 1_000]);
+    }
+
+    #[test]
+    fn on_a_fast_network_an_election_starts_between_1100_and_1400_ms() {
+        let timing = Timing::of(Duration::ZERO, PinnedTiming::default());
+        let start = |share| (timing.lease() + timing.campaign_wait(share)).as_secs_f64();
+        assert!((start(0.0) - 1.1).abs() < 0.001 && (start(1.0) - 1.4).abs() < 0.001);
     }
 
     #[test]

@@ -18,6 +18,9 @@ openraft::declare_raft_types!(
         ErrorSource = ErrorText,
 );
 
+/// No node has this id.
+pub(crate) const NOBODY: u64 = 0;
+
 /// An error of the storage, as Raft passes it on. openraft's own type repeats each cause, with the names of Rust types.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

@@ -5,7 +5,7 @@ use crate::{
     disk::{Snapshot, SnapshotDir, layout::file, stream},
     failpoints::{self, Failpoint, Timing},
     log_holds::LogHolds,
-    options::{MESSAGE_MAX_BYTES, SNAPSHOT_BLOCKS_AHEAD, STREAM_OPEN_TIMEOUT},
+    options::{MESSAGE_MAX_BYTES, REPLY_TIMEOUT, SNAPSHOT_BLOCKS_AHEAD},
     types::{Peer, Types, Vote},
 };
 use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
@@ -31,9 +31,9 @@ use troop_proto::peer::{self as wire, peer_client::PeerClient, snapshot_part};
 /// Each class of traffic to a member has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TrafficClass {
-    /// Log entries and votes.
+    /// Log entries.
     Log,
-    /// Heartbeats.
+    /// Heartbeats, pings and votes: small calls that must not wait behind entries.
     Heartbeat,
     Snapshot,
     /// Proposals, read indexes, cluster management.
@@ -150,9 +150,18 @@ pub struct Connection {
 
 impl Connection {
     fn client(&self) -> Client {
+        self.client_of(self.class)
+    }
+
+    /// For elections. Pings keep this connection open between any two members.
+    fn election_client(&self) -> Client {
+        self.client_of(TrafficClass::Heartbeat)
+    }
+
+    fn client_of(&self, class: TrafficClass) -> Client {
         let address = self.network.addresses().of(self.target).map(str::to_owned);
         self.network
-            .client(self.target, &address.unwrap_or_default(), self.class)
+            .client(self.target, &address.unwrap_or_default(), class)
     }
 }
 
@@ -187,7 +196,7 @@ impl RaftNetworkV2<Types> for Connection {
             let backoff = self.network.connector.backoff(self.target);
             backoff.wait().await;
             let requests = input.map(|request| convert::append_out(&request));
-            let opened = within(STREAM_OPEN_TIMEOUT, self.client().append(requests)).await;
+            let opened = within(REPLY_TIMEOUT, self.client().append(requests)).await;
             match &opened {
                 Ok(_) => drop(backoff.reset()),
                 // Also for a member that is reached and refuses.
@@ -216,7 +225,8 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let reply = within(
             option.soft_ttl(),
-            self.client().request_vote(convert::vote_request_out(&rpc)),
+            self.election_client()
+                .request_vote(convert::vote_request_out(&rpc)),
         )
         .await?;
         convert::vote_reply_in(reply).map_err(failed)
@@ -229,7 +239,7 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let reply = within(
             option.soft_ttl(),
-            self.client().pre_vote(convert::vote_request_out(&rpc)),
+            self.election_client().pre_vote(convert::vote_request_out(&rpc)),
         )
         .await?;
         convert::vote_reply_in(reply).map_err(failed)
@@ -263,7 +273,7 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         within(
             option.soft_ttl(),
-            self.client().transfer(convert::transfer_out(&req)),
+            self.election_client().transfer(convert::transfer_out(&req)),
         )
         .await?;
         Ok(Ok(()))

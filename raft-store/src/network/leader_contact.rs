@@ -4,7 +4,7 @@
 //! is cut off, would keep reporting it.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -15,6 +15,7 @@ const NEVER: u64 = u64::MAX;
 pub(crate) struct LeaderContact {
     since: Instant,
     last_ms: AtomicU64,
+    is_given_up: AtomicBool,
 }
 
 impl LeaderContact {
@@ -22,11 +23,23 @@ impl LeaderContact {
         LeaderContact {
             since: Instant::now(),
             last_ms: AtomicU64::new(NEVER),
+            is_given_up: AtomicBool::new(true),
         }
     }
 
     pub(crate) fn record(&self) {
         self.last_ms.store(self.now_ms(), Ordering::Relaxed);
+        self.is_given_up.store(false, Ordering::Relaxed);
+    }
+
+    /// Ends the lease of the leader, until its next message.
+    pub(crate) fn give_up(&self) {
+        self.is_given_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the lease was given up, or there never was one.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_given_up.load(Ordering::Relaxed)
     }
 
     /// Whether a message of the leader arrived within the last `span`.

@@ -32,7 +32,8 @@ use troop_store::{
 /// Pause between two attempts when nothing new is known. Short against an election, long against a round
 /// trip.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Longest wait for one reply before another attempt; a leader that hangs is replaced within two elections.
+/// Longest wait for one reply before another attempt, on a fast network; a leader that hangs is replaced within two
+/// elections.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
 /// The connection was never made, so the request cannot have arrived. [`Connector`](crate::Connector)s put
@@ -106,7 +107,7 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
             return Err(give_up(perhaps_sent, stopped, ProposeError::Stopped));
         }
         let mut metrics_receiver = metrics_receiver(store);
-        let attempt = until.min(Instant::now() + ATTEMPT_MAX);
+        let attempt = until.min(Instant::now() + attempt_max(store));
         let tried = tokio::select! {
             tried = timeout_at(attempt, try_propose(store, packed.clone())) => tried,
             () = leader_changed(store) => Ok(Attempt::PerhapsSent("the leader has changed".into())),
@@ -126,6 +127,10 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
         }
         pause(&mut metrics_receiver).await;
     }
+}
+
+fn attempt_max(store: &RaftStore) -> Duration {
+    ATTEMPT_MAX.max(store.timing().election_timeout)
 }
 
 /// Permits that a proposal takes, in KiB.
@@ -182,7 +187,7 @@ async fn linearize(store: &RaftStore, deadline: Duration) -> Result<Revision, Re
             return Err(ReadError::Stopped(stopped));
         }
         let mut metrics_receiver = metrics_receiver(store);
-        let attempt = until.min(Instant::now() + ATTEMPT_MAX);
+        let attempt = until.min(Instant::now() + attempt_max(store));
         let tried = tokio::select! {
             tried = timeout_at(attempt, try_read_index(store)) => tried,
             () = leader_changed(store) => Ok(Err("the leader has changed".into())),

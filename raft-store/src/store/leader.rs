@@ -34,6 +34,10 @@ impl RaftStore {
         if status.leader != Some(self.node_id()) {
             return LocalWrite::NotLeader(status.leader, "this node is not the leader".into());
         }
+        if !self.holds_lease() {
+            // An entry that is not appended cannot have an unknown outcome.
+            return LocalWrite::NotLeader(None, "no majority of the voters answers the leader".into());
+        }
         let checked = decode_txn(&packed).and_then(|txn| self.check_disk_space(&txn).map(|()| txn));
         let update = match checked.map(|txn| Update::of(&txn)) {
             Ok(update) => update,

@@ -15,9 +15,6 @@ use openraft::async_runtime::WatchReceiver;
 use std::{collections::BTreeSet, future, sync::atomic::Ordering, time::Duration};
 use troop_proto::peer as wire;
 
-/// Longest wait for a voter's reply: shorter than an election, after which the reply would be of no use.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(350);
-
 impl RaftStore {
     /// Waits until a majority is known to follow this leader at a time after the read began. `own_vote` is the vote of
     /// this node when the read index was noted, `caller` the node that reads with the vote that it held.
@@ -46,12 +43,14 @@ impl RaftStore {
         let others = members
             .into_iter()
             .filter(|member| member.voter && member.id != self.node_id());
+        // After the lease another leader may be elected, and the reply would be of no use.
+        let limit = self.timing().lease();
         let mut replies: FuturesUnordered<_> = others
             .map(|member| {
                 let client = self
                     .network()
                     .client(member.id, &member.address, TrafficClass::Control);
-                async move { (member.id, query_vote(client).await) }
+                async move { (member.id, query_vote(client, limit).await) }
             })
             .collect();
         let mut followers = BTreeSet::from([self.node_id()]);
@@ -99,9 +98,9 @@ impl RaftStore {
     }
 }
 
-async fn query_vote(mut client: Client) -> Result<Vote, tonic::Status> {
+async fn query_vote(mut client: Client, limit: Duration) -> Result<Vote, tonic::Status> {
     let asking = client.current_vote(wire::Empty {});
-    let reply = tokio::time::timeout(REPLY_TIMEOUT, asking).await;
+    let reply = tokio::time::timeout(limit, asking).await;
     let reply = reply.map_err(|_| tonic::Status::deadline_exceeded("no reply"))??;
     convert::vote_in(Some(reply.into_inner()))
 }

@@ -21,11 +21,9 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 use troop_raft_store::{Backoff, Connector, TrafficClass, store::forward::NotConnected};
 
-/// Longest a connection between members may take to make, TLS included. Below an election, so that one dead
-/// node does not cost a term.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The same for an edge, which may be far away and takes part in no election.
-const EDGE_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest a connection may take to make: two round trips with TLS, of a second each between the most distant voters.
+/// No election waits for it, since the voters are asked at the same time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The connection is closed when a ping takes longer than this.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +64,7 @@ impl PeerConnector {
     /// A channel for a single call to an edge.
     pub(crate) fn edge_channel(&self, node_id: u64, address: &str) -> Channel {
         let config = self.identity.peer_config(node_id);
-        channel(&self.runtime, address, config, EDGE_CONNECT_TIMEOUT)
+        channel(&self.runtime, address, config, CONNECT_TIMEOUT)
     }
 }
 
@@ -81,11 +79,7 @@ impl Connector for PeerConnector {
             let connector = ChannelConnector {
                 address: address.to_owned(),
                 tls: Arc::new(move || identity.peer_config(node_id)),
-                timeout: if self.identity.peer_identity().is_edge {
-                    EDGE_CONNECT_TIMEOUT
-                } else {
-                    CONNECT_TIMEOUT
-                },
+                timeout: CONNECT_TIMEOUT,
                 member: Some(Member {
                     node_id,
                     backoff: self.backoff(node_id),

@@ -4,7 +4,7 @@ use crate::{
     cluster::{Cluster, within},
     edge_leases::merged,
     member_records,
-    members::{REPORT_TIMEOUT, ServedBy, WaitScope},
+    members::{ServedBy, WaitScope},
     token::Role,
 };
 use futures_util::future::join_all;
@@ -113,7 +113,7 @@ impl Cluster {
                 timeout_ms: limit.as_millis() as u64,
             };
             let mut client = self.edges_client(member.id, &member.address);
-            let reply = within(limit + REPORT_TIMEOUT, client.wait_edges(request)).await;
+            let reply = within(limit + self.report_timeout(member.id), client.wait_edges(request)).await;
             (member.id, reply.ok().map(|reply| reply.edges))
         };
         let mut members = self.store.members();

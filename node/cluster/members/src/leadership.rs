@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError};
 
-/// Longest a planned transfer of leadership may take before it counts as failed; it takes one round trip and
-/// one election.
+/// Longest a planned transfer of leadership may take before it counts as failed, on a fast network; it takes one
+/// round trip and one election.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest the whole operation may take, requested on any node: two attempts and an election in between.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -108,7 +108,8 @@ impl Cluster {
             return Ok(());
         }
         let successor = self.successor(to).await?;
-        let transferred = self.store.transfer_leader(successor, HAND_OVER_TIMEOUT).await;
+        let limit = self.store.reply_timeout(successor, HAND_OVER_TIMEOUT);
+        let transferred = self.store.transfer_leader(successor, limit).await;
         transferred.map_err(|error| match error {
             MembershipError::NotLeader { leader } => TransferError::NotLeader(leader),
             other => TransferError::Failed(other.to_string()),

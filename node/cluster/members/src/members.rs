@@ -13,8 +13,8 @@ use troop_raft_store::{MemberInfo, MembershipError, RaftStatus};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, ProposeError, Revision, Store, read};
 
-/// A dead member must not block the status.
-pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
+/// A dead member must not block the status. One that is far away gets its round trips on top.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest a removal may take: a transfer of leadership, an election, two membership entries.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -121,7 +121,12 @@ impl Cluster {
             return Ok(self.report());
         }
         let mut client = self.client(member.id, &member.address);
-        within(REPORT_TIMEOUT, client.report(wire::Empty {})).await
+        within(self.report_timeout(member.id), client.report(wire::Empty {})).await
+    }
+
+    /// How long a node may take to answer a call that needs no work.
+    pub(crate) fn report_timeout(&self, id: u64) -> Duration {
+        self.store.reply_timeout(id, REPORT_TIMEOUT)
     }
 
     /// Waits until this node's data plane serves `revision`. Returns false at the time limit.
@@ -187,7 +192,12 @@ impl Cluster {
         };
         let mut client = self.client(member.id, &member.address);
         // The margin lets the member report how far it got.
-        match within(limit + REPORT_TIMEOUT, client.wait_served(request)).await {
+        match within(
+            limit + self.report_timeout(member.id),
+            client.wait_served(request),
+        )
+        .await
+        {
             Ok(report) => Some(report.served_revision >= revision.get()),
             // A connected member that does not reply may be paused. It counts as live until its connection is
             // closed.
@@ -323,7 +333,10 @@ impl Cluster {
         let notice = wire::LeaveNotice {
             reason: crate::require_member::REMOVED.into(),
         };
-        if within(REPORT_TIMEOUT, client.leave(notice)).await.is_err() {
+        if within(self.report_timeout(id), client.leave(notice))
+            .await
+            .is_err()
+        {
             tracing::info!(node_id = id, "cannot notify the removed node");
         }
     }

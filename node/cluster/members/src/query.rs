@@ -1,13 +1,12 @@
 //! Queries to other nodes, for example for the health of an upstream's targets there. This module transports
 //! opaque payloads; the handler that [`Cluster::set_query_handler`] sets knows their content.
 //!
-//! The payload is missing when a node does not respond within [`REPORT_TIMEOUT`] or does not know the
+//! The payload is missing when a node does not respond in time or does not know the
 //! subject.
 
 use crate::{
     callers::CALLERS,
     cluster::{Cluster, within},
-    members::REPORT_TIMEOUT,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -53,7 +52,7 @@ impl Cluster {
             question: payload.into(),
         };
         let mut client = self.client(node, &address);
-        let reply = within(REPORT_TIMEOUT, client.ask(request)).await;
+        let reply = within(self.report_timeout(node), client.ask(request)).await;
         reply.ok().map(|reply| reply.answer)
     }
 
@@ -72,7 +71,9 @@ impl Cluster {
             question: Bytes::copy_from_slice(payload),
         };
         let mut client = self.client(member.id, &member.address);
-        Ok(within(REPORT_TIMEOUT, client.ask(request)).await?.answer)
+        Ok(within(self.report_timeout(member.id), client.ask(request))
+            .await?
+            .answer)
     }
 
     /// This node's own reply.
