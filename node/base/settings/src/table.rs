@@ -23,6 +23,7 @@ use crate::headers::{Headers, HeadersUpstream};
 use crate::listen::{HostPort, Listen};
 use crate::port_maps::PortMaps;
 use crate::quantity::ByteSize;
+use crate::raft_time::{ElectionTimeout, Heartbeat};
 use crate::real_ip::RealIpHeader;
 use crate::secret::Secret;
 use crate::section::Section;
@@ -463,6 +464,13 @@ settings! {
         /// Log entries kept after a snapshot, so that a member that was offline can catch up from the log. A
         /// member that lags further receives the whole state. Values below the default are for tests.
         raft_log_keep: u64 = "50000";
+        /// Time between two heartbeats of the leader, from 10 ms to 1 s, and at most a quarter of
+        /// `raft_election_timeout`. Unset: 150 ms. A member gets the next one only when it has answered the last. Set the
+        /// same on all members. See [Distant members](../operate/distant-members.md).
+        raft_heartbeat: Option<Heartbeat> = "";
+        /// How long the leader may be silent before a voter starts an election, from 200 ms to 60 s. Unset: seven
+        /// heartbeats or round trips, and at least 1.1 s. Set the same on all members.
+        raft_election_timeout: Option<ElectionTimeout> = "";
         /// Free disk space that writes may not use. A leader with less free space accepts only deletes. With
         /// less than twice as much, a node logs a warning and hands leadership to a node with more space.
         disk_reserve: ByteSize = "256m";
