@@ -3,6 +3,7 @@
 
 use crate::{
     disk::DiskError,
+    member_info::MemberInfo,
     options::MEMBERSHIP_TIMEOUT,
     state_machine,
     store::RaftStore,
@@ -18,19 +19,6 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberInfo {
-    pub id: u64,
-    /// `host:port` of its peer listener.
-    pub address: String,
-    pub voter: bool,
-    /// A change of its vote is in the log and not complete. If the leader is lost now, each election needs majorities
-    /// of the former and of the new voters.
-    pub is_changing: bool,
-    /// Last log index it is known to hold. Known on the leader only.
-    pub matched: Option<u64>,
-}
 
 #[derive(Debug, Error)]
 pub enum MembershipError {
