@@ -22,6 +22,7 @@ pub mod backup;
 pub mod disk;
 pub mod edge;
 pub mod failpoints;
+mod fitness;
 pub mod log_feed;
 pub mod log_holds;
 mod member_info;

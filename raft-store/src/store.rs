@@ -25,7 +25,10 @@ use openraft::{
 };
 use std::{
     error::Error as _,
-    sync::{Arc, OnceLock, atomic::AtomicU64},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use thiserror::Error;
@@ -50,7 +53,8 @@ pub struct RaftStatus {
     pub term: u64,
     pub last_log_index: u64,
     pub applied_index: u64,
-    /// Whether writes are possible: a follower has contact with the leader, a leader with a quorum.
+    /// Whether writes are possible: a follower has contact with the leader, a leader with a quorum, and the disk
+    /// does not hang.
     pub quorum: bool,
     pub stopped: Option<String>,
 }
@@ -93,6 +97,8 @@ pub struct RaftStore {
     own_reason: Arc<OnceLock<String>>,
     leader_contact: LeaderContact,
     measurements: Measurements,
+    /// The last term in which this node has stepped down; zero if it never has.
+    resigned_term: AtomicU64,
     read_index_rounds: ReadIndexRounds,
     turns: turns::Turns,
     feed: Arc<LogFeed>,
@@ -147,6 +153,7 @@ impl RaftStore {
             own_reason,
             leader_contact: LeaderContact::new(),
             measurements: Measurements::default(),
+            resigned_term: AtomicU64::new(0),
             read_index_rounds: ReadIndexRounds::default(),
             turns: turns::Turns::default(),
             feed,
@@ -185,8 +192,11 @@ impl RaftStore {
     pub fn status(&self) -> RaftStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
+        let has_resigned = metrics.state == openraft::ServerState::Leader
+            && metrics.current_term == self.resigned_term.load(Ordering::Relaxed);
         let role = match metrics.state {
             _ if self.is_edge() => "edge",
+            _ if has_resigned => "follower",
             openraft::ServerState::Leader => "leader",
             openraft::ServerState::Follower => "follower",
             openraft::ServerState::Candidate => "candidate",
@@ -197,16 +207,16 @@ impl RaftStore {
         let leads = metrics.current_leader == Some(self.options.node_id);
         let leader = metrics
             .current_leader
-            .filter(|_| leads || self.leader_contact.within(silence_max));
+            .filter(|_| !has_resigned && (leads || self.leader_contact.within(silence_max)));
         let quorum = if leads {
-            is_followed(&metrics, silence_max)
+            !has_resigned && is_followed(&metrics, silence_max)
         } else {
             leader.is_some()
         };
         let stopped = self.stopped_because();
         let runs = stopped.is_none();
         RaftStatus {
-            quorum: quorum && runs,
+            quorum: quorum && runs && !self.disk_times().hangs(),
             role: if runs { role } else { "stopped" },
             // A stopped node does not learn of a new leader.
             leader: leader.filter(|_| runs),

@@ -34,6 +34,9 @@ impl RaftStore {
         if status.leader != Some(self.node_id()) {
             return LocalWrite::NotLeader(status.leader, "this node is not the leader".into());
         }
+        if self.disk_times().hangs() {
+            return LocalWrite::NotLeader(None, "the leader's disk hangs".into());
+        }
         if !self.holds_lease() {
             // An entry that is not appended cannot have an unknown outcome.
             return LocalWrite::NotLeader(None, "no majority of the voters answers the leader".into());

@@ -165,11 +165,20 @@ impl Cluster {
         }
     }
 
-    /// Members that respond, with their reports.
+    /// Members that respond and whose disk does not hang, with their reports.
     async fn responding(
         &self,
         members: impl Iterator<Item = MemberInfo>,
     ) -> Vec<(MemberInfo, wire::NodeReport)> {
+        let observed = self.store.observations().members;
+        let hangs = |id| {
+            let mut disks = observed
+                .iter()
+                .filter(|seen| seen.id == id)
+                .filter_map(|seen| seen.disk);
+            disks.any(|disk| disk.hangs())
+        };
+        let members = members.filter(|member| !hangs(member.id));
         let ask = |member: MemberInfo| async move {
             let report = self.report_of(&member).await.ok()?;
             Some((member, report))
