@@ -1,11 +1,11 @@
-//! Which members are fit to lead, by what has been measured. A link counts in each direction by itself. A member
+//! Which members are fit to lead or to vote, by what has been measured. A link counts in each direction by itself. A member
 //! of an older version reports nothing, and only the way to it is judged.
 
 use crate::{
     member_info::MemberInfo,
     observations::{MemberObservation, Observations},
 };
-use std::cmp::Reverse;
+use std::{cmp::Reverse, time::Duration};
 
 /// The voter that could best lead without `leader`: it has a working disk and all entries up to `matched_min`, and is
 /// near a majority that does not include the leader.
@@ -52,6 +52,46 @@ pub(crate) fn is_out_of_reach(leader: u64, voters: &[MemberInfo], observations: 
     near.count() < voters.len() / 2
 }
 
+/// Why a learner should not get a vote, if there is a reason. Voters that the leader cannot reach do not count: the
+/// learner may be about to replace one.
+pub(crate) fn obstacle_to_vote(
+    id: u64,
+    leader: u64,
+    voters: &[MemberInfo],
+    observations: &Observations,
+) -> Option<String> {
+    let Some((learner, round_trip)) = find(observations, id).and_then(|seen| Some((seen, seen.round_trip?)))
+    else {
+        return Some(format!(
+            "node {id} does not answer the leader in time: check its advertise address and its link"
+        ));
+    };
+    let disk = learner.disk.unwrap_or_default();
+    if disk.hangs() {
+        return Some(format!("the disk of node {id} hangs"));
+    }
+    let (sync, limit) = (disk.sync.unwrap_or_default(), observations.timing.round_trip_max);
+    let check = |from: u64, to: u64, round_trip: Option<&Duration>| match round_trip {
+        None => Some(format!(
+            "node {from} cannot call node {to}: open the peer port in both directions"
+        )),
+        Some(time) if *time + sync > limit => Some(format!(
+            "a call from node {from} to node {to} takes {} ms and a sync on node {id} takes {} ms, but a voter must answer within {} ms: \
+             move it closer, or let it join as a learner or an edge",
+            time.as_millis(),
+            sync.as_millis(),
+            limit.as_millis()
+        )),
+        Some(_) => None,
+    };
+    let from = |seen: &MemberObservation, to| check(seen.id, to, seen.reaches.as_ref()?.get(&to));
+    let others = voters.iter().filter_map(|voter| find(observations, voter.id));
+    let mut others = others.filter(|voter| voter.answers && voter.id != id);
+    check(leader, id, Some(&round_trip))
+        .or_else(|| from(learner, leader))
+        .or_else(|| others.find_map(|voter| from(learner, voter.id).or_else(|| from(voter, id))))
+}
+
 fn find(observations: &Observations, id: u64) -> Option<&MemberObservation> {
     observations.members.iter().find(|member| member.id == id)
 }
@@ -60,7 +100,6 @@ fn find(observations: &Observations, id: u64) -> Option<&MemberObservation> {
 mod tests {
     use super::*;
     use crate::{CommitProgress, DiskTimes, PinnedTiming, Timing};
-    use std::time::Duration;
 
     const NEAR: Duration = Duration::from_millis(1);
     const FAR: Duration = Duration::from_millis(1_200);
@@ -133,5 +172,52 @@ mod tests {
         assert!(!of(|members| members
             .iter_mut()
             .for_each(|member| member.reaches = None)));
+    }
+
+    #[test]
+    fn a_learner_gets_a_vote_if_it_and_the_voters_reach_each_other_in_time() {
+        let check = |change: fn(&mut [MemberObservation]), words: Option<&str>| {
+            let found = obstacle_to_vote(4, 1, &voters(), &seen(change));
+            assert_eq!(found.is_some(), words.is_some(), "{found:?}");
+            assert!(
+                found
+                    .iter()
+                    .zip(words)
+                    .all(|(found, words)| found.contains(words)),
+                "{found:?}"
+            );
+        };
+        check(|_| {}, None);
+        check(|members| members[2].round_trip = None, Some("does not answer"));
+        check(|members| members[2].round_trip = Some(FAR), Some("takes 1200 ms"));
+        check(
+            |members| members[2].disk.as_mut().unwrap().sync = Some(FAR),
+            Some("node 4 takes 1200 ms"),
+        );
+        check(|members| hang(&mut members[2]), Some("disk of node 4 hangs"));
+        check(
+            |members| cut(&mut members[2], 1),
+            Some("node 4 cannot call node 1"),
+        );
+        check(
+            |members| cut(&mut members[2], 3),
+            Some("node 4 cannot call node 3"),
+        );
+        check(
+            |members| cut(&mut members[0], 4),
+            Some("node 2 cannot call node 4"),
+        );
+        // A voter that is down, and a learner of an older version.
+        check(
+            |members| {
+                members[1].answers = false;
+                cut(&mut members[2], 3);
+            },
+            None,
+        );
+        check(
+            |members| (members[2].reaches, members[2].disk) = (None, None),
+            None,
+        );
     }
 }

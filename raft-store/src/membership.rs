@@ -3,6 +3,7 @@
 
 use crate::{
     disk::DiskError,
+    fitness,
     member_info::MemberInfo,
     options::MEMBERSHIP_TIMEOUT,
     state_machine,
@@ -72,6 +73,14 @@ impl RaftStore {
         self.change(change, true).await?;
         self.network().listed(id, address);
         Ok(())
+    }
+
+    /// Why a learner should not get a vote, if there is a reason: it and the voters must reach each other in time. For
+    /// the leader. A new member has a reason until it is measured, for some tenths of a second.
+    pub fn obstacle_to_vote(&self, id: u64) -> Option<String> {
+        let mut voters = self.members();
+        voters.retain(|member| member.voter);
+        fitness::obstacle_to_vote(id, self.node_id(), &voters, &self.observations())
     }
 
     /// Makes learners voters, all in one change.

@@ -57,6 +57,14 @@ impl RaftStore {
         base + round_trip * ROUND_TRIPS_PER_CALL
     }
 
+    /// Tells a learner with the next pings why it is not promoted. To be repeated for as long as that is so.
+    pub fn tell_not_promoted(&self, node_id: u64, reason: String) {
+        if self.measurements.not_promoted(node_id).is_none() {
+            tracing::warn!(node_id, reason, "a learner is not promoted to a voter");
+        }
+        self.measurements.set_not_promoted(node_id, reason);
+    }
+
     pub(crate) fn disk_times(&self) -> DiskTimes {
         self.state.watchdog().times()
     }

@@ -339,12 +339,16 @@ impl Cluster {
             "the certificate of this node expires soon and was not renewed: the log has the reason".to_owned()
         });
         let other_cluster = self.other_cluster.borrow().as_ref().map(OtherCluster::advice);
+        let not_promoted = self.store.observations().not_promoted;
+        let not_promoted =
+            not_promoted.map(|reason| format!("this node is not promoted to a voter: {reason}"));
         let others = self.query_handler().map(|handler| handler.warnings());
         disk.into_iter()
             .chain(copy)
             .chain(diverged)
             .chain(expiring)
             .chain(other_cluster)
+            .chain(not_promoted)
             .chain(others.into_iter().flatten())
             .collect()
     }

@@ -26,6 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// It must stay caught up for this long: long enough to tell a node that keeps up from one that does so only
 /// for a moment.
 const CAUGHT_UP_FOR: Duration = Duration::from_millis(300);
+/// A learner is told why it gets no vote after this time. Until then it may just not be measured yet.
+const OBSTACLE_TOLD_AFTER: Duration = Duration::from_secs(5);
 /// After this long without a leader a node asks the others whether it is still a member.
 const NO_LEADER_AFTER: Duration = Duration::from_secs(3);
 /// Work that can wait: a disk fills in minutes, and nodes are upgraded one by one.
@@ -39,6 +41,7 @@ const NEW_FOR_MS: u64 = 10 * 60 * 1_000;
 struct Maintenance {
     cluster: Arc<Cluster>,
     caught_up_since: HashMap<u64, Instant>,
+    obstacle_since: HashMap<u64, Instant>,
     no_leader_since: Option<Instant>,
     slow_work_done: Option<Instant>,
     dead_nodes: DeadNodes,
@@ -61,6 +64,7 @@ async fn maintain(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     let mut maintenance = Maintenance {
         cluster,
         caught_up_since: HashMap::new(),
+        obstacle_since: HashMap::new(),
         no_leader_since: None,
         slow_work_done: None,
         dead_nodes: DeadNodes::new(dead_node_timeout),
@@ -83,6 +87,7 @@ async fn maintain(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
         maintenance.dead_nodes.reset();
         // They may have responded to another leader meanwhile.
         maintenance.silent_since.clear();
+        maintenance.obstacle_since.clear();
     }
 }
 
@@ -169,7 +174,7 @@ impl Maintenance {
         }
     }
 
-    /// Learners with the role voter that have kept up for a while and serve the current revision.
+    /// Learners with the role voter that answer in time, have kept up for a while and serve the current revision.
     async fn ready_to_vote(
         &mut self,
         members: &[MemberInfo],
@@ -184,11 +189,20 @@ impl Maintenance {
         let now = Instant::now();
         self.caught_up_since
             .retain(|id, _| members.iter().any(|member| member.id == *id && !member.voter));
+        let mut obstacle_since = std::mem::take(&mut self.obstacle_since);
         let mut ready = Vec::new();
         for learner in members
             .iter()
             .filter(|member| !member.voter && has_voter_role(member.id))
         {
+            let obstacle = self.cluster.store.obstacle_to_vote(learner.id);
+            if let Some(reason) = &obstacle {
+                let since = obstacle_since.remove(&learner.id).unwrap_or(now);
+                self.obstacle_since.insert(learner.id, since);
+                if now.duration_since(since) >= OBSTACLE_TOLD_AFTER {
+                    self.cluster.store.tell_not_promoted(learner.id, reason.clone());
+                }
+            }
             let behind = learner
                 .matched
                 .map(|matched| last_log_index.saturating_sub(matched));
@@ -197,7 +211,10 @@ impl Maintenance {
                 continue;
             }
             let since = *self.caught_up_since.entry(learner.id).or_insert(now);
-            if now.duration_since(since) >= CAUGHT_UP_FOR && self.cluster.serves_everything(learner).await {
+            if obstacle.is_none()
+                && now.duration_since(since) >= CAUGHT_UP_FOR
+                && self.cluster.serves_everything(learner).await
+            {
                 ready.push(learner.clone());
             }
         }

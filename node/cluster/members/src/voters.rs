@@ -24,6 +24,8 @@ pub(crate) const CAUGHT_UP_ENTRIES: u64 = 250;
 pub const VOTERS_MAX: usize = 7;
 /// Longest a change may take: a transfer of leadership, an election, two membership entries.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Within this time all members have pinged one that is back, and have told the leader.
+const MEASURING_TIME: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,19 +39,21 @@ pub struct VoterChange {
 }
 
 /// What the leader knows of a member.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct MemberState {
     id: u64,
     votes: bool,
     responds: bool,
     entries_behind: u64,
+    /// Why this learner should not vote: it is too far away, or a link is cut.
+    obstacle: Option<String>,
     /// It gets a vote as soon as the number of voters stays odd.
     waits: bool,
 }
 
 impl MemberState {
     fn may_vote(&self) -> bool {
-        self.responds && self.entries_behind <= CAUGHT_UP_ENTRIES
+        self.responds && self.obstacle.is_none() && self.entries_behind <= CAUGHT_UP_ENTRIES
     }
 }
 
@@ -86,6 +90,9 @@ impl VoterChange {
             } = member;
             if !member.responds {
                 return refused(format!("node {id} does not respond: start it first"));
+            }
+            if let Some(obstacle) = &member.obstacle {
+                return refused(obstacle.clone());
             }
             if !member.may_vote() {
                 return refused(format!(
@@ -262,16 +269,33 @@ impl Cluster {
     ) -> Vec<MemberState> {
         let states = members.iter().map(|member| async move {
             let row = admitted.iter().find(|node| node.id == member.id);
-            let matched = member.matched;
+            let (matched, responds) = (member.matched, self.report_of(member).await.is_ok());
             MemberState {
                 id: member.id,
                 votes: member.voter,
-                responds: self.report_of(member).await.is_ok(),
+                responds,
                 entries_behind: matched.map_or(u64::MAX, |matched| last_log_index.saturating_sub(matched)),
+                obstacle: if member.voter || !responds {
+                    None
+                } else {
+                    self.lasting_obstacle(member.id).await
+                },
                 waits: row.is_some_and(|node| node.row.role == Role::Voter),
             }
         });
         join_all(states).await
+    }
+
+    /// Why a learner should not vote. One that has just joined or started gets time to be measured.
+    async fn lasting_obstacle(&self, id: u64) -> Option<String> {
+        let until = Instant::now() + self.store.reply_timeout(id, MEASURING_TIME);
+        loop {
+            let obstacle = self.store.obstacle_to_vote(id)?;
+            if Instant::now() >= until {
+                return Some(obstacle);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// A leader cannot take its own vote: the next leader continues. If no voter stays, a new one votes first.

@@ -3,13 +3,14 @@
 use super::*;
 
 /// `V` votes, `w` waits for a vote, `l` is a learner for good. A lower-case `v` votes and does not respond, `d`
-/// is a learner that does not respond, `b` one that is behind. Ids count from 1.
+/// is a learner that does not respond, `b` one that is behind, `f` one that is far away. Ids count from 1.
 fn members(text: &str) -> Vec<MemberState> {
     let state = |(at, letter): (usize, char)| MemberState {
         id: at as u64 + 1,
         votes: matches!(letter, 'V' | 'v'),
         responds: !matches!(letter, 'v' | 'd'),
         entries_behind: if letter == 'b' { CAUGHT_UP_ENTRIES + 1 } else { 0 },
+        obstacle: (letter == 'f').then(|| "too far away".to_owned()),
         waits: letter == 'w',
     };
     text.chars().enumerate().map(state).collect()
@@ -30,6 +31,11 @@ fn check(text: &str, wanted: VoterChange, expected: Result<VoterChange, &str>) {
         (Err(error), Err(words)) => assert!(error.to_string().contains(words), "{text}: {error}"),
         (done, expected) => panic!("{text}: {done:?}, expected {expected:?}"),
     }
+}
+
+#[test]
+fn a_learner_that_cannot_answer_in_time_is_refused_with_the_reason() {
+    check("VVVlf", change(&[4, 5], &[], false), Err("too far away"));
 }
 
 #[test]
