@@ -1,7 +1,7 @@
 //! The audit log: files of this node with one line per change, and per refused request. Lines are chained by
 //! hashes ([`AuditChain`]), also from file to file; the oldest file is removed at the size limit. A line that
 //! cannot be written is printed to the node's log and written later. Until then changes are refused, and reads
-//! go on.
+//! go on. The same holds while a write hangs.
 
 use std::{
     collections::VecDeque,
@@ -11,9 +11,13 @@ use std::{
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    task::{block_in_place, spawn_blocking},
+    time::sleep,
+};
 use troop_telemetry::{AuditChain, AuditEntry};
 
 /// The size limit is divided among them, so that its tenth part is lost at once, not all.
@@ -30,12 +34,30 @@ const UNWRITTEN_MAX: usize = 10_000;
 /// Lines per minute about requests without a valid token. Anybody can send those, and they must not push out
 /// older lines. The others are counted.
 const UNKNOWN_PER_MINUTE: u64 = 60;
+/// After this time no more requests wait for a write. Each that does takes a thread.
+const HANGS_AFTER: Duration = Duration::from_secs(1);
 const MINUTE_MS: u64 = 60_000;
 
 pub struct AuditLog {
     directory: PathBuf,
     file_max_bytes: u64,
     state: Mutex<State>,
+    /// Never locked during a write.
+    writing: Mutex<Writing>,
+}
+
+#[derive(Default)]
+struct Writing {
+    /// When the write began that is in progress.
+    since: Option<Instant>,
+    /// Entries with their times that came while it hung.
+    late: Vec<(u64, AuditEntry)>,
+}
+
+impl Writing {
+    fn hangs(&self) -> bool {
+        self.since.is_some_and(|since| since.elapsed() >= HANGS_AFTER)
+    }
 }
 
 #[derive(Default)]
@@ -69,6 +91,7 @@ impl AuditLog {
             directory,
             file_max_bytes: (size_max_bytes / FILES).max(FILE_MIN_BYTES),
             state: Mutex::default(),
+            writing: Mutex::default(),
         })
     }
 
@@ -77,12 +100,31 @@ impl AuditLog {
     /// # Errors
     /// Why not.
     pub(crate) fn check(&self) -> Result<(), io::Error> {
-        let mut state = self.lock();
-        self.flush(&mut state)
+        if self.writing().hangs() {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk hangs"));
+        }
+        let is_written = |state: &State| state.is_read && state.unwritten.is_empty();
+        if self.state.try_lock().is_ok_and(|state| is_written(&state)) {
+            return Ok(());
+        }
+        may_block(|| self.flush(&mut self.lock()))
     }
 
     /// Adds a line.
     pub(crate) fn add(&self, now_ms: u64, entry: &AuditEntry) {
+        let mut writing = self.writing();
+        if !writing.hangs() {
+            drop(writing);
+            return may_block(|| self.add_now(now_ms, entry));
+        }
+        if writing.late.len() < UNWRITTEN_MAX {
+            writing.late.push((now_ms, entry.clone()));
+        }
+        drop(writing);
+        print_unwritten(&"the disk hangs", entry);
+    }
+
+    fn add_now(&self, now_ms: u64, entry: &AuditEntry) {
         let mut state = self.lock();
         let is_full = state.unwritten.len() >= UNWRITTEN_MAX;
         let flushed = if is_full { self.flush(&mut state) } else { Ok(()) };
@@ -91,18 +133,19 @@ impl AuditLog {
             self.flush(&mut state)
         });
         if let Err(error) = flushed {
-            let entry = serde_json::to_string(entry).unwrap_or_default();
-            tracing::error!(
-                %error,
-                %entry,
-                "the audit log cannot be written; changes through the Admin API are refused until it can"
-            );
+            print_unwritten(&error, entry);
         }
     }
 
-    /// Adds a line about a request without a valid token, or counts it.
+    /// Adds a line about a request without a valid token, or counts it. While a write hangs it does neither.
     pub(crate) fn add_unknown(&self, now_ms: u64, entry: AuditEntry) {
-        let mut state = self.lock();
+        if self.writing().hangs() {
+            return;
+        }
+        let mut state = self
+            .state
+            .try_lock()
+            .unwrap_or_else(|_| may_block(|| self.lock()));
         let summary = state.unknown.next_minute(now_ms);
         state.unknown.count += 1;
         let is_counted = state.unknown.count > UNKNOWN_PER_MINUTE || !state.unwritten.is_empty();
@@ -155,7 +198,21 @@ impl AuditLog {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn writing(&self) -> std::sync::MutexGuard<'_, Writing> {
+        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn flush(&self, state: &mut State) -> io::Result<()> {
+        self.writing().since = Some(Instant::now());
+        let written = self.write_lines(state);
+        // They are written with the next line, or within a second.
+        let late = std::mem::take(&mut *self.writing()).late;
+        let room = UNWRITTEN_MAX.saturating_sub(state.unwritten.len());
+        state.unwritten.extend(late.into_iter().take(room));
+        written
+    }
+
+    fn write_lines(&self, state: &mut State) -> io::Result<()> {
         self.read_chain(state)?;
         while let Some((time_ms, entry)) = state.unwritten.front() {
             let mut chain = state.chain.clone();
@@ -334,6 +391,23 @@ impl End {
             Err(_) => End::Damaged,
         })
     }
+}
+
+/// Runs a call that may wait for the disk. Another thread takes over the tasks of this one, such as the status port.
+fn may_block<T>(call: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => block_in_place(call),
+        _ => call(),
+    }
+}
+
+fn print_unwritten(error: &dyn fmt::Display, entry: &AuditEntry) {
+    let entry = serde_json::to_string(entry).unwrap_or_default();
+    tracing::error!(
+        %error,
+        %entry,
+        "the audit log cannot be written; changes through the Admin API are refused until it can"
+    );
 }
 
 #[cfg(test)]
