@@ -9,9 +9,10 @@ use crate::{
     link::Link,
     node::Node,
     permits::ProcessPermits,
+    wire::Request,
 };
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::{path::PathBuf, thread, time::Duration};
 
 /// Exit code of a node that was removed from its cluster.
 const REMOVED: i32 = 4;
@@ -116,6 +117,22 @@ impl Cluster {
     /// learner.
     #[track_caller]
     pub fn join(&mut self, role: &str) -> usize {
+        self.join_prepared(role, |_| ()).0
+    }
+
+    /// Like [`Cluster::join`], for a node that the others reach through a link with this round trip.
+    #[track_caller]
+    pub fn join_behind_link(&mut self, role: &str, round_trip_ms: u32) -> (usize, Link) {
+        self.join_prepared(role, |node| {
+            let link = Link::to(node.addresses().peer);
+            link.delay(round_trip_ms);
+            node.set("advertise", &link.address().to_string());
+            link
+        })
+    }
+
+    #[track_caller]
+    fn join_prepared<T>(&mut self, role: &str, prepare: impl FnOnce(&mut Node) -> T) -> (usize, T) {
         let n = self.nodes.len() + 1;
         let (address, token) = {
             let host = self.running().next().expect("a node is running");
@@ -132,11 +149,12 @@ impl Cluster {
         let mut node = Node::new(&format!("node-{n}"), &settings);
         node.set_program(self.program.clone());
         node.set_join(&address, &token);
+        let prepared = prepare(&mut node);
         node.start();
         node.wait_answering();
         self.nodes.push(node);
         self.is_member.push(true);
-        n
+        (n, prepared)
     }
 
     /// Restarts member `n` so that the others reach it through a link.
@@ -204,6 +222,51 @@ impl Cluster {
             .into_iter()
             .find(|n| self.nodes[n - 1].is_running() && self.node(*n).id() == id);
         number.unwrap_or_else(|| panic!("the leader {id} is not a node of this test"))
+    }
+
+    /// Makes node `n` the leader.
+    #[track_caller]
+    pub fn make_leader(&mut self, n: usize) {
+        let leader = json!({"id": self.node(n).id()});
+        eventually(DEADLINE, &format!("node {n} leads"), || {
+            let response = self.node(n).admin().post("/troop/leader", &leader);
+            (response.status == 200 && self.leader() == n)
+                .then_some(())
+                .ok_or(response.text())
+        });
+    }
+
+    /// Waits until node `n` names a leader that is not the member `id`.
+    #[track_caller]
+    pub fn wait_other_leader(&self, n: usize, id: u64) {
+        eventually(
+            DEADLINE,
+            &format!("node {n} knows another leader than {id}"),
+            || {
+                let status = self.node(n).admin().status()?;
+                let is_other = status["leader"].as_u64().is_some_and(|leader| leader != id);
+                is_other.then_some(()).ok_or(status.to_string())
+            },
+        );
+    }
+
+    /// Writes nothing for longer than a leader's lease, so that only heartbeats can keep it. Writes would renew it.
+    pub fn stay_idle(&self) {
+        thread::sleep(Duration::from_secs(3));
+    }
+
+    /// Repeats a write through node `n` until it is accepted.
+    #[track_caller]
+    pub fn wait_writable(&self, n: usize, name: &str) {
+        let service = Request::new("PUT", &format!("/services/{name}")).json(&json!({"host": "a.test"}));
+        eventually(DEADLINE, &format!("node {n} accepts a write"), || {
+            let response = self
+                .node(n)
+                .admin()
+                .try_send(&service)
+                .map_err(|error| error.to_string())?;
+            (response.status == 200).then_some(()).ok_or(response.text())
+        });
     }
 
     /// Waits until node `n` reports exactly `count` voters and a leader.

@@ -5,8 +5,8 @@
 //! * [`release`]: what earlier releases offered and stored
 //! * [`origin`], [`http_server`], [`tls_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`]: servers that
 //!   nodes talk to
-//! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`link`], [`tls_files`]: waiting, work in other
-//!   threads, limiting parallel processes, free ports, slow and cut connections, certificates
+//! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`link`], [`hanging_disk`], [`tls_files`]: waiting,
+//!   work in other threads, limiting parallel processes, free ports, slow and cut connections, disks, certificates
 //!
 //! Tests never sleep and hope: they wait for a condition with a deadline. They must pass on a machine that is ten times
 //! slower: a time that proves something is compared with one that was measured in the same run. The harness is
@@ -20,6 +20,7 @@ pub mod cluster;
 pub mod collector;
 pub mod curl;
 pub mod deadline;
+pub mod hanging_disk;
 pub mod http_server;
 pub mod kong;
 pub mod link;

@@ -1,0 +1,51 @@
+//! A disk whose syncs or writes hang, for one node. `hanging_disk.c` is loaded into its process. It is C because our
+//! crates forbid `unsafe`, and is compiled with `cc`, which Rust needs for linking anyway.
+
+use crate::node::Node;
+use std::{fs, process::Command};
+use tempfile::TempDir;
+
+const SOURCE: &str = include_str!("hanging_disk.c");
+
+/// The calls return when it is dropped.
+#[derive(Debug)]
+pub struct HangingDisk {
+    home: TempDir,
+}
+
+impl HangingDisk {
+    /// Restarts a node with such a disk. It works at first.
+    #[track_caller]
+    pub fn under(node: &mut Node) -> HangingDisk {
+        let disk = HangingDisk {
+            home: TempDir::with_prefix("troop-disk-").expect("a temporary directory"),
+        };
+        let (source, library) = (disk.path("disk.c"), disk.path("disk.so"));
+        fs::write(&source, SOURCE).expect("the source can be written");
+        let arguments = ["-shared", "-fPIC", "-o", &library, &source, "-ldl"];
+        let compiled = Command::new("cc").args(arguments).output().expect("cc runs");
+        assert!(compiled.status.success(), "{compiled:?}");
+        let root = node.data_dir().canonicalize().expect("a data directory");
+        node.stop();
+        node.start_with_env(&[
+            ("LD_PRELOAD", &library),
+            ("HANGING_DISK_ROOT", &root.display().to_string()),
+            ("HANGING_DISK_SYNCS", &disk.path("syncs")),
+            ("HANGING_DISK_WRITES", &disk.path("writes")),
+        ]);
+        node.wait_healthy();
+        disk
+    }
+
+    pub fn hang_syncs(&self) {
+        fs::write(self.path("syncs"), "").expect("the flag can be written");
+    }
+
+    pub fn hang_writes(&self) {
+        fs::write(self.path("writes"), "").expect("the flag can be written");
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.home.path().join(name).display().to_string()
+    }
+}
