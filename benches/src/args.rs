@@ -29,6 +29,8 @@ pub enum Subject {
     Instructions(InstructionsArgs),
     /// Three nodes: latency of writes, and time until every node applies them
     Writes(WritesArgs),
+    /// Five nodes that are far apart: latency of writes, compared with the round trip to the nearest majority
+    Distance(DistanceArgs),
     /// Memory of an idle node and of a cluster with a configuration, and whether writes get slower with it
     Memory(MemoryArgs),
     /// Three nodes: `troop config apply` with very many consumers
@@ -107,6 +109,16 @@ pub struct WritesArgs {
     /// Writes per concurrent writer
     #[arg(long, default_value_t = 200)]
     pub writes_each: usize,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct DistanceArgs {
+    /// Round trips to the nearest majority in milliseconds
+    #[arg(long, value_delimiter = ',', default_value = "50,150,300")]
+    pub round_trips_ms: Vec<u64>,
+    /// Number of sequential writes for each figure
+    #[arg(long, default_value_t = 30)]
+    pub distant_writes: usize,
 }
 
 #[derive(Args, Clone, Copy, Debug)]
@@ -210,6 +222,8 @@ pub struct CompareArgs {
     pub churn: ChurnArgs,
     #[command(flatten)]
     pub writes: WritesArgs,
+    #[command(flatten)]
+    pub distance: DistanceArgs,
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use crate::{
     access_log,
     args::{CompareArgs, Subject},
-    churn, connections, document, etcd,
+    churn, connections, distance, document, etcd,
     figure::Report,
     handshakes, instructions, memory, plugins, proxy, snapshot, workers, writes,
 };
@@ -18,6 +18,9 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
             instructions::measure(troop, args, report)
         }),
         Subject::Writes(args) => part(report, "writes", |report| writes::measure(troop, *args, report)),
+        Subject::Distance(args) => part(report, "distance", |report| {
+            distance::measure(troop, args, report)
+        }),
         Subject::Memory(args) => part(report, "memory", |report| memory::measure(troop, *args, report)),
         Subject::Document(args) => part(report, "document", |report| {
             document::measure(troop, *args, report)
@@ -55,6 +58,7 @@ fn everything(troop: &Path, args: &CompareArgs, report: &mut Report) {
         Subject::Connections(args.connections),
         Subject::Memory(args.memory),
         Subject::Writes(args.writes),
+        Subject::Distance(args.distance.clone()),
     ];
     for subject in subjects {
         measure(troop, &subject, report);

@@ -8,7 +8,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs` | one measurement each |
+//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `distance.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs` | one measurement each |
 //! | `etcd.rs`, `etcd/` | the comparison with etcd |
 //! | `args.rs` | the command line |
 //! | `compare.rs` | selection of measurements |
@@ -16,6 +16,7 @@
 //! | `program.rs`, `node.rs`, `baseline.rs`, `certificate.rs` | measured processes |
 //! | `load.rs`, `steady_load.rs`, `origin.rs`, `response.rs`, `admin.rs` | clients and the backend |
 //! | `rounds.rs` | comparing two proxies in turn |
+//! | `delayed_port.rs` | round trips between nodes |
 //! | `disk.rs` | time of a bare sync |
 //! | `figure.rs`, `ceilings.rs`, `spread.rs`, `machine.rs` | figures and their circumstances |
 //!
@@ -31,7 +32,9 @@ mod certificate;
 mod churn;
 mod compare;
 mod connections;
+mod delayed_port;
 mod disk;
+mod distance;
 mod document;
 mod etcd;
 mod figure;

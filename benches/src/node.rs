@@ -3,6 +3,7 @@
 use crate::{
     admin::Connection,
     certificate::CertificateFiles,
+    delayed_port::DelayedPort,
     program::{self, Placement, Program, words},
 };
 use anyhow::{Context, Result, ensure};
@@ -29,6 +30,8 @@ pub struct Setup {
     pub access_log: PathBuf,
     /// Adds a listener with TLS for the Admin API.
     pub admin_tls: Option<CertificateFiles>,
+    /// The round trip of connections that other nodes open to it.
+    pub round_trip: Option<Duration>,
     /// More arguments.
     pub more: Vec<OsString>,
 }
@@ -43,6 +46,7 @@ impl Setup {
             workers: 1,
             access_log: PathBuf::from("off"),
             admin_tls: None,
+            round_trip: None,
             more: Vec::new(),
         }
     }
@@ -65,6 +69,7 @@ pub struct Node {
     pub admin: SocketAddr,
     /// The Admin API with TLS, if the setup has it.
     pub admin_tls: Option<SocketAddr>,
+    _delayed_port: Option<DelayedPort>,
 }
 
 impl Node {
@@ -145,10 +150,18 @@ impl Node {
             command.push("--admin-ssl-cert-key".into());
             command.push(files.key.clone().into_os_string());
         }
+        let peer = program::free_address()?;
+        let delayed_port = setup
+            .round_trip
+            .map(|time| DelayedPort::start(peer, time))
+            .transpose()?;
+        if let Some(port) = &delayed_port {
+            command.extend(words(["--advertise", &port.address.to_string()]));
+        }
         let listeners = [
             ("--admin-listen", admin_listen),
             ("--status-listen", program::free_address()?.to_string()),
-            ("--peer-listen", program::free_address()?.to_string()),
+            ("--peer-listen", peer.to_string()),
         ];
         for (flag, address) in &listeners {
             command.extend(words([flag, address.as_str()]));
@@ -161,6 +174,7 @@ impl Node {
             http2,
             admin,
             admin_tls,
+            _delayed_port: delayed_port,
         })
     }
 
@@ -232,10 +246,16 @@ impl Cluster {
 
     /// Starts an odd number of nodes and waits until all are voters.
     pub fn of(setup: &Setup, members: usize, dir: &Path) -> Result<Self> {
+        Cluster::of_each(&vec![setup.clone(); members], dir)
+    }
+
+    /// The same with a setup for each node.
+    pub fn of_each(setups: &[Setup], dir: &Path) -> Result<Self> {
+        let (setup, others) = setups.split_first().context("a cluster needs a node")?;
         let first = Node::create(setup, dir)?;
-        let join = join_arguments(&setup.troop, first.admin, members - 1, "voter")?;
+        let join = join_arguments(&setup.troop, first.admin, others.len(), "voter")?;
         let mut nodes = vec![first];
-        for number in 2..=members {
+        for (number, setup) in (2..).zip(others) {
             nodes.push(Node::start(setup, dir, &format!("node-{number}"), &join)?);
         }
         let mut cluster = Cluster { nodes };
