@@ -10,7 +10,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_runtime::read_authorities;
+use troop_client::read_authorities;
 use troop_stdx::PemSource;
 
 /// Gets the authorities as PEM text.

@@ -4,9 +4,10 @@
 use crate::authority_files::AuthorityFiles;
 use anyhow::{Context, Result};
 use std::sync::Arc;
+use troop_client::trust_authorities;
 use troop_gateway::{Destination, Endpoint, Exporter};
 use troop_plugin_api::Node;
-use troop_runtime::{Shutdown, TaskSet, trust_authorities};
+use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{AccessLog, Settings};
 use troop_stdx::PemSource;
 use troop_telemetry::{LineFormat, SessionFormat};

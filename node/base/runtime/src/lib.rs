@@ -8,8 +8,6 @@
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`is_http_2`] detects HTTP/2 on a connection without TLS.
-//! * [`system_roots`] loads the CA certificates that the machine trusts, [`trusted_roots`] those for plugins.
-//! * [`TrustedAuthorities`] verifies with the latter, [`NoVerification`] accepts any server certificate.
 //! * [`hostname()`] is the name of this machine.
 
 mod disk_reads;
@@ -23,9 +21,7 @@ mod shutdown;
 mod signals;
 mod socket;
 mod task_set;
-mod trust_generation;
 mod unix_socket;
-mod verification;
 
 pub use disk_reads::{DiskReadError, DiskReads};
 pub use disk_space::free_disk_bytes;
@@ -38,8 +34,4 @@ pub use shutdown::Shutdown;
 pub use signals::{Reloads, SignalError, listen_for_rotation, listen_to_signals};
 pub use socket::Socket;
 pub use task_set::TaskSet;
-pub use trust_generation::{ResumingConfig, TrustGeneration};
 pub use unix_socket::{SocketFile, UnixSocketError, bind_unix};
-pub use verification::{
-    NoVerification, TrustedAuthorities, read_authorities, system_roots, trust_authorities, trusted_roots,
-};

@@ -14,7 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::timeout};
-use troop_runtime::read_authorities;
+use troop_client::read_authorities;
 use troop_settings::Settings;
 
 /// S3 takes 10,000 parts of at least 5 MiB. At most two are in memory.

@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use thiserror::Error;
-use troop_runtime::system_roots;
+use troop_client::system_roots;
 use troop_settings::{HostPort, Secret};
 use troop_stdx::ListenAddr;
 

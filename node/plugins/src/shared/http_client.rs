@@ -25,7 +25,7 @@ use std::{
 };
 use thiserror::Error;
 use tokio::time::timeout;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 use uuid::Uuid;
 
 /// Idle connections that are kept. Calls are cached, so few run at the same time.

@@ -17,7 +17,7 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
-use troop_runtime::{NoVerification, ResumingConfig, TrustedAuthorities};
+use troop_client::{NoVerification, ResumingConfig, TrustedAuthorities};
 
 pub(crate) trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
 

@@ -15,7 +15,7 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 /// An answer to a bind has a code and a short text.
 const ANSWER_MAX_BYTES: usize = 32 * 1024;

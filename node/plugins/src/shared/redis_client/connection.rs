@@ -15,7 +15,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},
 };
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 use troop_stdx::Backoff;
 
 /// A server that restarts is found again within this time.

@@ -21,7 +21,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 use thiserror::Error;
-use troop_runtime::{NoVerification, ResumingConfig, system_roots, trusted_roots};
+use troop_client::{NoVerification, ResumingConfig, system_roots, trusted_roots};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 /// Kong: nginx's default; a root, one certificate below it, and the upstream's own.

@@ -22,7 +22,7 @@ use crate::{
 use http::HeaderValue;
 use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Instant};
 use troop_balancer::{ActiveRequest, BackendId, BackendStats, Backends, PickInput, health::Report};
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,

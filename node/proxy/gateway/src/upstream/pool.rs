@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 use troop_balancer::ActiveRequest;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 /// Connections with equal keys are interchangeable.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -9,7 +9,7 @@ use tokio_postgres::{
     Config,
     config::{Host, SslMode},
 };
-use troop_runtime::{read_authorities, system_roots};
+use troop_client::{read_authorities, system_roots};
 use troop_settings::Settings;
 
 /// Kong's own, for what a URL leaves out.

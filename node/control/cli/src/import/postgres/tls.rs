@@ -11,7 +11,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::{TlsConnector, client};
-use troop_runtime::NoVerification;
+use troop_client::NoVerification;
 
 #[derive(Clone)]
 pub(super) struct Tls(Arc<ClientConfig>);

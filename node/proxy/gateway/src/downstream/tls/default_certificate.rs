@@ -24,7 +24,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 use thiserror::Error;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 use troop_stdx::PemSource;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);

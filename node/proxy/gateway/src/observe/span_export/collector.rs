@@ -26,7 +26,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 /// Timeout for a batch, including the connect.
 const POST_TIMEOUT: Duration = Duration::from_secs(5);

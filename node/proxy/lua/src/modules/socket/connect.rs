@@ -13,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 pub(super) async fn connect(
     lua: &Lua,

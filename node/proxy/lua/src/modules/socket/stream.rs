@@ -14,7 +14,7 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 use tokio_rustls::client::TlsStream;
-use troop_runtime::TrustGeneration;
+use troop_client::TrustGeneration;
 
 /// A failed operation: the text for the script.
 pub(super) type Failed = String;

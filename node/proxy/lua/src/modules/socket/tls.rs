@@ -13,7 +13,7 @@ use std::{
     str::FromStr,
     sync::{Arc, LazyLock},
 };
-use troop_runtime::{NoVerification, ResumingConfig, TrustedAuthorities};
+use troop_client::{NoVerification, ResumingConfig, TrustedAuthorities};
 
 static VERIFIED: LazyLock<ResumingConfig> = LazyLock::new(|| {
     let verifier = TrustedAuthorities(Arc::new(aws_lc_rs::default_provider()));

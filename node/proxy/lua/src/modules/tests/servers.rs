@@ -77,7 +77,7 @@ static TLS: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let root = authority.self_signed(&authority_key).expect("a certificate");
-    troop_runtime::trust_authorities(root.pem().as_bytes());
+    troop_client::trust_authorities(root.pem().as_bytes());
     let key = KeyPair::generate().expect("a key");
     let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
     let issuer = Issuer::new(authority, authority_key);
