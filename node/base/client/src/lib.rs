@@ -4,11 +4,20 @@
 //! |---|---|
 //! | `authorities.rs` | the CA certificates that the machine and the node trust |
 //! | `trust_generation.rs` | ends connections and TLS sessions when these are replaced |
+//! | `connect.rs` | connections over TCP, with or without TLS, UDP and unix sockets |
+//! | `http_proxy.rs` | HTTP proxies and their tunnels |
+//! | `http_client.rs` | HTTP requests with limits, over idle connections where that is safe |
 
 mod authorities;
+mod connect;
+mod http_client;
+mod http_proxy;
 mod trust_generation;
 
 pub use authorities::{
     NoVerification, TrustedAuthorities, read_authorities, system_roots, trust_authorities, trusted_roots,
 };
+pub use connect::{ServerStream, ServerTls, connect, secure};
+pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
+pub use http_proxy::{HttpProxy, Proxies};
 pub use trust_generation::{ResumingConfig, TrustGeneration};

@@ -11,14 +11,13 @@ use super::{
 use crate::shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
     config::{Config, wrong},
-    http_client::{HttpClient, Trust},
-    http_proxy::{HttpProxy, Proxies},
 };
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use regex::{Regex, RegexBuilder};
 use serde_json::{Value, json};
 use std::{env, time::Instant};
+use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
 use troop_plugin_api::{Misconfigured, Setup};
 use troop_schema::Record;
 use troop_stdx::clock::now_s;

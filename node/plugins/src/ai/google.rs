@@ -1,9 +1,6 @@
 //! Access tokens of Google Cloud: for the account of a key file, or for that of the machine.
 
-use crate::shared::{
-    http_client::{HttpClient, Trust},
-    renewed::{Expiring, Renewed},
-};
+use crate::shared::renewed::{Expiring, Renewed};
 use bytes::Bytes;
 use http::Request;
 use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
@@ -14,6 +11,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use thiserror::Error;
+use troop_client::{HttpClient, Trust};
 use troop_jose::SigningKey;
 use troop_plugin_api::BackgroundTasks;
 

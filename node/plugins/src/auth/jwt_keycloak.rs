@@ -18,12 +18,12 @@ use crate::{
     },
     shared::{
         config::{Config, anonymous, flag, run_on_preflight, wrong},
-        http_client::{HttpClient, Trust},
         named_file,
     },
 };
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, Trust};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Field, PluginSchema, Record};
 

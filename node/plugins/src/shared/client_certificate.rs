@@ -1,9 +1,11 @@
 //! The certificate with which the gateway identifies itself to a server: an entity `certificates`.
 //! It is read for each request, so that a renewed one is used at once.
 
+use futures_util::future::BoxFuture;
 use rustls::{crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use std::{io, sync::Arc};
+use troop_client::CertificateSource;
 use troop_plugin_api::BackgroundTasks;
 use troop_schema::Record;
 use uuid::Uuid;
@@ -13,15 +15,21 @@ pub(crate) struct ClientCertificate {
     pub tasks: Arc<dyn BackgroundTasks>,
 }
 
-impl ClientCertificate {
-    pub async fn read(&self) -> io::Result<CertifiedKey> {
-        let record = self.tasks.record("certificates", self.id).await;
-        let record = record.map_err(io::Error::other)?;
-        let key = match &record {
-            Some(record) => certified_key(record),
-            None => Err("there is no such certificate"),
-        };
-        key.map_err(|reason| io::Error::other(format!("client certificate {}: {reason}", self.id)))
+impl CertificateSource for ClientCertificate {
+    fn id(&self) -> Uuid {
+        self.id
+    }
+
+    fn read(&self) -> BoxFuture<'_, io::Result<CertifiedKey>> {
+        Box::pin(async move {
+            let record = self.tasks.record("certificates", self.id).await;
+            let record = record.map_err(io::Error::other)?;
+            let key = match &record {
+                Some(record) => certified_key(record),
+                None => Err("there is no such certificate"),
+            };
+            key.map_err(|reason| io::Error::other(format!("client certificate {}: {reason}", self.id)))
+        })
     }
 }
 

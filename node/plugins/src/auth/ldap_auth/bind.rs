@@ -1,7 +1,6 @@
 //! Asks an LDAP server whether a password is right, by logging in with it (a simple bind, RFC 4511 §4.2).
 //! Idle connections are used again. A server that sends something else than short answers is an error.
 
-use crate::shared::server_connection::{ServerStream, ServerTls, connect, secure};
 use bytes::BytesMut;
 use ldap3_proto::{
     LdapCodec,
@@ -15,7 +14,7 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
-use troop_client::TrustGeneration;
+use troop_client::{ServerStream, ServerTls, TrustGeneration, connect, secure};
 
 /// An answer to a bind has a code and a short text.
 const ANSWER_MAX_BYTES: usize = 32 * 1024;

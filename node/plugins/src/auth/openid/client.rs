@@ -5,7 +5,6 @@ use super::{
     provider::{Endpoints, Facts, Provider},
     signature::ClaimMap,
 };
-use crate::shared::http_client::HttpError;
 use bytes::Bytes;
 use http::{
     Request, Response,
@@ -14,6 +13,7 @@ use http::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thiserror::Error;
+use troop_client::HttpError;
 use troop_jose::Token;
 use troop_stdx::clock::now_s;
 use troop_web::query::written;

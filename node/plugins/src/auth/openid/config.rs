@@ -1,12 +1,10 @@
 //! What the plugins for OpenID Connect have in common in their configurations: fields, and how they are read.
 
 use super::{presented::Places, subject::HeaderSource};
-use crate::shared::{
-    config::wrong,
-    http_client::{HttpClient, Trust},
-};
+use crate::shared::config::wrong;
 use http::HeaderName;
 use std::time::Duration;
+use troop_client::{HttpClient, Trust};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Field;
 

@@ -18,7 +18,6 @@ use super::{
     subject::Subject,
 };
 use crate::shared::{
-    http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
     shared_calls::SharedCalls,
 };
@@ -27,6 +26,7 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
+use troop_client::HttpClient;
 use troop_jose::unverified_claims;
 use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::now_s;

@@ -3,7 +3,6 @@
 //! All instances with the same settings share them, so the provider is asked at most once per interval, whoever asks.
 
 use crate::shared::{
-    http_client::HttpClient,
     secret_cache::{SecretCache, SecretHash},
     shared_calls::{Call, SharedCalls},
 };
@@ -19,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 use thiserror::Error;
+use troop_client::HttpClient;
 use troop_jose::KeySet;
 use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::now_s;

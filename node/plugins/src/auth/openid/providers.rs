@@ -1,12 +1,12 @@
 //! The identity providers that a node knows. Instances with the same settings for one share what is read of it.
 
 use super::provider::{Provider, ProviderOptions, ProviderSource};
-use crate::shared::http_client::{HttpClient, HttpSettings};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
+use troop_client::{HttpClient, HttpSettings};
 use troop_plugin_api::BackgroundTasks;
 
 /// Locked while instances are configured and for the Admin API, never for a request.

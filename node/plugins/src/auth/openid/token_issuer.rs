@@ -5,9 +5,9 @@ use super::{
     provider::{Provider, ProviderOptions, ProviderSource},
     signature::TokenRules,
 };
-use crate::shared::http_client::{HttpClient, Trust};
 use serde_json::{Map, Value};
 use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, Trust};
 use troop_plugin_api::BackgroundTasks;
 
 /// Somebody waits for the response to a command.

@@ -21,13 +21,12 @@ use crate::{
     shared::{
         client_certificate::ClientCertificate,
         config::{Config, wrong},
-        http_client::HttpClient,
-        http_proxy::{HttpProxy, Proxies},
     },
 };
 use http::{HeaderName, Uri, header::AUTHORIZATION};
 use regex::RegexSet;
 use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, HttpProxy, Proxies};
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{BackgroundTasks, Misconfigured};
 use troop_schema::Record;

@@ -2,7 +2,6 @@
 //! Kong: the collector's certificate is not verified; the connection is encrypted but not authenticated.
 
 use super::batch_sender::SendError;
-use crate::shared::server_connection::{self, ServerStream, ServerTls};
 use futures_util::FutureExt;
 use std::{
     future::poll_fn,
@@ -11,6 +10,7 @@ use std::{
     time::Duration,
 };
 use tokio::{io::ReadBuf, task::yield_now, time::timeout};
+use troop_client::{ServerStream, ServerTls};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {
@@ -27,7 +27,7 @@ pub(super) async fn connect(
 ) -> Result<Box<dyn ServerStream>, SendError> {
     let tls = destination.tls.clone();
     let tls = tls.map(|name| ServerTls { name, verify: false });
-    let connecting = server_connection::connect(&destination.host, destination.port, tls.as_ref());
+    let connecting = troop_client::connect(&destination.host, destination.port, tls.as_ref());
     let connected = timeout(within, connecting).await;
     Ok(connected.map_err(|_| SendError::Timeout)??)
 }

@@ -5,13 +5,13 @@ use super::batch_sender::SendError;
 use crate::shared::{
     base64_engines::BASE64,
     config::{Config, wrong},
-    http_client::{HttpClient, HttpError, Trust},
 };
 use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
 use std::time::Duration;
+use troop_client::{HttpClient, HttpError, Trust};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 

@@ -4,10 +4,10 @@ use super::{
     batch_sender::SendError,
     connection::{Destination, connect, is_closed},
 };
-use crate::shared::server_connection::ServerStream;
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::{io::AsyncWriteExt as _, time::timeout};
+use troop_client::ServerStream;
 
 pub(crate) struct Lines {
     destination: Destination,

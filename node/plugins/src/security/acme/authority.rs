@@ -5,10 +5,7 @@ use super::{
     known::Message,
     storage::{PLUGIN, Storage, StoredCertificate, account_key, lock_key},
 };
-use crate::shared::{
-    base64_engines::BASE64_URL,
-    http_client::{HttpClient, Trust},
-};
+use crate::shared::base64_engines::BASE64_URL;
 use base64::Engine as _;
 use bytes::Bytes;
 use http::Request;
@@ -29,6 +26,7 @@ use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
 };
+use troop_client::{HttpClient, Trust};
 use troop_plugin_api::{RecordError, Records};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

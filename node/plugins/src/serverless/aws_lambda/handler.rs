@@ -11,14 +11,13 @@ use crate::shared::{
         sources::{Role, Sources},
     },
     config::{Config, wrong},
-    http_client::{HttpClient, Trust},
-    http_proxy::{HttpProxy, Proxies},
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
 use bytes::Bytes;
 use http::{Request, Response, Uri};
 use serde_json::{Value, json};
+use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody, Setup,
 };

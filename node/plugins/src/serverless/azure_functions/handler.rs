@@ -2,12 +2,12 @@
 
 use crate::shared::{
     config::{Config, wrong},
-    http_client::{HttpClient, Trust},
     response_headers::is_about_content,
     stop::{Stop, finish, read_body},
 };
 use http::{HeaderName, HeaderValue, Request, header};
 use serde_json::json;
+use troop_client::{HttpClient, Trust};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };

@@ -3,10 +3,6 @@
 //! a role.
 
 use super::{AwsError, host, sign};
-use crate::shared::{
-    http_client::{HttpClient, Trust},
-    http_proxy::Proxies,
-};
 use aws_credential_types::Credentials;
 use aws_smithy_types::{DateTime, date_time::Format};
 use bytes::Bytes;
@@ -19,6 +15,7 @@ use std::{
     sync::LazyLock,
     time::{Duration, SystemTime},
 };
+use troop_client::{HttpClient, Proxies, Trust};
 
 /// All these services are near, and answer in milliseconds.
 const TIMEOUT: Duration = Duration::from_secs(5);

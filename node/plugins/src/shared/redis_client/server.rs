@@ -1,9 +1,6 @@
 //! The settings of a Redis server, and how to log in to it.
 
-use crate::shared::{
-    config::{Config, wrong},
-    server_connection::{ServerStream, ServerTls, connect},
-};
+use crate::shared::config::{Config, wrong};
 use futures_util::future::BoxFuture;
 use redis::{
     AsyncConnectionConfig, ProtocolVersion, RedisConnectionInfo, RedisError, aio::MultiplexedConnection,
@@ -15,6 +12,7 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use troop_client::{ServerStream, ServerTls, connect};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 

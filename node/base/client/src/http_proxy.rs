@@ -1,6 +1,6 @@
 //! HTTP proxies between the gateway and the servers that plugins call.
 
-use crate::shared::server_connection::{ServerStream, connect};
+use crate::connect::{ServerStream, connect};
 use http::Uri;
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -9,14 +9,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 const RESPONSE_MAX_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct HttpProxy {
+pub struct HttpProxy {
     pub host: String,
     pub port: u16,
 }
 
 /// The proxies for each scheme.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Proxies {
+pub struct Proxies {
     pub http: Option<HttpProxy>,
     pub https: Option<HttpProxy>,
 }

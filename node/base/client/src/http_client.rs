@@ -1,12 +1,13 @@
 //! HTTP/1.1 requests to servers that a plugin depends on, such as identity providers.
 //! A call ends within a time limit, responses have a size limit, and redirects are not followed.
 
-use crate::shared::{
-    client_certificate::ClientCertificate,
+use crate::{
+    connect::{ServerStream, client_config, connect, secure_with, shared_config, with_certificate},
     http_proxy::Proxies,
-    server_connection::{ServerStream, client_config, connect, secure_with, shared_config, with_certificate},
+    trust_generation::TrustGeneration,
 };
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri,
     header::{HOST, USER_AGENT},
@@ -25,7 +26,6 @@ use std::{
 };
 use thiserror::Error;
 use tokio::time::timeout;
-use troop_client::TrustGeneration;
 use uuid::Uuid;
 
 /// Idle connections that are kept. Calls are cached, so few run at the same time.
@@ -38,7 +38,7 @@ const PROGRAM: &str = concat!("troop/", env!("CARGO_PKG_VERSION"));
 
 /// How the certificate of a server is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Trust<'a> {
+pub enum Trust<'a> {
     /// With the authorities that the node trusts.
     System,
     /// With these authorities, in PEM.
@@ -47,8 +47,16 @@ pub(crate) enum Trust<'a> {
     Nothing,
 }
 
+/// Where a client certificate comes from. It is read for each request, so that a renewed one is used at once.
+pub trait CertificateSource: Send + Sync {
+    /// Sources with the same id have the same certificate.
+    fn id(&self) -> Uuid;
+
+    fn read(&self) -> BoxFuture<'_, io::Result<CertifiedKey>>;
+}
+
 #[derive(Debug, Error)]
-pub(crate) enum HttpError {
+pub enum HttpError {
     #[error("not a URL of http or https")]
     Url,
     #[error("cannot connect: {0}")]
@@ -63,7 +71,7 @@ pub(crate) enum HttpError {
 
 /// What distinguishes clients: those with equal settings may stand for each other.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct HttpSettings {
+pub struct HttpSettings {
     verifies: bool,
     /// In PEM.
     authorities: Option<String>,
@@ -77,11 +85,11 @@ pub(crate) struct HttpSettings {
 }
 
 /// A client for one or a few servers.
-pub(crate) struct HttpClient {
+pub struct HttpClient {
     settings: HttpSettings,
     /// With own authorities.
     own_tls: Option<Arc<ClientConfig>>,
-    certificate: Option<ClientCertificate>,
+    certificate: Option<Box<dyn CertificateSource>>,
     idle: Mutex<Vec<Idle>>,
 }
 
@@ -158,9 +166,9 @@ impl HttpClient {
     }
 
     /// Shows this certificate to servers that ask for one.
-    pub fn identified_by(mut self, certificate: ClientCertificate) -> Self {
-        self.settings.certificate = Some(certificate.id);
-        self.certificate = Some(certificate);
+    pub fn identified_by(mut self, certificate: impl CertificateSource + 'static) -> Self {
+        self.settings.certificate = Some(certificate.id());
+        self.certificate = Some(Box::new(certificate));
         self
     }
 

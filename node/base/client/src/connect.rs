@@ -1,6 +1,10 @@
 //! Connections to servers that plugins depend on, with or without TLS.
 //! Certificates are verified with the authorities that the node trusts, with those of the caller, or not at all.
 
+use crate::{
+    authorities::{NoVerification, TrustedAuthorities},
+    trust_generation::ResumingConfig,
+};
 use rustls::{
     ClientConfig, RootCertStore,
     client::{Resumption, danger::ServerCertVerifier},
@@ -17,26 +21,21 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
-use troop_client::{NoVerification, ResumingConfig, TrustedAuthorities};
 
-pub(crate) trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> ServerStream for S {}
 
 /// How a server proves its identity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct ServerTls {
+pub struct ServerTls {
     /// A host name or an IP address, for SNI and for the certificate.
     pub name: String,
     pub verify: bool,
 }
 
 /// The caller limits the time.
-pub(crate) async fn connect(
-    host: &str,
-    port: u16,
-    tls: Option<&ServerTls>,
-) -> io::Result<Box<dyn ServerStream>> {
+pub async fn connect(host: &str, port: u16, tls: Option<&ServerTls>) -> io::Result<Box<dyn ServerStream>> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
     match tls {
@@ -46,15 +45,12 @@ pub(crate) async fn connect(
 }
 
 /// Begins TLS on a connection.
-pub(crate) async fn secure(
-    stream: Box<dyn ServerStream>,
-    tls: &ServerTls,
-) -> io::Result<Box<dyn ServerStream>> {
+pub async fn secure(stream: Box<dyn ServerStream>, tls: &ServerTls) -> io::Result<Box<dyn ServerStream>> {
     secure_with(stream, &tls.name, &shared_config(tls.verify)).await
 }
 
 /// Begins TLS with other settings.
-pub(crate) async fn secure_with(
+pub async fn secure_with(
     stream: Box<dyn ServerStream>,
     name: &str,
     config: &Arc<ClientConfig>,
@@ -78,7 +74,7 @@ fn verified_by(verifier: impl ServerCertVerifier + 'static) -> ResumingConfig {
 }
 
 /// Settings that verify servers with the authorities that the node trusts, or not at all.
-pub(crate) fn shared_config(verify: bool) -> Arc<ClientConfig> {
+pub fn shared_config(verify: bool) -> Arc<ClientConfig> {
     if verify {
         VERIFYING.current()
     } else {
@@ -87,7 +83,7 @@ pub(crate) fn shared_config(verify: bool) -> Arc<ClientConfig> {
 }
 
 /// Settings that verify servers with these authorities.
-pub(crate) fn client_config(roots: RootCertStore) -> Arc<ClientConfig> {
+pub fn client_config(roots: RootCertStore) -> Arc<ClientConfig> {
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("invariant: the provider supports the default versions of TLS")
@@ -97,7 +93,7 @@ pub(crate) fn client_config(roots: RootCertStore) -> Arc<ClientConfig> {
 }
 
 /// The same settings with a certificate for the client.
-pub(crate) fn with_certificate(config: &ClientConfig, certificate: CertifiedKey) -> Arc<ClientConfig> {
+pub fn with_certificate(config: &ClientConfig, certificate: CertifiedKey) -> Arc<ClientConfig> {
     let mut config = config.clone();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certificate));
     // A resumed session would keep the certificate of the first connection.
