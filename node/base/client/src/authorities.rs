@@ -1,18 +1,9 @@
-//! How a TLS client verifies servers: with the CA certificates that the machine trusts, or not at all.
-//! Without verification the connection is encrypted, but the server is not authenticated. Kong's defaults ask
-//! for that, towards upstreams and towards log collectors.
+//! The CA certificates that the machine trusts, and those with which the node verifies the servers that it calls.
 
 use crate::trust_generation::TrustGeneration;
 use arc_swap::ArcSwapOption;
-use rustls::{
-    CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
-};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
+use rustls::RootCertStore;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{
     fs, io,
     sync::{Arc, LazyLock},
@@ -32,7 +23,7 @@ static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(system_r
 
 /// Sets the authorities with which plugins verify servers from now on, as PEM text. Without it these are the machine's.
 pub fn trust_authorities(pem: &[u8]) {
-    let roots = Arc::new(roots(pem));
+    let roots = Arc::new(roots_of(pem));
     let before = TRUSTED.swap(Some(Arc::clone(&roots)));
     // SIGHUP reads the files again, and most often means that logs were rotated.
     if before.is_none_or(|before| before.roots != roots.roots) {
@@ -47,10 +38,11 @@ pub fn trusted_roots() -> Arc<RootCertStore> {
 
 /// Empty if none of the files exists.
 pub fn system_roots() -> RootCertStore {
-    roots(&system_authorities())
+    roots_of(&system_authorities())
 }
 
-fn roots(pem: &[u8]) -> RootCertStore {
+/// The authorities in a PEM text. What is no certificate is skipped.
+pub fn roots_of(pem: &[u8]) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).filter_map(Result::ok));
     roots
@@ -82,97 +74,6 @@ pub fn read_authorities(system: bool, sources: &[PemSource]) -> io::Result<Vec<u
         all.extend(pem);
     }
     Ok(all)
-}
-
-/// Verifies servers with the authorities that are trusted at the time of the handshake, see [`trusted_roots`].
-#[derive(Debug)]
-pub struct TrustedAuthorities(pub Arc<CryptoProvider>);
-
-impl ServerCertVerifier for TrustedAuthorities {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let verifier = WebPkiServerVerifier::builder_with_provider(trusted_roots(), Arc::clone(&self.0));
-        // It cannot be built without any authority.
-        let verifier = verifier.build().map_err(|_| CertificateError::UnknownIssuer)?;
-        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-/// Signature schemes that are no longer secure. Old servers may support no others.
-const WEAK: [SignatureScheme; 2] = [
-    SignatureScheme::RSA_PKCS1_SHA1,
-    SignatureScheme::ECDSA_SHA1_Legacy,
-];
-
-/// Accepts any certificate without checking that the server holds its key: a server that may show any
-/// certificate could show one of its own. So weak keys, old formats and errors in the certificate do not
-/// matter, as with nginx.
-#[derive(Debug)]
-pub struct NoVerification(pub Arc<CryptoProvider>);
-
-impl ServerCertVerifier for NoVerification {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = self.0.signature_verification_algorithms.supported_schemes();
-        schemes.extend(WEAK);
-        schemes
-    }
 }
 
 #[cfg(test)]

@@ -2,8 +2,10 @@
 //! A call ends within a time limit, responses have a size limit, and redirects are not followed.
 
 use crate::{
-    connect::{ServerStream, client_config, connect, secure_with, shared_config, with_certificate},
+    authorities::roots_of,
+    connect::{ServerStream, connect},
     http_proxy::Proxies,
+    tls::TlsClient,
     trust_generation::TrustGeneration,
 };
 use bytes::Bytes;
@@ -16,8 +18,8 @@ use http::{
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore, sign::CertifiedKey};
-use rustls_pki_types::{CertificateDer, pem::PemObject};
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::CertificateDer;
 use std::{
     error::Error,
     io,
@@ -88,7 +90,7 @@ pub struct HttpSettings {
 pub struct HttpClient {
     settings: HttpSettings,
     /// With own authorities.
-    own_tls: Option<Arc<ClientConfig>>,
+    own_tls: Option<TlsClient>,
     certificate: Option<Box<dyn CertificateSource>>,
     idle: Mutex<Vec<Idle>>,
 }
@@ -134,12 +136,11 @@ impl HttpClient {
     pub fn new(trust: Trust<'_>, timeout: Duration, response_max_bytes: usize) -> Result<Self, &'static str> {
         let (mut own_tls, mut authorities) = (None, None);
         if let Trust::Own(pem) = trust {
-            let mut roots = RootCertStore::empty();
-            let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok);
-            if roots.add_parsable_certificates(certificates).0 == 0 {
+            let roots = roots_of(pem.as_bytes());
+            if roots.is_empty() {
                 return Err("no certificate in PEM");
             }
-            own_tls = Some(client_config(roots));
+            own_tls = Some(TlsClient::trusting(roots));
             authorities = Some(pem.to_owned());
         }
         Ok(HttpClient {
@@ -325,13 +326,12 @@ impl HttpClient {
         if !server.tls {
             return Ok(stream);
         }
-        let config = self.own_tls.clone();
-        let config = config.unwrap_or_else(|| shared_config(self.settings.verifies));
-        let config = match certificate {
-            Some(certificate) => with_certificate(&config, certificate),
-            None => config,
-        };
-        secure_with(stream, &server.host, &config).await
+        let tls = self.own_tls.clone();
+        let mut tls = tls.unwrap_or_else(|| TlsClient::of_node(self.settings.verifies));
+        if let Some(certificate) = certificate {
+            tls = tls.identified_by(Arc::new(certificate));
+        }
+        Ok(Box::new(tls.handshake(stream, &server.host).await?))
     }
 
     fn take_idle(&self, key: &ConnectionKey) -> Option<SendRequest<Full<Bytes>>> {

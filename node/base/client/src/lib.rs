@@ -7,17 +7,24 @@
 //! | `connect.rs` | connections over TCP, with or without TLS, UDP and unix sockets |
 //! | `http_proxy.rs` | HTTP proxies and their tunnels |
 //! | `http_client.rs` | HTTP requests with limits, over idle connections where that is safe |
+//! | `tls.rs` | settings of TLS clients, and the handshake |
+//! | `verifier.rs` | the verifier of servers' certificates |
+//! | `chain.rs` | its usual check: name and chain |
 
 mod authorities;
+mod chain;
 mod connect;
 mod http_client;
 mod http_proxy;
+mod tls;
 mod trust_generation;
+mod verifier;
 
-pub use authorities::{
-    NoVerification, TrustedAuthorities, read_authorities, system_roots, trust_authorities, trusted_roots,
-};
+pub use authorities::{read_authorities, roots_of, system_roots, trust_authorities, trusted_roots};
+pub use chain::Chain;
 pub use connect::{ServerStream, ServerTls, connect, secure};
 pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
 pub use http_proxy::{HttpProxy, Proxies};
+pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};
+pub use verifier::{ServerCheck, no_verification, verifier};

@@ -6,23 +6,18 @@
 
 use crate::tls::certified_keys::{CertifiedKeys, CurrentKeys};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme,
-    client::{
-        ResolvesClientCert, Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
+    ClientConfig, RootCertStore, SignatureScheme,
+    client::{ResolvesClientCert, Resumption, danger::ServerCertVerifier},
+    crypto::{CryptoProvider, aws_lc_rs},
     sign::CertifiedKey,
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName};
 use std::{
     fmt, io,
     net::IpAddr,
     sync::{Arc, OnceLock},
 };
-use thiserror::Error;
-use troop_client::{NoVerification, ResumingConfig, system_roots, trusted_roots};
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+use troop_client::{Chain, ResumingConfig, no_verification, system_roots, verifier};
 
 /// Kong: nginx's default; a root, one certificate below it, and the upstream's own.
 pub(crate) const DEFAULT_DEPTH: usize = 1;
@@ -66,13 +61,9 @@ impl UpstreamTls {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
         let verify = !matches!(verification, Verification::None);
-        let verifier: Arc<dyn ServerCertVerifier> = match verification {
-            Verification::None => Arc::new(NoVerification(Arc::clone(provider))),
-            Verification::Chain { authorities, depth } => Arc::new(ChainVerifier {
-                roots: authorities.roots(),
-                depth,
-                provider: Arc::clone(provider),
-            }),
+        let verifier = match verification {
+            Verification::None => no_verification(),
+            Verification::Chain { authorities, depth } => verifier(authorities.chain().at_most(depth)),
         };
         let config = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_safe_default_protocol_versions()?
@@ -163,34 +154,15 @@ impl fmt::Debug for UpstreamTls {
 }
 
 impl Authorities {
-    fn roots(self) -> Roots {
+    fn chain(self) -> Chain {
         match self {
-            Authorities::System => Roots::Fixed(Arc::new(system_roots())),
-            Authorities::Trusted => {
-                // Read now, so that no handshake waits for the disk.
-                drop(trusted_roots());
-                Roots::Trusted
-            }
+            Authorities::System => Chain::to(system_roots()),
+            Authorities::Trusted => Chain::to_trusted(),
             Authorities::Own(certificates) => {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(certificates);
-                Roots::Fixed(Arc::new(roots))
+                Chain::to(roots)
             }
-        }
-    }
-}
-
-enum Roots {
-    Fixed(Arc<RootCertStore>),
-    /// They may be replaced between two handshakes.
-    Trusted,
-}
-
-impl Roots {
-    fn current(&self) -> Arc<RootCertStore> {
-        match self {
-            Roots::Fixed(roots) => Arc::clone(roots),
-            Roots::Trusted => trusted_roots(),
         }
     }
 }
@@ -218,110 +190,6 @@ impl fmt::Debug for ClientCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClientCertificate")
     }
-}
-
-#[derive(Debug, Error)]
-#[error("certificate chain is longer than tls_verify_depth")]
-struct TooDeep;
-
-struct ChainVerifier {
-    roots: Roots,
-    depth: usize,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ChainVerifier {
-    fn check(
-        &self,
-        certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), webpki::Error> {
-        let (end_entity, roots) = (EndEntityCert::try_from(certificate)?, self.roots.current());
-        let short = |path: &VerifiedPath<'_>| {
-            if path.intermediate_certificates().count() > self.depth {
-                Err(webpki::Error::MaximumPathDepthExceeded)
-            } else {
-                Ok(())
-            }
-        };
-        let verified = end_entity.verify_for_usage(
-            self.provider.signature_verification_algorithms.all,
-            &roots.roots,
-            between,
-            now,
-            KeyUsage::server_auth(),
-            None,
-            Some(&short),
-        );
-        match verified {
-            Ok(_) => {}
-            // `openssl req -x509` makes servers authorities. One that is trusted as such may speak for itself.
-            Err(webpki::Error::CaUsedAsEndEntity) if is_root(certificate, &roots) => {}
-            Err(error) => return Err(error),
-        }
-        end_entity.verify_is_valid_for_subject_name(name)
-    }
-}
-
-fn is_root(certificate: &CertificateDer<'_>, roots: &RootCertStore) -> bool {
-    webpki::anchor_from_trusted_cert(certificate).is_ok_and(|anchor| roots.roots.contains(&anchor))
-}
-
-impl ServerCertVerifier for ChainVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.check(certificate, between, name, now) {
-            Ok(()) => Ok(ServerCertVerified::assertion()),
-            Err(webpki::Error::MaximumPathDepthExceeded) => Err(invalid_certificate(TooDeep)),
-            Err(error) => Err(invalid_certificate(error)),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
-    }
-}
-
-impl fmt::Debug for ChainVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Chain")
-            .field("depth", &self.depth)
-            .finish_non_exhaustive()
-    }
-}
-
-fn invalid_certificate(error: impl std::error::Error + Send + Sync + 'static) -> rustls::Error {
-    CertificateError::Other(OtherError(Arc::new(error))).into()
 }
 
 /// Where no service sets one, there is no depth limit.

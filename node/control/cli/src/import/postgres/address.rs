@@ -1,15 +1,12 @@
 //! Where Kong's database is: a URL, or the settings `pg_*`.
 
 use crate::error::CommandError;
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::RootCertStore;
 use tokio_postgres::{
     Config,
     config::{Host, SslMode},
 };
-use troop_client::{read_authorities, system_roots};
+use troop_client::{read_authorities, roots_of, system_roots};
 use troop_settings::Settings;
 
 /// Kong's own, for what a URL leaves out.
@@ -115,9 +112,7 @@ fn trusted(settings: &Settings) -> Result<RootCertStore, CommandError> {
     let trusted = settings.trusted_certificates.below(&settings.data_dir);
     let pem = read_authorities(trusted.system, &trusted.sources)
         .map_err(|error| CommandError::Usage(format!("trusted_certificates: {error}")))?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok));
-    Ok(roots)
+    Ok(roots_of(&pem))
 }
 
 #[cfg(test)]

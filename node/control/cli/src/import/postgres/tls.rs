@@ -1,35 +1,24 @@
 //! TLS for connections to Postgres, with rustls.
 
-use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
+use rustls::RootCertStore;
 use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
-use tokio_rustls::{TlsConnector, client};
-use troop_client::NoVerification;
+use tokio_rustls::client;
+use troop_client::TlsClient;
 
 #[derive(Clone)]
-pub(super) struct Tls(Arc<ClientConfig>);
+pub(super) struct Tls(TlsClient);
 
 impl Tls {
     /// With `roots`, the certificate must be valid for the host name, by one of these authorities.
     pub(super) fn new(roots: Option<RootCertStore>) -> Self {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .expect("invariant: the provider supports the default versions");
-        let config = match roots {
-            Some(roots) => config.with_root_certificates(roots),
-            None => config
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(NoVerification(provider))),
-        };
-        Tls(Arc::new(config.with_no_client_auth()))
+        Tls(roots.map_or_else(|| TlsClient::of_node(false), TlsClient::trusting))
     }
 }
 
@@ -40,15 +29,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> MakeTlsConnect<S> for T
 
     fn make_tls_connect(&mut self, host: &str) -> io::Result<Connecting> {
         Ok(Connecting {
-            config: Arc::clone(&self.0),
-            host: ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
+            tls: self.0.clone(),
+            host: host.to_owned(),
         })
     }
 }
 
 pub(super) struct Connecting {
-    config: Arc<ClientConfig>,
-    host: ServerName<'static>,
+    tls: TlsClient,
+    host: String,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for Connecting {
@@ -57,8 +46,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for Conne
     type Future = Pin<Box<dyn Future<Output = io::Result<Stream<S>>> + Send>>;
 
     fn connect(self, stream: S) -> Self::Future {
-        let connecting = TlsConnector::from(self.config).connect(self.host, stream);
-        Box::pin(async move { connecting.await.map(Stream) })
+        Box::pin(async move { self.tls.handshake(stream, &self.host).await.map(Stream) })
     }
 }
 

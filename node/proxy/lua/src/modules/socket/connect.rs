@@ -7,13 +7,11 @@ use super::{
     tls,
 };
 use mlua::{Lua, Result, Table, Value};
-use std::net::IpAddr;
 use tokio::{
     net::{TcpStream, UnixStream},
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
-use troop_client::TrustGeneration;
+use troop_client::{TlsClient, TrustGeneration};
 
 pub(super) async fn connect(
     lua: &Lua,
@@ -136,14 +134,11 @@ pub(super) async fn handshake(
                 open(lua, &target.address).await?
             }
         };
-        // Without verification any name will do. An address sends no SNI.
-        let server = match tls::server_name(&peer.name) {
-            Some(name) => name,
-            None if verify => return Err("certificate host mismatch".to_owned()),
-            None => IpAddr::from([127, 0, 0, 1]).into(),
-        };
-        let connector = TlsConnector::from(tls::client_config(verify, certificate.clone()));
-        let connected = connector.connect(server, transport).await;
+        let mut client = TlsClient::of_node(verify);
+        if let Some(certificate) = certificate.clone() {
+            client = client.identified_by(certificate);
+        }
+        let connected = client.handshake(transport, &peer.name).await;
         let stream = connected.map_err(|error| tls::error_text(&error))?;
         Ok(Stream::Tls(Box::new(stream), peer.clone()))
     };

@@ -1,0 +1,159 @@
+//! The usual check of a server: its certificate is for the requested name, and leads to a trusted authority.
+
+use crate::{
+    authorities::trusted_roots,
+    verifier::{PROVIDER, ServerCheck},
+};
+use rustls::{
+    CertificateError, Error, OtherError, RootCertStore,
+    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
+    server::ParsedCertificate,
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use std::sync::Arc;
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
+
+#[derive(Debug)]
+pub struct Chain {
+    /// `None` for those that the node trusts, which may be replaced between two handshakes.
+    roots: Option<Arc<RootCertStore>>,
+    /// The largest number of intermediate certificates.
+    depth: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("certificate chain is longer than tls_verify_depth")]
+struct TooDeep;
+
+impl Chain {
+    /// To one of these authorities. Without any, no server is accepted.
+    pub fn to(roots: RootCertStore) -> Self {
+        Chain {
+            roots: Some(Arc::new(roots)),
+            depth: usize::MAX,
+        }
+    }
+
+    /// To one of the authorities that the node trusts at the time of the handshake.
+    pub fn to_trusted() -> Self {
+        // Read now, so that no handshake waits for the disk.
+        drop(trusted_roots());
+        Chain {
+            roots: None,
+            depth: usize::MAX,
+        }
+    }
+
+    /// Over at most `depth` intermediate certificates.
+    pub fn at_most(self, depth: usize) -> Self {
+        Chain { depth, ..self }
+    }
+
+    fn find_path(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        roots: &RootCertStore,
+        now: UnixTime,
+    ) -> Result<(), webpki::Error> {
+        let is_short = |path: &VerifiedPath<'_>| {
+            if path.intermediate_certificates().count() > self.depth {
+                Err(webpki::Error::MaximumPathDepthExceeded)
+            } else {
+                Ok(())
+            }
+        };
+        let leaf = EndEntityCert::try_from(leaf)?;
+        let algorithms = PROVIDER.signature_verification_algorithms.all;
+        let usage = KeyUsage::server_auth();
+        leaf.verify_for_usage(
+            algorithms,
+            &roots.roots,
+            others,
+            now,
+            usage,
+            None,
+            Some(&is_short),
+        )?;
+        Ok(())
+    }
+}
+
+impl ServerCheck for Chain {
+    fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(leaf)?;
+        let roots = self.roots.clone().unwrap_or_else(trusted_roots);
+        match self.find_path(leaf, others, &roots, now) {
+            Ok(()) => {}
+            // `openssl req -x509` makes servers authorities. One that is trusted as such may speak for itself.
+            Err(webpki::Error::CaUsedAsEndEntity) if is_root(leaf, &roots) => {}
+            Err(webpki::Error::MaximumPathDepthExceeded) => return Err(invalid_certificate(TooDeep)),
+            Err(error) => {
+                // Callers tell the causes apart by the errors of rustls, which it makes only in its own check.
+                let algorithms = PROVIDER.signature_verification_algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&parsed, &roots, others, now, algorithms)?;
+                return Err(invalid_certificate(error));
+            }
+        }
+        verify_server_name(&parsed, name)
+    }
+}
+
+fn is_root(certificate: &CertificateDer<'_>, roots: &RootCertStore) -> bool {
+    webpki::anchor_from_trusted_cert(certificate).is_ok_and(|anchor| roots.roots.contains(&anchor))
+}
+
+fn invalid_certificate(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    CertificateError::Other(OtherError(Arc::new(error))).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::authorities::roots_of;
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    /// For `a.test`, as `openssl req -x509` makes it.
+    fn own_authority(last_year: i32) -> rcgen::Certificate {
+        let mut params = CertificateParams::new(["a.test".to_owned()]).expect("a name");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = date_time_ymd(last_year, 1, 1);
+        let key = KeyPair::generate().expect("a key");
+        params.self_signed(&key).expect("a certificate")
+    }
+
+    fn refusal(shown: &rcgen::Certificate, trusted: &rcgen::Certificate, name: &str) -> Option<String> {
+        let chain = Chain::to(roots_of(trusted.pem().as_bytes()));
+        let name = ServerName::try_from(name).expect("a name");
+        let checked = chain.check(shown.der(), &[], &name, UnixTime::now());
+        checked.err().map(|error| format!("{error:?}"))
+    }
+
+    #[test]
+    fn a_trusted_authority_may_be_the_server_under_its_name_and_while_it_is_valid() {
+        let (own, other, expired) = (own_authority(4000), own_authority(4000), own_authority(2000));
+        assert_eq!(refusal(&own, &own, "a.test"), None);
+        for (refusal, cause) in [
+            (
+                refusal(&own, &own, "b.test"),
+                "InvalidCertificate(NotValidForName",
+            ),
+            (
+                refusal(&expired, &expired, "a.test"),
+                "InvalidCertificate(Expired",
+            ),
+            (refusal(&own, &other, "a.test"), "CaUsedAsEndEntity"),
+        ] {
+            assert!(
+                refusal.as_ref().is_some_and(|text| text.contains(cause)),
+                "{refusal:?}"
+            );
+        }
+    }
+}

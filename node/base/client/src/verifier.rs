@@ -1,0 +1,102 @@
+//! The verifier of servers' certificates. What makes a certificate acceptable is a [`ServerCheck`]; the proof that the
+//! server holds its key is the same for all of them.
+
+use rustls::{
+    DigitallySignedStruct, Error, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use std::{
+    fmt::Debug,
+    sync::{Arc, LazyLock},
+};
+
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
+
+/// Signature schemes that are no longer secure. Old servers may support no others.
+const WEAK: [SignatureScheme; 2] = [
+    SignatureScheme::RSA_PKCS1_SHA1,
+    SignatureScheme::ECDSA_SHA1_Legacy,
+];
+
+/// Decides whether a server's certificate is accepted.
+pub trait ServerCheck: Debug + Send + Sync {
+    /// `others` are the further certificates that the server sent.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error>;
+}
+
+/// Accepts servers that pass `check` and hold the key of their certificate.
+pub fn verifier(check: impl ServerCheck + 'static) -> Arc<dyn ServerCertVerifier> {
+    Arc::new(Verifier(Some(Box::new(check))))
+}
+
+/// The connection is encrypted, but the server is not authenticated. Kong's defaults ask for that, towards upstreams
+/// and towards log collectors.
+///
+/// It is not even checked that the server holds its key: a server that may show any certificate could show one of its
+/// own. So weak keys, old formats and errors in the certificate do not matter, as with nginx.
+pub fn no_verification() -> Arc<dyn ServerCertVerifier> {
+    Arc::new(Verifier(None))
+}
+
+#[derive(Debug)]
+struct Verifier(Option<Box<dyn ServerCheck>>);
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if let Some(check) = &self.0 {
+            check.check(leaf, others, name, now)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if self.0.is_none() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        verify_tls12_signature(message, leaf, signed, &PROVIDER.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if self.0.is_none() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        verify_tls13_signature(message, leaf, signed, &PROVIDER.signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = PROVIDER.signature_verification_algorithms.supported_schemes();
+        if self.0.is_none() {
+            schemes.extend(WEAK);
+        }
+        schemes
+    }
+}
