@@ -12,13 +12,13 @@ use crate::{
     trust::PeerVerifier,
 };
 use rcgen::KeyPair;
-use rustls::client::danger::ServerCertVerifier;
 use rustls_pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime, pem::PemObject,
 };
 use serde::{Deserialize, Serialize};
 use std::{ops::Range, time::Duration};
 use thiserror::Error;
+use troop_client::ServerCheck as _;
 use troop_store::feature_level::FIRST_LEVEL;
 use uuid::Uuid;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -296,8 +296,7 @@ fn check_authority(
     let since = valid_since(certificate, "certificate")?.max(valid_since(ca, "authority's certificate")?);
     let name = ServerName::try_from(PEER_DNS_NAME).expect("invariant: the name is a constant host name");
     PeerVerifier::new(std::slice::from_ref(ca), cluster_id, None)
-        .and_then(|verifier| verifier.verify_server_cert(certificate, &[], &name, &[], since))
-        .map(|_| ())
+        .and_then(|verifier| verifier.check(certificate, &[], &name, since))
         .map_err(IdentityError::OtherAuthority)
 }
 

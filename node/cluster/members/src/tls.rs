@@ -12,7 +12,7 @@ use crate::{
 };
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ConfigBuilder, ServerConfig,
-    client::{Resumption, WantsClientCert, danger::ServerCertVerifier},
+    client::{Resumption, WantsClientCert},
     server::NoServerSessionStorage,
 };
 use rustls_pki_types::ServerName;
@@ -22,6 +22,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 use thiserror::Error as ThisError;
+use troop_client::ServerCheck;
 
 const ALPN: &[u8] = b"h2";
 
@@ -139,12 +140,12 @@ fn tls_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
 
 /// rustls marks custom verifiers as dangerous. These check more than its own, never less.
 fn client_builder(
-    verifier: impl ServerCertVerifier + 'static,
+    check: impl ServerCheck + 'static,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, rustls::Error> {
     Ok(ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier)))
+        .with_custom_certificate_verifier(troop_client::verifier(check)))
 }
 
 fn finished(mut config: ClientConfig) -> Arc<ClientConfig> {

@@ -13,7 +13,7 @@ use rustls::{
     SignatureScheme,
     client::{
         WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        danger::{HandshakeSignatureValid, ServerCertVerifier as _},
     },
     crypto::CryptoProvider,
     server::{
@@ -24,6 +24,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::{Arc, OnceLock};
 use thiserror::Error;
+use troop_client::ServerCheck;
 use uuid::Uuid;
 
 /// Why a certificate with a valid chain is refused.
@@ -74,16 +75,15 @@ impl PeerVerifier {
     }
 }
 
-impl ServerCertVerifier for PeerVerifier {
-    fn verify_server_cert(
+impl ServerCheck for PeerVerifier {
+    fn check(
         &self,
         leaf: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let verified = self.chain.verify_server_cert(leaf, others, name, ocsp, now)?;
+    ) -> Result<(), Error> {
+        self.chain.verify_server_cert(leaf, others, name, &[], now)?;
         let peer = node_of(leaf, self.cluster_id)?;
         match self.node_id {
             Some(expected) if expected != peer.node_id => Err(PeerRefusal::OtherNode {
@@ -91,30 +91,8 @@ impl ServerCertVerifier for PeerVerifier {
                 expected,
             }
             .into()),
-            _ => Ok(verified),
+            _ => Ok(()),
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls12_signature(message, leaf, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls13_signature(message, leaf, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
     }
 }
 
@@ -122,27 +100,22 @@ impl ServerCertVerifier for PeerVerifier {
 #[derive(Debug)]
 pub(crate) struct PinVerifier {
     ca: Fingerprint,
-    provider: Arc<CryptoProvider>,
 }
 
 impl PinVerifier {
     pub(crate) fn new(ca: Fingerprint) -> Self {
-        PinVerifier {
-            ca,
-            provider: provider(),
-        }
+        PinVerifier { ca }
     }
 }
 
-impl ServerCertVerifier for PinVerifier {
-    fn verify_server_cert(
+impl ServerCheck for PinVerifier {
+    fn check(
         &self,
         leaf: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         // The leaf is excluded: a leaf that matches the fingerprint itself would have no authority above it.
         let ca = others
             .iter()
@@ -150,34 +123,7 @@ impl ServerCertVerifier for PinVerifier {
             .ok_or(PeerRefusal::OtherAuthority)?;
         // The authority is known now; the rest is the usual check.
         let cluster_id = peer_identity(leaf).ok_or(PeerRefusal::NotANode)?.cluster_id;
-        PeerVerifier::new(&[ca.clone().into_owned()], cluster_id, None)?
-            .verify_server_cert(leaf, others, name, ocsp, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, leaf, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, leaf, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
+        PeerVerifier::new(&[ca.clone().into_owned()], cluster_id, None)?.check(leaf, others, name, now)
     }
 }
 
@@ -186,60 +132,29 @@ impl ServerCertVerifier for PinVerifier {
 #[derive(Debug)]
 pub(crate) struct AnyServerVerifier {
     seen: Arc<OnceLock<Fingerprint>>,
-    provider: Arc<CryptoProvider>,
 }
 
 impl AnyServerVerifier {
     /// `seen` receives the fingerprint of the first certificate. A later connection must show the same one.
     pub(crate) fn new(seen: Arc<OnceLock<Fingerprint>>) -> Self {
-        AnyServerVerifier {
-            seen,
-            provider: provider(),
-        }
+        AnyServerVerifier { seen }
     }
 }
 
-impl ServerCertVerifier for AnyServerVerifier {
-    fn verify_server_cert(
+impl ServerCheck for AnyServerVerifier {
+    fn check(
         &self,
         leaf: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
-        _: &[u8],
         _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         let shown = Fingerprint::of_certificate(leaf);
         if *self.seen.get_or_init(|| shown) == shown {
-            Ok(ServerCertVerified::assertion())
+            Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, leaf, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, leaf, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
     }
 }
 

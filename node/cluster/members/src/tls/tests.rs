@@ -188,7 +188,7 @@ fn an_old_tls_version_is_refused() {
         .with_protocol_versions(&[&rustls::version::TLS12])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PinVerifier::new(home.fingerprint())))
+        .with_custom_certificate_verifier(troop_client::verifier(PinVerifier::new(home.fingerprint())))
         .with_no_client_auth();
     assert!(handshake(Arc::new(old), server_config_of(&home, 1)).is_err());
 }
