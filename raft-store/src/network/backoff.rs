@@ -16,8 +16,9 @@ use tokio::sync::Notify;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// A member that came back and has not called this node is found within this time.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The random part of each pause, so that several nodes do not connect at the same moments.
-const JITTER: f64 = 0.25;
+/// Set in the random number, it leaves a jitter of a quarter instead of a half. That is enough to keep several nodes from
+/// connecting at the same moments.
+const UPPER_HALF: u64 = 1 << 63;
 
 #[derive(Debug, Default)]
 pub struct Backoff {
@@ -66,11 +67,21 @@ impl Backoff {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Pause {
-    length: Duration,
+    lengths: troop_stdx::Backoff,
     until: Option<Instant>,
     reason: String,
+}
+
+impl Default for Pause {
+    fn default() -> Self {
+        Pause {
+            lengths: troop_stdx::Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            until: None,
+            reason: String::new(),
+        }
+    }
 }
 
 impl Pause {
@@ -85,9 +96,7 @@ impl Pause {
             return false;
         }
         let is_first = self.until.is_none();
-        self.length = (self.length * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        let share = 1.0 - JITTER * rand::random::<f64>();
-        self.until = Some(now + self.length.mul_f64(share));
+        self.until = Some(now + self.lengths.next_delay(rand::random::<u64>() | UPPER_HALF));
         reason.clone_into(&mut self.reason);
         is_first
     }

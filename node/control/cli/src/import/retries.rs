@@ -2,6 +2,7 @@
 
 use crate::{error::CommandError, http::Response};
 use std::{thread, time::Duration};
+use troop_stdx::Backoff;
 
 /// How often a request is sent: an election is over after two.
 const ATTEMPTS_MAX: u32 = 6;
@@ -13,14 +14,14 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 pub(super) fn with_retries(
     mut attempt: impl FnMut(u32) -> Result<Response, CommandError>,
 ) -> Result<Response, CommandError> {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, Duration::MAX);
     for number in 1..ATTEMPTS_MAX {
         match attempt(number) {
             Ok(response) if response.status < 500 => return Ok(response),
             Err(error @ CommandError::OutOfTime) => return Err(error),
-            Ok(_) | Err(_) => thread::sleep(pause),
+            // Without jitter: the sum of the pauses must outlast an election.
+            Ok(_) | Err(_) => thread::sleep(backoff.next_delay(u64::MAX)),
         }
-        pause *= 2;
     }
     attempt(ATTEMPTS_MAX)
 }

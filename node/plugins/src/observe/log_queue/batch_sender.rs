@@ -16,6 +16,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::Backoff;
 use troop_telemetry::{Exposition, metric::LOG_ENTRIES_LOST_TOTAL};
 
 /// How often the log tells of lost entries. A collector that refuses each of them must not fill the disk.
@@ -246,7 +247,7 @@ impl<D: Delivery> BatchSender<D> {
 
     async fn deliver(&mut self, batch: &D::Batch, entries: u64) {
         let started = Instant::now();
-        let mut delay = self.options.retry_delay_first;
+        let mut backoff = Backoff::new(self.options.retry_delay_first, self.options.retry_delay_max);
         loop {
             let delivered = self.delivery.deliver(batch).await;
             let Err(error) = delivered else {
@@ -256,6 +257,8 @@ impl<D: Delivery> BatchSender<D> {
             if self.inbox.is_closed() && self.failing_since.is_none() {
                 self.failing_since = Some(Instant::now());
             }
+            // Kong: without jitter.
+            let delay = backoff.next_delay(u64::MAX);
             let spent = started.elapsed();
             let is_late = self.options.retry_time.is_none_or(|most| spent + delay > most);
             if is_late || self.gives_up() {
@@ -268,7 +271,6 @@ impl<D: Delivery> BatchSender<D> {
             }
             tracing::debug!(%error, plugin = self.delivery.name(), "cannot send log entries; retrying");
             sleep(delay).await;
-            delay = (delay * 2).min(self.options.retry_delay_max);
         }
     }
 }
