@@ -10,12 +10,14 @@
 //! | `tls.rs` | settings of TLS clients, and the handshake |
 //! | `verifier.rs` | the verifier of servers' certificates |
 //! | `chain.rs` | its usual check: name and chain |
+//! | `retry_after.rs` | the header `Retry-After` |
 
 mod authorities;
 mod chain;
 mod connect;
 mod http_client;
 mod http_proxy;
+mod retry_after;
 mod tls;
 mod trust_generation;
 mod verifier;
@@ -25,6 +27,7 @@ pub use chain::Chain;
 pub use connect::{ServerStream, ServerTls, connect, secure};
 pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
 pub use http_proxy::{HttpProxy, Proxies};
+pub use retry_after::retry_after;
 pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};
 pub use verifier::{ServerCheck, no_verification, verifier};
