@@ -11,12 +11,14 @@
 //! | `verifier.rs` | the verifier of servers' certificates |
 //! | `chain.rs` | its usual check: name and chain |
 //! | `retry_after.rs` | the header `Retry-After` |
+//! | `names.rs` | addresses of host names |
 
 mod authorities;
 mod chain;
 mod connect;
 mod http_client;
 mod http_proxy;
+mod names;
 mod retry_after;
 mod tls;
 mod trust_generation;
@@ -24,9 +26,12 @@ mod verifier;
 
 pub use authorities::{read_authorities, roots_of, system_roots, trust_authorities, trusted_roots};
 pub use chain::Chain;
-pub use connect::{ServerStream, ServerTls, connect, secure};
+pub use connect::{
+    ServerStream, ServerTls, connect, connect_tcp, connect_unix, connect_unix_datagram, secure, udp_socket,
+};
 pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
 pub use http_proxy::{HttpProxy, Proxies};
+pub use names::resolve;
 pub use retry_after::retry_after;
 pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};

@@ -16,7 +16,8 @@ use std::{
     process,
     time::{Duration, SystemTime},
 };
-use tokio::{net::UnixDatagram, time::timeout};
+use tokio::time::timeout;
+use troop_client::connect_unix_datagram;
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 
@@ -73,8 +74,7 @@ impl Syslog {
     }
 
     async fn send(&self, messages: &[Bytes]) -> Result<(), SendError> {
-        let socket = UnixDatagram::unbound()?;
-        socket.connect(&self.socket)?;
+        let socket = connect_unix_datagram(&self.socket)?;
         let mut sent = Ok(());
         for message in messages {
             // One that is too long for the socket must not cost the others.
@@ -121,6 +121,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::time::UNIX_EPOCH;
+    use tokio::net::UnixDatagram;
 
     fn sink(socket: PathBuf) -> Syslog {
         let config =

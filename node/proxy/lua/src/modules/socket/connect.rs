@@ -7,11 +7,8 @@ use super::{
     tls,
 };
 use mlua::{Lua, Result, Table, Value};
-use tokio::{
-    net::{TcpStream, UnixStream},
-    time::timeout,
-};
-use troop_client::{TlsClient, TrustGeneration};
+use tokio::time::timeout;
+use troop_client::{TlsClient, TrustGeneration, connect_tcp, connect_unix};
 
 pub(super) async fn connect(
     lua: &Lua,
@@ -74,24 +71,14 @@ pub(super) async fn connect(
 }
 
 async fn open(lua: &Lua, address: &Address) -> std::result::Result<Transport, Failed> {
-    let (host, port) = match address {
-        Address::Unix(path) => {
-            let stream = UnixStream::connect(path).await;
-            return stream.map(Transport::Unix).map_err(|error| error_text(&error));
+    let connected = match address {
+        Address::Unix(path) => connect_unix(path).await.map(Transport::Unix),
+        Address::Host(host, port) => {
+            let addresses = names::resolve(lua, host, *port).await?;
+            connect_tcp(&addresses).await.map(Transport::Tcp)
         }
-        Address::Host(host, port) => (host, *port),
     };
-    let mut last = String::new();
-    for address in names::resolve(lua, host, port).await? {
-        match TcpStream::connect(address).await {
-            Ok(stream) => {
-                stream.set_nodelay(true).map_err(|error| error_text(&error))?;
-                return Ok(Transport::Tcp(stream));
-            }
-            Err(error) => last = error_text(&error),
-        }
-    }
-    Err(last)
+    connected.map_err(|error| error_text(&error))
 }
 
 /// A connection from the pool may have TLS already. It is used if it was made for the same name, and with the

@@ -7,7 +7,6 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
 };
-use tokio::net::lookup_host;
 use troop_plugin_api::HostNames;
 
 /// The resolver, once the gateway runs, as app data of the VM.
@@ -23,10 +22,7 @@ pub(super) async fn resolve(lua: &Lua, host: &str, port: u16) -> Result<Vec<Sock
     let names = names.and_then(|names| names.0.get().cloned());
     let found = match names {
         Some(names) => names.resolve(host, port).await,
-        None => {
-            let found = lookup_host((host, port)).await.into_iter().flatten();
-            Ok(found.collect())
-        }
+        None => Ok(troop_client::resolve(host, port).await.unwrap_or_default()),
     };
     let reason = match found {
         Ok(addresses) if !addresses.is_empty() => return Ok(addresses),

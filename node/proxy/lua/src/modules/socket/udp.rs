@@ -9,11 +9,11 @@ use super::{
 use mlua::{Lua, LuaString, Result, UserData, UserDataMethods, UserDataRef, Value};
 use std::{
     cell::{Cell, RefCell},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     rc::Rc,
     time::Duration,
 };
 use tokio::time::timeout;
+use troop_client::udp_socket;
 
 /// The largest datagram there is.
 const DATAGRAM_MAX_BYTES: usize = 65_536;
@@ -69,13 +69,8 @@ impl UserData for UdpSocket {
 
 async fn connect(lua: &Lua, host: &str, port: u16) -> std::result::Result<tokio::net::UdpSocket, Failed> {
     let addresses = names::resolve(lua, host, port).await?;
-    let peer = addresses.first().ok_or_else(|| "no address".to_owned())?;
-    let own: IpAddr = match peer.ip() {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
     let text = |error| error_text(&error);
-    let socket = tokio::net::UdpSocket::bind((own, 0)).await.map_err(text)?;
+    let (socket, peer) = udp_socket(&addresses).await.map_err(text)?;
     socket.connect(peer).await.map_err(text)?;
     Ok(socket)
 }
