@@ -53,6 +53,7 @@ mod lua;
 mod membership;
 mod metrics;
 mod missing_secrets;
+mod name_servers;
 mod new_addresses;
 mod node_certificates;
 mod oauth2_scopes;

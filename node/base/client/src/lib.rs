@@ -31,7 +31,7 @@ pub use connect::{
 };
 pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
 pub use http_proxy::{HttpProxy, Proxies};
-pub use names::resolve;
+pub use names::{resolve, set_resolver};
 pub use retry_after::retry_after;
 pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};

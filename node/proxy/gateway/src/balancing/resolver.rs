@@ -166,6 +166,17 @@ impl Resolver {
         })
     }
 
+    /// Makes this the resolver for the servers that built-in plugins call, if `options` say where or what to ask. It must
+    /// precede the first configuration, with which plugins connect.
+    ///
+    /// Otherwise they ask the C library, which has the same name servers, and also offers both families of addresses.
+    pub fn serve_plugins(self: &Arc<Self>, options: &DnsOptions) {
+        if !options.name_servers.is_empty() || !options.order.is_empty() {
+            let names = PluginNames(Arc::clone(self));
+            troop_client::set_resolver(move |name, port| names.resolve(name, port));
+        }
+    }
+
     /// The cached answer, or a new one.
     pub async fn resolve(self: &Arc<Self>, name: &str) -> Arc<Resolution> {
         match self.last(name) {
