@@ -1,27 +1,28 @@
-//! HTTP/1.1 requests to servers that a plugin depends on, such as identity providers.
+//! HTTP requests to servers that the node depends on, such as identity providers and collectors.
 //! A call ends within a time limit, responses have a size limit, and redirects are not followed.
+//!
+//! The pool of hyper-util does not fit: it cannot tell connections apart by their authorities and client certificate,
+//! and does not say whether the connection of a failed request had been idle.
 
 use crate::{
     authorities::roots_of,
     connect::{ServerStream, connect},
+    http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
     tls::TlsClient,
     trust_generation::TrustGeneration,
 };
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt as _, future::BoxFuture};
 use http::{
-    HeaderValue, Request, Response, StatusCode, Uri,
+    HeaderMap, HeaderValue, Request, Response, StatusCode, Uri,
     header::{HOST, USER_AGENT},
     response::Parts,
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 use std::{
-    error::Error,
     io,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
@@ -79,6 +80,7 @@ pub struct HttpSettings {
     authorities: Option<String>,
     certificate: Option<Uuid>,
     proxies: Proxies,
+    protocol: Protocol,
     /// For everything: connecting, sending and reading the response.
     timeout: Duration,
     connect_timeout: Duration,
@@ -97,7 +99,7 @@ pub struct HttpClient {
 
 struct Idle {
     key: ConnectionKey,
-    sender: SendRequest<Full<Bytes>>,
+    connection: HttpConnection,
     since: Instant,
 }
 
@@ -118,10 +120,23 @@ struct Server {
     tls: bool,
 }
 
+/// Whether a request may use an idle connection, which the server may have closed in the meantime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reuse {
+    /// It arrives once at most.
+    Never,
+    /// It is sent again over a new connection only if nothing of it was written.
+    IfUnsent,
+    /// It is sent again over a new connection after any failure, so it may arrive twice.
+    Repeatable,
+}
+
 /// A response whose body may be unusable.
-struct Received {
-    head: Parts,
-    body: Result<Bytes, HttpError>,
+#[derive(Debug)]
+pub struct Received {
+    pub head: Parts,
+    pub body: Result<Bytes, HttpError>,
+    pub trailers: Option<HeaderMap>,
 }
 
 impl Received {
@@ -149,6 +164,7 @@ impl HttpClient {
                 authorities,
                 certificate: None,
                 proxies: Proxies::default(),
+                protocol: Protocol::Http1,
                 timeout,
                 connect_timeout: timeout,
                 idle_time: IDLE_TIME,
@@ -173,6 +189,12 @@ impl HttpClient {
         self
     }
 
+    /// Speaks HTTP/2, also without TLS, as gRPC needs it.
+    pub fn over_http2(mut self) -> Self {
+        self.settings.protocol = Protocol::Http2;
+        self
+    }
+
     pub fn connecting_within(mut self, limit: Duration) -> Self {
         self.settings.connect_timeout = limit;
         self
@@ -192,63 +214,50 @@ impl HttpClient {
         self.settings.timeout
     }
 
-    /// Sends a request over a new connection, so that it arrives once at most.
+    /// With [`Reuse::Never`].
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        self.within_limit(self.send_over_new(&request)).await?.whole()
+        self.exchange(request, Reuse::Never).await?.whole()
     }
 
-    /// As [`HttpClient::send`], over an idle connection if there is one. The request is sent again only if that
-    /// was closed before anything was written.
+    /// With [`Reuse::IfUnsent`].
     pub async fn send_over_idle(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let is_unsent = |error: &hyper::Error| error.is_canceled() || error.is_closed();
-        let sent = self.within_limit(self.send_over_any(&request, is_unsent));
-        sent.await?.whole()
+        self.exchange(request, Reuse::IfUnsent).await?.whole()
     }
 
-    /// Sends a request that may arrive twice: an idle connection is used if there is one, and a new one if the
-    /// server has closed it in the meantime.
+    /// With [`Reuse::Repeatable`].
     pub async fn send_repeatable(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let sent = self.within_limit(self.send_over_any(&request, |_| true));
-        sent.await?.whole()
+        self.exchange(request, Reuse::Repeatable).await?.whole()
     }
 
     /// As [`HttpClient::send_repeatable`], for the status alone: the body may have any size.
     pub async fn status_of_repeatable(&self, request: Request<Bytes>) -> Result<StatusCode, HttpError> {
-        let sent = self.within_limit(self.send_over_any(&request, |_| true));
-        Ok(sent.await?.head.status)
+        Ok(self.exchange(request, Reuse::Repeatable).await?.head.status)
     }
 
-    async fn within_limit(
-        &self,
-        sending: impl Future<Output = Result<Received, HttpError>>,
-    ) -> Result<Received, HttpError> {
-        let limit = self.settings.timeout;
-        let sent = timeout(limit, sending).await;
-        sent.map_err(|_| HttpError::Timeout(limit))?
+    /// Sends a request with an absolute URL, and reads the response.
+    pub async fn exchange(&self, request: Request<Bytes>, reuse: Reuse) -> Result<Received, HttpError> {
+        within(self.settings.timeout, self.send_over_any(request, reuse)).await
     }
 
-    /// `is_repeated` gets the error of an idle connection.
-    async fn send_over_any(
-        &self,
-        request: &Request<Bytes>,
-        is_repeated: impl Fn(&hyper::Error) -> bool,
-    ) -> Result<Received, HttpError> {
-        let (key, _) = self.connection_key(request).await?;
-        if let Some(sender) = self.take_idle(&key) {
-            match self.send_over(key, sender, request).await {
-                Err(HttpError::Protocol(error)) if is_repeated(&error) => {}
-                result => return result,
+    async fn send_over_any(&self, request: Request<Bytes>, reuse: Reuse) -> Result<Received, HttpError> {
+        let url = request.uri().clone();
+        if reuse != Reuse::Never {
+            let (key, _) = self.connection_key(&url).await?;
+            if let Some(connection) = self.take_idle(&key) {
+                match self.send_over(key, connection, request.clone()).await {
+                    Err(HttpError::Protocol(error))
+                        if reuse == Reuse::Repeatable || error.is_canceled() || error.is_closed() => {}
+                    result => return result,
+                }
             }
         }
-        self.send_over_new(request).await
+        let (key, connection) = self.open(&url).await?;
+        self.send_over(key, connection, request).await
     }
 
     /// With the client certificate as it is now.
-    async fn connection_key(
-        &self,
-        request: &Request<Bytes>,
-    ) -> Result<(ConnectionKey, Option<CertifiedKey>), HttpError> {
-        let server = Server::of(request.uri())?;
+    async fn connection_key(&self, url: &Uri) -> Result<(ConnectionKey, Option<CertifiedKey>), HttpError> {
+        let server = Server::of(url)?;
         let certificate = match self.certificate.as_ref().filter(|_| server.tls) {
             Some(certificate) => Some(certificate.read().await.map_err(HttpError::Connect)?),
             None => None,
@@ -261,48 +270,54 @@ impl HttpClient {
         Ok((key, certificate))
     }
 
-    async fn send_over_new(&self, request: &Request<Bytes>) -> Result<Received, HttpError> {
-        let (key, certificate) = self.connection_key(request).await?;
-        let limit = self.settings.connect_timeout;
-        let stream = timeout(limit, self.connect(&key.server, certificate)).await;
-        let stream = stream.map_err(|_| HttpError::Timeout(limit))?;
-        let stream = stream.map_err(HttpError::Connect)?;
-        let (sender, connection) = handshake(TokioIo::new(stream))
-            .await
-            .map_err(HttpError::Protocol)?;
-        // Ends when the sender is dropped.
-        tokio::spawn(connection);
-        self.send_over(key, sender, request).await
+    async fn open(&self, url: &Uri) -> Result<(ConnectionKey, HttpConnection), HttpError> {
+        let (key, certificate) = self.connection_key(url).await?;
+        let connecting = self.connect(&key.server, certificate).map_err(HttpError::Connect);
+        let stream = within(self.settings.connect_timeout, connecting).await?;
+        let connection = HttpConnection::open(stream, self.settings.protocol).await;
+        Ok((key, connection.map_err(HttpError::Protocol)?))
     }
 
     async fn send_over(
         &self,
         key: ConnectionKey,
-        mut sender: SendRequest<Full<Bytes>>,
-        request: &Request<Bytes>,
+        mut connection: HttpConnection,
+        request: Request<Bytes>,
     ) -> Result<Received, HttpError> {
-        sender.ready().await.map_err(HttpError::Protocol)?;
-        let mut sent = in_origin_form(request)?;
-        if !key.server.tls && self.settings.proxies.http.is_some() {
-            // RFC 9112 §3.2.2: proxies need the whole URL.
-            *sent.uri_mut() = request.uri().clone();
-        }
-        let response = sender.send_request(sent).await;
+        let request = self.for_the_wire(request.map(Full::new), &key.server)?;
+        let response = connection.send(request).await;
         let (head, body) = response.map_err(HttpError::Protocol)?.into_parts();
-        let body = Limited::new(body, self.settings.response_max_bytes)
-            .collect()
-            .await;
-        let body = match body {
+        let collecting = Limited::new(body, self.settings.response_max_bytes).collect();
+        let (trailers, body) = match collecting.await {
             Ok(body) => {
-                self.keep(key, sender);
-                Ok(body.to_bytes())
+                self.keep(key, connection);
+                (body.trailers().cloned(), Ok(body.to_bytes()))
             }
-            Err(error) => Err(self.body_error(error)),
+            Err(error) => (None, Err(self.body_error(error))),
         };
-        Ok(Received { head, body })
+        Ok(Received { head, body, trailers })
     }
 
-    fn body_error(&self, error: Box<dyn Error + Send + Sync>) -> HttpError {
+    /// With the headers `Host` and `User-Agent`, and with the target that the protocol needs.
+    fn for_the_wire<B>(&self, mut request: Request<B>, server: &Server) -> Result<Request<B>, HttpError> {
+        let url = request.uri().clone();
+        if self.settings.protocol != Protocol::Http2 {
+            let authority = url.authority().map_or("", |authority| authority.as_str());
+            let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
+            let host = HeaderValue::from_str(host).map_err(|_| HttpError::Url)?;
+            request.headers_mut().entry(HOST).or_insert(host);
+            // RFC 9112 §3.2.2: proxies need the whole URL.
+            if server.tls || self.settings.proxies.http.is_none() {
+                let target = url.path_and_query().map_or("/", |target| target.as_str());
+                *request.uri_mut() = target.parse().map_err(|_| HttpError::Url)?;
+            }
+        }
+        let program = HeaderValue::from_static(PROGRAM);
+        request.headers_mut().entry(USER_AGENT).or_insert(program);
+        Ok(request)
+    }
+
+    fn body_error(&self, error: BoxError) -> HttpError {
         if error.is::<LengthLimitError>() {
             return HttpError::TooLarge(self.settings.response_max_bytes);
         }
@@ -331,22 +346,25 @@ impl HttpClient {
         if let Some(certificate) = certificate {
             tls = tls.identified_by(Arc::new(certificate));
         }
+        if self.settings.protocol == Protocol::Http2 {
+            tls = tls.offering(b"h2");
+        }
         Ok(Box::new(tls.handshake(stream, &server.host).await?))
     }
 
-    fn take_idle(&self, key: &ConnectionKey) -> Option<SendRequest<Full<Bytes>>> {
+    fn take_idle(&self, key: &ConnectionKey) -> Option<HttpConnection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.retain(|idle| idle.since.elapsed() < self.settings.idle_time && !idle.sender.is_closed());
+        idle.retain(|idle| idle.since.elapsed() < self.settings.idle_time && !idle.connection.is_closed());
         let at = idle.iter().position(|idle| idle.key == *key)?;
-        Some(idle.swap_remove(at).sender)
+        Some(idle.swap_remove(at).connection)
     }
 
-    fn keep(&self, key: ConnectionKey, sender: SendRequest<Full<Bytes>>) {
+    fn keep(&self, key: ConnectionKey, connection: HttpConnection) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        if idle.len() < IDLE_MAX && !sender.is_closed() {
+        if idle.len() < IDLE_MAX && !connection.is_closed() {
             idle.push(Idle {
                 key,
-                sender,
+                connection,
                 since: Instant::now(),
             });
         }
@@ -369,21 +387,13 @@ impl Server {
     }
 }
 
-/// The request with path and query as its target, and with the headers `Host` and `User-Agent`.
-fn in_origin_form(request: &Request<Bytes>) -> Result<Request<Full<Bytes>>, HttpError> {
-    let url = request.uri();
-    let authority = url.authority().map_or("", |authority| authority.as_str());
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-    let mut sent = Request::new(Full::new(request.body().clone()));
-    *sent.method_mut() = request.method().clone();
-    let target = url.path_and_query().map_or("/", |target| target.as_str());
-    *sent.uri_mut() = target.parse().map_err(|_| HttpError::Url)?;
-    *sent.headers_mut() = request.headers().clone();
-    let host = HeaderValue::from_str(host).map_err(|_| HttpError::Url)?;
-    sent.headers_mut().entry(HOST).or_insert(host);
-    let program = HeaderValue::from_static(PROGRAM);
-    sent.headers_mut().entry(USER_AGENT).or_insert(program);
-    Ok(sent)
+async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, HttpError>>,
+) -> Result<T, HttpError> {
+    timeout(limit, work)
+        .await
+        .map_err(|_| HttpError::Timeout(limit))?
 }
 
 #[cfg(test)]

@@ -12,11 +12,13 @@
 //! | `chain.rs` | its usual check: name and chain |
 //! | `retry_after.rs` | the header `Retry-After` |
 //! | `names.rs` | addresses of host names |
+//! | `http_connection.rs` | one connection of HTTP/1.1 or HTTP/2 |
 
 mod authorities;
 mod chain;
 mod connect;
 mod http_client;
+mod http_connection;
 mod http_proxy;
 mod names;
 mod retry_after;
@@ -29,7 +31,8 @@ pub use chain::Chain;
 pub use connect::{
     ServerStream, ServerTls, connect, connect_tcp, connect_unix, connect_unix_datagram, secure, udp_socket,
 };
-pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Trust};
+pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Received, Reuse, Trust};
+pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies};
 pub use names::{resolve, set_resolver};
 pub use retry_after::retry_after;

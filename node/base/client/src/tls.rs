@@ -60,6 +60,12 @@ impl TlsClient {
         self
     }
 
+    /// Offers this protocol by ALPN.
+    pub(crate) fn offering(mut self, protocol: &[u8]) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols = vec![protocol.to_vec()];
+        self
+    }
+
     /// Begins TLS on a connection. `name` is a host name or an IP address, for SNI and for the certificate.
     ///
     /// # Errors
