@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 use troop_tests::{
+    collector::Collector,
     deadline::{DEADLINE, eventually, wait_for_time_left},
     http_server::HttpServer,
     node::Node,
@@ -184,4 +185,23 @@ fn a_script_reaches_its_server() {
     );
     let (node, _origin) = node_with("pre-function", &json!({"access": [script]}));
     assert_eq!(node.fetch("/p").text(), "reached");
+}
+
+#[test]
+fn spans_reach_the_tracing_endpoint() {
+    let (origin, collector) = (Origin::start("origin"), Collector::start());
+    let node = Node::single(&[
+        ("dns_resolver", &name_server()),
+        ("tracing_instrumentations", "all"),
+        ("tracing_sampling_rate", "1"),
+        (
+            "tracing_endpoint",
+            &collector.endpoint().replace("127.0.0.1", NAME),
+        ),
+    ]);
+    node.admin().publish("p", origin.address(), "/p");
+    eventually(DEADLINE, "spans arrive", || {
+        node.fetch("/p").expecting(200);
+        collector.spans().pop().ok_or_else(|| node.log())
+    });
 }

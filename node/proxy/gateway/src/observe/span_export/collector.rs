@@ -4,38 +4,22 @@
 //! certificate is always verified, unlike that of log servers, which Kong does not verify.
 
 use crate::{
+    http::host::in_brackets,
     observe::span_export::endpoint::{Endpoint, OtlpProtocol},
-    tls::verification::{Authorities, UpstreamTls, Verification},
 };
 use arc_swap::ArcSwap;
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{
-    body::Incoming,
-    client::conn::{http1, http2},
-};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::crypto::aws_lc_rs;
-use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
+use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{sync::Arc, time::Duration};
 use thiserror::Error;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    time::timeout,
-};
-use tokio_rustls::TlsConnector;
-use troop_client::TrustGeneration;
+use troop_client::{HttpClient, HttpError, Reuse, Trust};
 
 /// Timeout for a batch, including the connect.
 const POST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Responses are read up to this size, so that the connection can be reused.
 const RESPONSE_MAX_BYTES: usize = 64 * 1024;
-
-/// There is no limit on the number of intermediate certificates.
-const ANY_DEPTH: usize = usize::MAX;
 
 const GRPC_STATUS: &str = "grpc-status";
 
@@ -46,19 +30,14 @@ pub enum DestinationError {
     NotTls,
     #[error("no PEM certificate found")]
     NoCertificate,
-    #[error("TLS cannot be set up: {0}")]
-    Tls(#[from] rustls::Error),
 }
 
 /// A collector and the authorities it is verified with.
 #[derive(Clone)]
 pub struct Destination {
     endpoint: Endpoint,
-    tls: Option<Arc<ArcSwap<UpstreamTls>>>,
+    client: Arc<ArcSwap<HttpClient>>,
 }
-
-/// What a collector was verified with.
-type Trust = (TrustGeneration, Arc<UpstreamTls>);
 
 impl Destination {
     /// `authorities` are in PEM; `None` means those that the node trusts.
@@ -67,12 +46,8 @@ impl Destination {
     /// [`DestinationError`] when authorities are given for a connection without TLS, or contain no
     /// certificate.
     pub fn new(endpoint: Endpoint, authorities: Option<&[u8]>) -> Result<Self, DestinationError> {
-        let tls = if endpoint.is_tls() {
-            Some(Arc::new(ArcSwap::from_pointee(verifying(Authorities::Trusted)?)))
-        } else {
-            None
-        };
-        let destination = Destination { endpoint, tls };
+        let client = Arc::new(ArcSwap::from_pointee(client(&endpoint, Trust::System)?));
+        let destination = Destination { endpoint, client };
         if let Some(pem) = authorities {
             destination.trust(pem)?;
         }
@@ -84,84 +59,39 @@ impl Destination {
     /// # Errors
     /// As for [`Destination::new`]. Then nothing changes.
     pub fn trust(&self, authorities: &[u8]) -> Result<(), DestinationError> {
-        let tls = self.tls.as_ref().ok_or(DestinationError::NotTls)?;
-        let authorities = Authorities::Own(certificates(authorities)?);
-        tls.store(Arc::new(verifying(authorities)?));
+        if !self.endpoint.is_tls() {
+            return Err(DestinationError::NotTls);
+        }
+        // A file that is being written must not replace the authorities with a part of them.
+        if CertificateDer::pem_slice_iter(authorities).any(|certificate| certificate.is_err()) {
+            return Err(DestinationError::NoCertificate);
+        }
+        let client = client(&self.endpoint, Trust::Own(&String::from_utf8_lossy(authorities)))?;
+        self.client.store(Arc::new(client));
         Ok(())
     }
 
-    fn current_trust(&self) -> Option<Trust> {
-        let tls = self.tls.as_ref()?;
-        Some((TrustGeneration::current(), tls.load_full()))
-    }
-
-    fn is_current(&self, (generation, known): &Trust) -> bool {
-        let is_same = |tls: &Arc<ArcSwap<UpstreamTls>>| Arc::ptr_eq(&tls.load(), known);
-        generation.is_current() && self.tls.as_ref().is_some_and(is_same)
-    }
-
-    async fn connect(&self) -> Result<CollectorConnection, String> {
-        let Endpoint { host, port, .. } = &self.endpoint;
-        let stream = TcpStream::connect((host.as_str(), *port))
-            .await
-            .map_err(to_text)?;
-        stream.set_nodelay(true).map_err(to_text)?;
-        let Some(tls) = &self.tls else {
-            return self.handshake(stream).await;
-        };
-        let name = ServerName::try_from(host.clone()).map_err(to_text)?;
-        let inside: &[u8] = match self.endpoint.protocol {
-            OtlpProtocol::Http => b"http/1.1",
-            OtlpProtocol::Grpc => b"h2",
-        };
-        let connector = TlsConnector::from(tls.load().config(None, Some(inside)));
-        let connecting = connector.connect(name, stream);
-        let stream = connecting.await.map_err(to_text)?;
-        self.handshake(stream).await
-    }
-
-    async fn handshake<S>(&self, stream: S) -> Result<CollectorConnection, String>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        let stream = TokioIo::new(stream);
-        // Dropping the old sender closes its connection.
-        match self.endpoint.protocol {
-            OtlpProtocol::Http => {
-                let (sender, connection) = http1::handshake(stream).await.map_err(to_text)?;
-                tokio::spawn(connection);
-                Ok(CollectorConnection::Http(sender))
-            }
-            OtlpProtocol::Grpc => {
-                let connected = http2::handshake(TokioExecutor::new(), stream).await;
-                let (sender, connection) = connected.map_err(to_text)?;
-                tokio::spawn(connection);
-                Ok(CollectorConnection::Grpc(sender))
-            }
-        }
-    }
-
-    fn request(&self, batch: Bytes) -> Result<Request<Full<Bytes>>, String> {
+    fn request(&self, batch: Bytes) -> http::Result<Request<Bytes>> {
         let Endpoint {
-            authority, target, ..
+            authority,
+            port,
+            target,
+            ..
         } = &self.endpoint;
-        let request = Request::builder().method(Method::POST);
-        let request = match self.endpoint.protocol {
-            OtlpProtocol::Http => request
-                .uri(target)
-                .header(header::HOST, authority)
+        let scheme = if self.endpoint.tls { "https" } else { "http" };
+        match self.endpoint.protocol {
+            OtlpProtocol::Http => Request::post(format!("{scheme}://{authority}{target}"))
                 .header(header::CONTENT_TYPE, "application/x-protobuf")
-                .body(Full::new(batch)),
+                .body(batch),
             OtlpProtocol::Grpc => {
-                let scheme = if self.endpoint.tls { "https" } else { "http" };
-                request
-                    .uri(format!("{scheme}://{authority}{target}"))
+                // Always with the port: its default is not that of the scheme.
+                let host = in_brackets(&self.endpoint.host);
+                Request::post(format!("{scheme}://{host}:{port}{target}"))
                     .header(header::CONTENT_TYPE, "application/grpc")
                     .header(header::TE, "trailers")
-                    .body(Full::new(grpc_message(&batch)))
+                    .body(grpc_message(&batch))
             }
-        };
-        request.map_err(to_text)
+        }
     }
 
     /// An error if the collector did not accept the batch.
@@ -192,19 +122,14 @@ impl Destination {
     }
 }
 
-fn verifying(authorities: Authorities) -> Result<UpstreamTls, rustls::Error> {
-    let verification = Verification::Chain {
-        authorities,
-        depth: ANY_DEPTH,
-    };
-    UpstreamTls::new(verification, None, None, &Arc::new(aws_lc_rs::default_provider()))
-}
-
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, DestinationError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    read.ok()
-        .filter(|certificates| !certificates.is_empty())
-        .ok_or(DestinationError::NoCertificate)
+fn client(endpoint: &Endpoint, trust: Trust<'_>) -> Result<HttpClient, DestinationError> {
+    let client = HttpClient::new(trust, POST_TIMEOUT, RESPONSE_MAX_BYTES);
+    let client = client.map_err(|_| DestinationError::NoCertificate)?;
+    let client = client.keeping_idle_for(Duration::MAX);
+    Ok(match endpoint.protocol {
+        OtlpProtocol::Http => client,
+        OtlpProtocol::Grpc => client.over_http2(),
+    })
 }
 
 /// The gRPC message prefix: not compressed, and the length.
@@ -216,86 +141,31 @@ fn grpc_message(batch: &Bytes) -> Bytes {
     message.freeze()
 }
 
-fn to_text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
-enum CollectorConnection {
-    Http(http1::SendRequest<Full<Bytes>>),
-    Grpc(http2::SendRequest<Full<Bytes>>),
-}
-
-impl CollectorConnection {
-    fn is_closed(&self) -> bool {
-        match self {
-            CollectorConnection::Http(sender) => sender.is_closed(),
-            CollectorConnection::Grpc(sender) => sender.is_closed(),
-        }
-    }
-
-    async fn send(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Response<Incoming>> {
-        match self {
-            CollectorConnection::Http(sender) => {
-                sender.ready().await?;
-                sender.send_request(request).await
-            }
-            CollectorConnection::Grpc(sender) => {
-                sender.ready().await?;
-                sender.send_request(request).await
-            }
-        }
-    }
-}
-
 pub(super) struct Collector {
     destination: Destination,
-    connection: Option<CollectorConnection>,
-    /// Of the connection; `None` without TLS.
-    trust: Option<Trust>,
 }
 
 impl Collector {
     pub fn new(destination: Destination) -> Self {
-        Collector {
-            destination,
-            connection: None,
-            trust: None,
-        }
+        Collector { destination }
     }
 
     /// Sends a batch; the error is the reason for the log.
     pub async fn send(&mut self, batch: Bytes) -> Result<(), String> {
-        let sent = timeout(POST_TIMEOUT, self.send_batch(batch)).await;
-        sent.unwrap_or_else(|_| Err("collector did not answer in time".to_owned()))
-    }
-
-    async fn send_batch(&mut self, batch: Bytes) -> Result<(), String> {
-        let is_trusted = self
-            .trust
-            .as_ref()
-            .is_none_or(|trust| self.destination.is_current(trust));
-        let mut connection = match self
-            .connection
-            .take()
-            .filter(|connection| is_trusted && !connection.is_closed())
-        {
-            Some(connection) => connection,
-            None => {
-                self.trust = self.destination.current_trust();
-                self.destination.connect().await?
-            }
-        };
-        let request = self.destination.request(batch)?;
-        let (head, body) = connection.send(request).await.map_err(to_text)?.into_parts();
-        let rest = Limited::new(body, RESPONSE_MAX_BYTES).collect().await;
-        let trailers = rest.as_ref().ok().and_then(|rest| rest.trailers());
-        let accepted = self
+        let request = self
             .destination
-            .check_response(head.status, &head.headers, trailers);
-        if rest.is_ok() {
-            self.connection = Some(connection);
+            .request(batch)
+            .map_err(|error| error.to_string())?;
+        let client = self.destination.client.load_full();
+        match client.exchange(request, Reuse::IfUnsent).await {
+            Ok(response) => {
+                let (head, trailers) = (&response.head, response.trailers.as_ref());
+                self.destination
+                    .check_response(head.status, &head.headers, trailers)
+            }
+            Err(HttpError::Timeout(_)) => Err("collector did not answer in time".to_owned()),
+            Err(error) => Err(error.to_string()),
         }
-        accepted
     }
 }
 

@@ -1,12 +1,18 @@
 //! Sending batches to collectors that accept them, reject them, or have an invalid certificate.
 
 use super::*;
-use hyper::{server::conn, service::service_fn};
+use http::Response;
+use http_body_util::{BodyExt as _, Full};
+use hyper::{body::Incoming, server::conn, service::service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::{CertificateParams, KeyPair};
-use rustls::ServerConfig;
+use rustls::{ServerConfig, crypto::aws_lc_rs};
 use rustls_pki_types::PrivateKeyDer;
 use std::{convert::Infallible, net::SocketAddr, sync::Mutex};
-use tokio::net::TcpListener;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+};
 use tokio_rustls::TlsAcceptor;
 
 /// Path and body of each request.
