@@ -6,9 +6,10 @@
 
 use crate::{
     authorities::roots_of,
-    connect::{ServerStream, connect},
+    connect::{ServerStream, connect, connect_tcp},
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
+    names::resolve_by_machine,
     tls::TlsClient,
     trust_generation::TrustGeneration,
 };
@@ -20,6 +21,7 @@ use http::{
     response::Parts,
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::body::{Body, Incoming};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 use std::{
@@ -81,6 +83,8 @@ pub struct HttpSettings {
     certificate: Option<Uuid>,
     proxies: Proxies,
     protocol: Protocol,
+    /// Whether names are resolved by the machine even if the node has a resolver.
+    asks_machine: bool,
     /// For everything: connecting, sending and reading the response.
     timeout: Duration,
     connect_timeout: Duration,
@@ -149,31 +153,41 @@ impl HttpClient {
     /// # Errors
     /// The authorities are not certificates.
     pub fn new(trust: Trust<'_>, timeout: Duration, response_max_bytes: usize) -> Result<Self, &'static str> {
-        let (mut own_tls, mut authorities) = (None, None);
-        if let Trust::Own(pem) = trust {
-            let roots = roots_of(pem.as_bytes());
-            if roots.is_empty() {
-                return Err("no certificate in PEM");
-            }
-            own_tls = Some(TlsClient::trusting(roots));
-            authorities = Some(pem.to_owned());
-        }
-        Ok(HttpClient {
+        let client = HttpClient {
             settings: HttpSettings {
                 verifies: trust != Trust::Nothing,
-                authorities,
+                authorities: None,
                 certificate: None,
                 proxies: Proxies::default(),
                 protocol: Protocol::Http1,
+                asks_machine: false,
                 timeout,
                 connect_timeout: timeout,
                 idle_time: IDLE_TIME,
                 response_max_bytes,
             },
-            own_tls,
+            own_tls: None,
             certificate: None,
             idle: Mutex::default(),
-        })
+        };
+        match trust {
+            Trust::Own(pem) if roots_of(pem.as_bytes()).is_empty() => Err("no certificate in PEM"),
+            Trust::Own(pem) => Ok(client.trusting(pem)),
+            Trust::System | Trust::Nothing => Ok(client),
+        }
+    }
+
+    /// Verifies servers with these authorities, in PEM. Without any, only servers without TLS can be called.
+    pub fn trusting(mut self, pem: &str) -> Self {
+        self.own_tls = Some(TlsClient::trusting(roots_of(pem.as_bytes())));
+        self.settings.authorities = Some(pem.to_owned());
+        self
+    }
+
+    /// For servers that commands call as well, which have no other resolver.
+    pub fn resolving_by_machine(mut self) -> Self {
+        self.settings.asks_machine = true;
+        self
     }
 
     /// Sends requests through these proxies.
@@ -237,6 +251,20 @@ impl HttpClient {
     /// Sends a request with an absolute URL, and reads the response.
     pub async fn exchange(&self, request: Request<Bytes>, reuse: Reuse) -> Result<Received, HttpError> {
         within(self.settings.timeout, self.send_over_any(request, reuse)).await
+    }
+
+    /// For bodies of any size, over a new connection. The time limit ends with the head of the response.
+    pub async fn stream<B>(&self, request: Request<B>) -> Result<Response<Incoming>, HttpError>
+    where
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        let url = request.uri().clone();
+        let sending = async {
+            let (key, mut connection) = self.open(&url).await?;
+            let request = self.for_the_wire(request, &key.server)?;
+            connection.send(request).await.map_err(HttpError::Protocol)
+        };
+        within(self.settings.timeout, sending).await
     }
 
     async fn send_over_any(&self, request: Request<Bytes>, reuse: Reuse) -> Result<Received, HttpError> {
@@ -333,9 +361,12 @@ impl HttpClient {
         certificate: Option<CertifiedKey>,
     ) -> io::Result<Box<dyn ServerStream>> {
         let proxies = &self.settings.proxies;
-        let stream = match (&proxies.http, &proxies.https) {
+        let stream: Box<dyn ServerStream> = match (&proxies.http, &proxies.https) {
             (Some(proxy), _) if !server.tls => return proxy.connect().await,
             (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port).await?,
+            _ if self.settings.asks_machine => {
+                Box::new(connect_tcp(&resolve_by_machine(&server.host, server.port).await?).await?)
+            }
             _ => connect(&server.host, server.port, None).await?,
         };
         if !server.tls {

@@ -10,8 +10,6 @@ use object_store::{
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential},
     path::Path,
 };
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::timeout};
 use troop_client::read_authorities;
@@ -40,14 +38,6 @@ impl Bucket {
     pub(crate) fn new(name: &str, prefix: &str, settings: &Settings) -> io::Result<Self> {
         let trusted = settings.trusted_certificates.below(&settings.data_dir);
         let authorities = read_authorities(trusted.system, &trusted.sources)?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&authorities).filter_map(Result::ok));
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
         // Credentials that are not in the settings come from the environment, as for the tools of AWS.
         let mut builder = AmazonS3Builder::from_env()
             .with_bucket_name(name)
@@ -59,7 +49,7 @@ impl Bucket {
                 retry_timeout: RETRY_FOR,
                 ..RetryConfig::default()
             })
-            .with_http_connector(Client { tls: Arc::new(tls) });
+            .with_http_connector(Client::new(&authorities)?);
         if let Some(endpoint) = &settings.backup_s3_endpoint {
             let is_plain = endpoint.starts_with("http://");
             // `with_endpoint` would give precedence to the variable AWS_ENDPOINT_URL_S3.
