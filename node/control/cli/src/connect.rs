@@ -3,19 +3,18 @@
 //! are named with `--admin-ca`.
 
 use std::fmt;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::os::unix::net::UnixStream;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{RootCertStore, crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
 use thiserror::Error;
-use troop_client::system_roots;
+use tokio::runtime::{Builder, Runtime};
+use troop_client::{ServerStream, TlsClient, connect, connect_unix, system_roots};
 use troop_settings::{HostPort, Secret};
 use troop_stdx::ListenAddr;
 
@@ -154,25 +153,21 @@ impl TlsArgs {
         Ok(Some(Secret::new(text)))
     }
 
-    fn config(&self) -> io::Result<ClientConfig> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(self.roots()?);
+    fn client(&self) -> io::Result<TlsClient> {
+        let client = TlsClient::trusting(self.roots()?);
         let (Some(certificate), Some(key)) = (&self.admin_cert, &self.admin_key) else {
-            return Ok(config.with_no_client_auth());
+            return Ok(client);
         };
         let unreadable = |_| unusable(key, "contains no private key in PEM format");
         let private = PrivateKeyDer::from_pem_file(key).map_err(unreadable)?;
-        config
-            .with_client_auth_cert(certificates(certificate)?, private)
-            .map_err(|error| {
-                unusable(
-                    certificate,
-                    &format!("cannot be used as client certificate: {error}"),
-                )
-            })
+        let own = CertifiedKey::from_der(certificates(certificate)?, private, &default_provider());
+        let own = own.map_err(|error| {
+            unusable(
+                certificate,
+                &format!("cannot be used as client certificate: {error}"),
+            )
+        })?;
+        Ok(client.identified_by(Arc::new(own)))
     }
 
     fn roots(&self) -> io::Result<RootCertStore> {
@@ -206,134 +201,56 @@ fn unusable(path: &Path, reason: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidInput, file)
 }
 
-pub(crate) enum Connection {
-    Plain(TcpStream),
-    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
-    Unix(UnixStream),
+/// Commands block. This runs the I/O of one connection while they wait for it.
+pub(crate) fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_io().enable_time().build()
 }
 
-impl Connection {
-    /// Sets the timeout of each following read and write.
-    pub(crate) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
-        let tcp = |stream: &TcpStream| {
-            stream.set_read_timeout(Some(timeout))?;
-            stream.set_write_timeout(Some(timeout))
-        };
-        match self {
-            Connection::Plain(stream) => tcp(stream),
-            Connection::Tls(stream) => tcp(&stream.sock),
-            Connection::Unix(stream) => {
-                stream.set_read_timeout(Some(timeout))?;
-                stream.set_write_timeout(Some(timeout))
-            }
-        }
+pub(crate) fn until<T>(runtime: &Runtime, deadline: Instant, work: impl Future<Output = T>) -> io::Result<T> {
+    let too_late = || io::Error::new(ErrorKind::TimedOut, "no response in time");
+    // Work that is always ready would never see the timer.
+    if Instant::now() >= deadline {
+        return Err(too_late());
     }
+    let done = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
+    done.map_err(|_| too_late())
 }
 
-impl Read for Connection {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Connection::Plain(stream) => stream.read(buf),
-            Connection::Tls(stream) => stream.read(buf),
-            Connection::Unix(stream) => stream.read(buf),
-        }
-    }
-}
-
-impl Write for Connection {
-    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        match self {
-            Connection::Plain(stream) => stream.write(buf),
-            Connection::Tls(stream) => stream.write(buf),
-            Connection::Unix(stream) => stream.write(buf),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Connection::Plain(stream) => stream.flush(),
-            Connection::Tls(stream) => stream.flush(),
-            Connection::Unix(stream) => stream.flush(),
-        }
-    }
-}
-
-/// Connects until the deadline. The TLS handshake happens with the first write.
-pub(crate) fn open_connection(
+pub(crate) async fn open_stream(
     address: &AdminAddress,
     tls_args: &TlsArgs,
-    deadline: Instant,
-) -> io::Result<Connection> {
+) -> io::Result<Box<dyn ServerStream>> {
+    let AdminAddress::Tls(server) = address else {
+        return open_plain(address).await;
+    };
+    let client = tls_args.client()?;
+    let stream = open_plain(address).await?;
+    Ok(Box::new(client.handshake(stream, &server.host).await?))
+}
+
+async fn open_plain(address: &AdminAddress) -> io::Result<Box<dyn ServerStream>> {
     match address {
-        AdminAddress::Plain(address) => connect(address, deadline).map(Connection::Plain),
-        AdminAddress::Unix(path) => UnixStream::connect(path).map(Connection::Unix),
-        AdminAddress::Tls(address) => {
-            let config = Arc::new(tls_args.config()?);
-            let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-            let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-            let stream = connect(address, deadline)?;
-            Ok(Connection::Tls(Box::new(StreamOwned::new(session, stream))))
+        AdminAddress::Plain(server) | AdminAddress::Tls(server) => {
+            connect(&server.host, server.port, None).await
         }
+        AdminAddress::Unix(path) => Ok(Box::new(connect_unix(path).await?)),
     }
 }
 
 /// Connects, sends nothing, and waits until the other side closes the connection. `false` when nothing
 /// listens there.
 pub(crate) fn is_closed_by_a_listener(address: &AdminAddress, deadline: Instant) -> io::Result<bool> {
-    let connected = match address {
-        AdminAddress::Plain(address) | AdminAddress::Tls(address) => {
-            connect(address, deadline).map(Connection::Plain)
+    until(&runtime()?, deadline, async {
+        match open_plain(address).await {
+            Ok(mut stream) => {
+                // A connection with an error counts as closed.
+                _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+                true
+            }
+            // The queue of a unix socket is full.
+            Err(error) => error.kind() == ErrorKind::WouldBlock,
         }
-        AdminAddress::Unix(path) => UnixStream::connect(path).map(Connection::Unix),
-    };
-    let mut connection = match connected {
-        Ok(connection) => connection,
-        Err(error) if error.kind() == ErrorKind::TimedOut => return Err(error),
-        Err(_) => return Ok(false),
-    };
-    let mut discarded = [0; 512];
-    loop {
-        let timeout = remaining(deadline)?;
-        // A connection with an error counts as closed.
-        match connection
-            .set_timeout(timeout)
-            .and_then(|()| connection.read(&mut discarded))
-        {
-            Ok(0) => return Ok(true),
-            Ok(_) => {}
-            Err(error) if is_timeout(&error) => {}
-            Err(_) => return Ok(true),
-        }
-    }
-}
-
-/// Linux reports a passed read timeout as "would block".
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
-    )
-}
-
-fn connect(address: &HostPort, deadline: Instant) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
-    for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, remaining(deadline)?) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-/// The time until the deadline. Zero is an error, because the operating system refuses a timeout of zero.
-pub(crate) fn remaining(deadline: Instant) -> io::Result<Duration> {
-    let remaining = deadline.saturating_duration_since(Instant::now());
-    if remaining.is_zero() {
-        Err(io::Error::new(ErrorKind::TimedOut, "no response in time"))
-    } else {
-        Ok(remaining)
-    }
+    })
 }
 
 #[cfg(test)]
@@ -369,7 +286,7 @@ mod tests {
             admin_ca: Some(home.join("troop-no-such-file.pem")),
             ..TlsArgs::default()
         };
-        let reason = missing.config().expect_err("no file").to_string();
+        let reason = missing.client().expect_err("no file").to_string();
         assert!(
             reason.contains("troop-no-such-file.pem cannot be read"),
             "{reason}"

@@ -1,46 +1,23 @@
 //! Responses that are too large for memory: the body is read while it arrives. A pause has a time limit, not the
 //! whole response.
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
-use crate::connect::{AdminAddress, Connection, TlsArgs, open_connection, remaining};
-use crate::http::{NoResponse, Request, Response, encode, header, parse};
+use bytes::{Buf as _, Bytes};
+use http::header::CONTENT_LENGTH;
 
-/// Longest head, and longest body of an error.
-const SMALL_MAX_BYTES: u64 = 64 << 10;
+use crate::connect::{AdminAddress, TlsArgs};
+use crate::http::{Exchange, NoResponse, Request, Response};
+
+/// Longest body of an error.
+const ERROR_MAX_BYTES: usize = 64 << 10;
 
 pub(crate) struct Body {
-    input: BufReader<Patient>,
-    rest: Rest,
-}
-
-/// What is left to read.
-enum Rest {
-    /// Bytes of the current chunk. Behind it is a line break, and the next chunk.
-    Chunk(u64),
-    Sized(u64),
-    Ended,
-}
-
-/// A connection on which each read has the same time limit.
-struct Patient {
-    connection: Connection,
+    exchange: Exchange,
+    unread: Bytes,
+    /// For each piece.
     timeout: Duration,
-}
-
-impl Read for Patient {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let deadline = Instant::now() + self.timeout;
-        loop {
-            self.connection.set_timeout(remaining(deadline)?)?;
-            match self.connection.read(buffer) {
-                // Linux reports a passed read timeout as "would block".
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-                read => return read,
-            }
-        }
-    }
 }
 
 /// The body of a response with status 200, or the whole response.
@@ -55,88 +32,37 @@ pub(crate) fn download(
         path,
         body: None,
     };
-    let token = tls_args.token()?;
-    let mut connection = open_connection(address, tls_args, Instant::now() + timeout)?;
-    connection.set_timeout(timeout)?;
-    connection.write_all(&encode(address, request, token.as_ref()))?;
-    let mut input = BufReader::new(Patient { connection, timeout });
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        let mut limited = (&mut input).take(SMALL_MAX_BYTES);
-        if limited.read_until(b'\n', &mut head)? == 0 || head.len() as u64 > SMALL_MAX_BYTES {
-            // Not HTTP, such as the alert of a port with TLS.
-            return Ok(Err(parse(&head)?));
-        }
+    let deadline = Instant::now() + timeout;
+    let mut exchange = Exchange::begin(address, tls_args, request, deadline)?;
+    if exchange.response.status() != 200 {
+        return exchange.whole(deadline, ERROR_MAX_BYTES).map(Err);
     }
-    let text = String::from_utf8_lossy(&head).into_owned();
-    if text.split(' ').nth(1) != Some("200") {
-        input.take(SMALL_MAX_BYTES).read_to_end(&mut head)?;
-        return Ok(Err(parse(&head)?));
+    // Otherwise a body that is cut off would look complete.
+    if !exchange.is_chunked()? && !exchange.response.headers().contains_key(CONTENT_LENGTH) {
+        return Err(NoResponse::Invalid("the response has no length"));
     }
-    let rest = match header(&text, "content-length") {
-        Some(length) => length.parse().map(Rest::Sized),
-        None if header(&text, "transfer-encoding")
-            .is_some_and(|coding| coding.eq_ignore_ascii_case("chunked")) =>
-        {
-            let mut body = Body {
-                input,
-                rest: Rest::Ended,
-            };
-            body.next_chunk()?;
-            return Ok(Ok(body));
-        }
-        None => return Err(NoResponse::Invalid("the response has no length")),
-    };
-    let rest = rest.map_err(|_| NoResponse::Invalid("the response has an invalid length"))?;
-    Ok(Ok(Body { input, rest }))
-}
-
-impl Body {
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        (&mut self.input).take(SMALL_MAX_BYTES).read_line(&mut line)?;
-        if line.ends_with('\n') {
-            Ok(line)
-        } else {
-            Err(ErrorKind::UnexpectedEof.into())
-        }
-    }
-
-    fn next_chunk(&mut self) -> io::Result<()> {
-        let line = self.line()?;
-        let digits = line.split(';').next().unwrap_or_default().trim();
-        self.rest = match u64::from_str_radix(digits, 16) {
-            Ok(0) => Rest::Ended,
-            Ok(length) => Rest::Chunk(length),
-            Err(error) => return Err(io::Error::new(ErrorKind::InvalidData, error)),
-        };
-        Ok(())
-    }
+    Ok(Ok(Body {
+        exchange,
+        unread: Bytes::new(),
+        timeout,
+    }))
 }
 
 impl Read for Body {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = match &mut self.rest {
-            Rest::Chunk(0) => {
-                self.line()?;
-                self.next_chunk()?;
-                return self.read(buffer);
+        while self.unread.is_empty() {
+            match self.exchange.next_piece(Instant::now() + self.timeout)? {
+                Some(piece) => self.unread = piece,
+                None => return Ok(0),
             }
-            Rest::Ended | Rest::Sized(0) => return Ok(0),
-            Rest::Chunk(left) | Rest::Sized(left) => left,
-        };
-        let length = usize::try_from(*left).unwrap_or(usize::MAX).min(buffer.len());
-        let read = self.input.read(&mut buffer[..length])?;
-        if read == 0 && length > 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
         }
-        *left -= read as u64;
-        Ok(read)
+        (&mut self.unread).reader().read(buffer)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
     use std::net::TcpListener;
 
     use super::*;

@@ -1,13 +1,24 @@
-//! A minimal HTTP/1.1 client: one connection per request, no pool, no redirects. One deadline covers the
-//! whole exchange, so a node that accepts and does not respond cannot block a script.
+//! Requests of a command: one connection per request, no redirects. One deadline covers the whole exchange, so a
+//! node that accepts and does not respond cannot block a script.
 
-use std::io::{ErrorKind, Read, Write};
+use std::error::Error as _;
+use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use http::header;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use thiserror::Error;
+use tokio::runtime::Runtime;
+use troop_client::{HttpConnection, Protocol, SpeaksTls};
 use troop_settings::Secret;
 
-use crate::connect::{AdminAddress, Connection, TlsArgs, open_connection, remaining};
+use crate::connect::{AdminAddress, TlsArgs, open_stream, runtime, until};
+
+/// What the target of a request cannot contain.
+const NOT_IN_TARGET: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// Largest response: every record of a cluster with a million of them. This only guards against nonsense.
 const RESPONSE_MAX_BYTES: usize = 512 << 20;
@@ -21,10 +32,10 @@ pub(crate) struct Response {
 #[derive(Debug, Error)]
 pub(crate) enum NoResponse {
     #[error(transparent)]
-    Connection(#[from] std::io::Error),
+    Connection(#[from] io::Error),
     /// A request that changes something was sent, and no complete response came.
     #[error(transparent)]
-    Lost(std::io::Error),
+    Lost(io::Error),
     /// The response is not valid HTTP.
     #[error("{0}")]
     Invalid(&'static str),
@@ -55,33 +66,80 @@ pub(crate) fn ask_for(
     max_bytes: usize,
 ) -> Result<Response, NoResponse> {
     let deadline = Instant::now() + timeout;
-    let token = tls_args.token()?;
-    let mut connection = open_connection(address, tls_args, deadline)?;
-    connection.set_timeout(remaining(deadline)?)?;
-    let written = connection.write_all(&encode(address, request, token.as_ref()));
-    let was_sent = written.is_ok();
-    // A node that refuses a request may close the connection while it is still being written; its response
-    // can be read all the same.
-    let response = match (receive(&mut connection, deadline, max_bytes), written) {
-        (Ok(received), Err(error)) if received.is_empty() => Err(NoResponse::Connection(error)),
-        (Ok(received), Ok(())) if received.is_empty() => Err(ended("the connection was closed")),
-        (received, _) => received.and_then(|received| parse(&received)),
-    };
-    match response {
-        Err(NoResponse::Connection(error)) if was_sent && request.changes() && !is_tls(&error) => {
-            Err(NoResponse::Lost(error))
-        }
-        response => response,
+    let mut exchange = Exchange::begin(address, tls_args, request, deadline)?;
+    exchange
+        .whole(deadline, max_bytes)
+        .map_err(|error| lost(error, request.changes()))
+}
+
+/// A response of which the head has arrived.
+pub(crate) struct Exchange {
+    pub(crate) response: http::Response<Incoming>,
+    runtime: Runtime,
+    /// After an error, hyper reports the end of the body.
+    is_cut_off: bool,
+}
+
+impl Exchange {
+    pub(crate) fn begin(
+        address: &AdminAddress,
+        tls_args: &TlsArgs,
+        request: Request<'_>,
+        deadline: Instant,
+    ) -> Result<Self, NoResponse> {
+        let message = encode(address, request, tls_args.token()?.as_ref()).map_err(io::Error::other)?;
+        let runtime = runtime()?;
+        let stream = until(&runtime, deadline, open_stream(address, tls_args))??;
+        let opening = HttpConnection::open(stream, Protocol::Http1TitleCase);
+        let mut connection = runtime.block_on(opening).map_err(no_head)?;
+        let error = match until(&runtime, deadline, connection.send(message)) {
+            Ok(Ok(response)) => {
+                return Ok(Exchange {
+                    response,
+                    runtime,
+                    is_cut_off: false,
+                });
+            }
+            Ok(Err(error)) => no_head(error),
+            Err(error) => error.into(),
+        };
+        Err(lost(error, request.changes() && connection.has_sent()))
     }
-}
 
-/// The connection ended before the response did.
-fn ended(text: &'static str) -> NoResponse {
-    std::io::Error::new(ErrorKind::UnexpectedEof, text).into()
-}
+    /// The next bytes of the body; `None` at its end.
+    pub(crate) fn next_piece(&mut self, deadline: Instant) -> io::Result<Option<Bytes>> {
+        while let Some(frame) = until(&self.runtime, deadline, self.response.body_mut().frame())? {
+            self.is_cut_off |= frame.is_err();
+            if let Some(piece) = frame.ok().and_then(|frame| frame.into_data().ok()) {
+                return Ok(Some(piece));
+            }
+        }
+        if self.is_cut_off {
+            return Err(ended("the response was cut off"));
+        }
+        Ok(None)
+    }
 
-fn cut_off() -> NoResponse {
-    ended("the response was cut off")
+    pub(crate) fn whole(&mut self, deadline: Instant, max_bytes: usize) -> Result<Response, NoResponse> {
+        self.is_chunked()?;
+        let mut body = Vec::new();
+        while let Some(piece) = self.next_piece(deadline)? {
+            if body.len() + piece.len() > max_bytes {
+                return Err(NoResponse::Invalid("the response is too long"));
+            }
+            body.extend_from_slice(&piece);
+        }
+        let status = self.response.status().as_u16();
+        Ok(Response { status, body })
+    }
+
+    pub(crate) fn is_chunked(&self) -> Result<bool, NoResponse> {
+        match self.response.headers().get(header::TRANSFER_ENCODING) {
+            None => Ok(false),
+            Some(coding) if coding.as_bytes().eq_ignore_ascii_case(b"chunked") => Ok(true),
+            Some(_) => Err(NoResponse::Invalid("the response has an unknown transfer coding")),
+        }
+    }
 }
 
 impl Request<'_> {
@@ -91,126 +149,108 @@ impl Request<'_> {
     }
 }
 
+fn encode(
+    address: &AdminAddress,
+    request: Request<'_>,
+    token: Option<&Secret>,
+) -> http::Result<http::Request<Full<Bytes>>> {
+    let mut head = http::Request::builder()
+        .method(request.method)
+        .uri(utf8_percent_encode(request.path, NOT_IN_TARGET).to_string())
+        .header(header::HOST, address.host())
+        .header(header::CONNECTION, "close")
+        .header(header::ACCEPT, "application/json")
+        .header(header::USER_AGENT, "troop-cli");
+    if let Some(token) = token {
+        head = head.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
+        // For Kong's commercial edition.
+        head = head.header("kong-admin-token", token.expose());
+    }
+    if request.body.is_some() {
+        head = head.header(header::CONTENT_TYPE, "application/json");
+    }
+    let body = request.body.unwrap_or_default();
+    if request.changes() {
+        head = head.header(header::CONTENT_LENGTH, body.len());
+    }
+    head.body(Full::new(Bytes::copy_from_slice(body.as_bytes())))
+}
+
+fn no_head(error: hyper::Error) -> NoResponse {
+    if error.is_parse() {
+        return NoResponse::Invalid("the response has no status line, or invalid headers");
+    }
+    let Some(cause) = error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) else {
+        return ended("the connection was closed").into();
+    };
+    let inner = cause.get_ref();
+    if inner.is_some_and(|inner| inner.is::<SpeaksTls>()) {
+        return NoResponse::Invalid("the port speaks TLS; write https:// before the address");
+    }
+    // hyper only lends its cause.
+    NoResponse::Connection(
+        match inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+            Some(tls) => io::Error::new(cause.kind(), tls.clone()),
+            None => io::Error::new(cause.kind(), cause.to_string()),
+        },
+    )
+}
+
+/// `may_have_changed`: a request that changes something was sent.
+fn lost(error: NoResponse, may_have_changed: bool) -> NoResponse {
+    match error {
+        NoResponse::Connection(error) if may_have_changed && !is_tls(&error) => NoResponse::Lost(error),
+        error => error,
+    }
+}
+
 /// A failed TLS handshake: the node never saw the request.
-fn is_tls(error: &std::io::Error) -> bool {
+fn is_tls(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>())
 }
 
-pub(crate) fn encode(address: &AdminAddress, request: Request<'_>, token: Option<&Secret>) -> Vec<u8> {
-    let Request { method, path, body } = request;
-    let mut head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n",
-        address.host()
-    );
-    head.push_str("Accept: application/json\r\nUser-Agent: troop-cli\r\n");
-    if let Some(token) = token {
-        // The second one is for Kong's commercial edition.
-        let token = token.expose();
-        head.push_str(&format!(
-            "Authorization: Bearer {token}\r\nKong-Admin-Token: {token}\r\n"
-        ));
-    }
-    if let Some(body) = body {
-        head.push_str(&format!(
-            "Content-Type: application/json\r\nContent-Length: {}\r\n",
-            body.len()
-        ));
-    } else if method != "GET" {
-        head.push_str("Content-Length: 0\r\n");
-    }
-    head.push_str("\r\n");
-    head.push_str(body.unwrap_or_default());
-    head.into_bytes()
-}
-
-fn receive(connection: &mut Connection, deadline: Instant, max_bytes: usize) -> Result<Vec<u8>, NoResponse> {
-    let mut received = Vec::new();
-    let mut chunk = [0; 16 * 1024];
-    loop {
-        connection.set_timeout(remaining(deadline)?)?;
-        match connection.read(&mut chunk) {
-            Ok(0) => return Ok(received),
-            Ok(n) if received.len() + n > max_bytes => {
-                return Err(NoResponse::Invalid("the response is too long"));
-            }
-            Ok(n) => received.extend_from_slice(&chunk[..n]),
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // Linux reports a passed read timeout as "would block".
-            Err(error) if error.kind() == ErrorKind::WouldBlock => remaining(deadline).map(drop)?,
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
-
-/// First bytes of a TLS alert, which a TLS port sends to plain-text clients.
-const TLS_ALERT: &[u8] = &[21, 3];
-
-pub(crate) fn parse(received: &[u8]) -> Result<Response, NoResponse> {
-    if received.starts_with(TLS_ALERT) {
-        return Err(NoResponse::Invalid(
-            "the port speaks TLS; write https:// before the address",
-        ));
-    }
-    let end = find(received, b"\r\n\r\n").ok_or(NoResponse::Invalid("the response has no head"))?;
-    let head =
-        std::str::from_utf8(&received[..end]).map_err(|_| NoResponse::Invalid("the head is not text"))?;
-    let body = &received[end + 4..];
-    let status = head
-        .strip_prefix("HTTP/1.")
-        .and_then(|rest| rest.get(2..5)?.parse().ok());
-    let status = status.ok_or(NoResponse::Invalid("the response has no status line"))?;
-    let body = match (header(head, "transfer-encoding"), header(head, "content-length")) {
-        (Some(coding), _) if coding.eq_ignore_ascii_case("chunked") => unchunk(body)?,
-        (Some(_), _) => return Err(NoResponse::Invalid("the response has an unknown transfer coding")),
-        (None, Some(length)) => sized_body(body, length)?,
-        (None, None) => body.to_vec(),
-    };
-    Ok(Response { status, body })
-}
-
-pub(crate) fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
-    let fields = head.lines().skip(1).filter_map(|line| line.split_once(':'));
-    let mut named = fields.filter(|(field, _)| field.eq_ignore_ascii_case(name));
-    named.next().map(|(_, value)| value.trim())
-}
-
-fn sized_body(body: &[u8], length: &str) -> Result<Vec<u8>, NoResponse> {
-    let length = length.parse().ok().and_then(|length: usize| body.get(..length));
-    length.map(<[u8]>::to_vec).ok_or_else(cut_off)
-}
-
-fn unchunk(mut rest: &[u8]) -> Result<Vec<u8>, NoResponse> {
-    let mut body = Vec::new();
-    loop {
-        let end = find(rest, b"\r\n").ok_or_else(cut_off)?;
-        let size = std::str::from_utf8(&rest[..end])
-            .ok()
-            .and_then(|line| line.split(';').next());
-        let size = size
-            .and_then(|size| usize::from_str_radix(size.trim(), 16).ok())
-            .ok_or_else(cut_off)?;
-        if size == 0 {
-            return Ok(body);
-        }
-        let chunk_end = (end + 2).checked_add(size).ok_or_else(cut_off)?;
-        body.extend_from_slice(rest.get(end + 2..chunk_end).ok_or_else(cut_off)?);
-        rest = rest.get(chunk_end + 2..).ok_or_else(cut_off)?;
-    }
-}
-
-fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
-    bytes.windows(needle.len()).position(|window| window == needle)
+/// The connection ended before the response did.
+fn ended(text: &'static str) -> io::Error {
+    io::Error::new(ErrorKind::UnexpectedEof, text)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
     use super::*;
 
+    /// Returns the request as it arrived, and the result.
+    fn exchange(request: Request<'_>, response: &str) -> (String, Result<Response, NoResponse>) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        let address = AdminAddress::parse(&address).expect("an address");
+        let tls_args = TlsArgs {
+            admin_token: Some(Secret::new("t")),
+            ..TlsArgs::default()
+        };
+        std::thread::scope(|scope| {
+            let node = scope.spawn(|| {
+                let (mut connection, _) = listener.accept().expect("a connection");
+                let mut arrived = [0; 4096];
+                let length = connection.read(&mut arrived).expect("a request");
+                connection.write_all(response.as_bytes()).expect("sent");
+                String::from_utf8_lossy(&arrived[..length]).into_owned()
+            });
+            let result = ask(&address, &tls_args, request, Duration::from_secs(20));
+            (node.join().expect("no panic"), result)
+        })
+    }
+
     #[track_caller]
     fn check(received: &str, expected: Result<(u16, &str), &str>) {
-        let parsed = parse(received.as_bytes());
+        let request = Request {
+            method: "GET",
+            path: "/",
+            body: None,
+        };
+        let (_, parsed) = exchange(request, received);
         let parsed = parsed.map(|response| (response.status, String::from_utf8(response.body).unwrap()));
         match (parsed, expected) {
             (Ok((status, body)), Ok(expected)) => assert_eq!((status, body.as_str()), expected),
@@ -252,21 +292,21 @@ mod tests {
             Err("transfer coding"),
         );
         check("SSH-2.0-OpenSSH\r\n\r\n", Err("status line"));
-        check("", Err("no head"));
+        check("", Err("the connection was closed"));
         check("\u{15}\u{3}\u{3}\0\u{2}", Err("https://"));
     }
 
     #[test]
     fn a_request_names_host_and_length() {
-        let address = AdminAddress::parse("[::1]:8001").unwrap();
         let request = Request {
             method: "POST",
-            path: "/troop/tokens",
+            path: "/troop/tokens/a b",
             body: Some("{}"),
         };
-        let text = String::from_utf8(encode(&address, request, Some(&Secret::new("t")))).unwrap();
+        let (text, result) = exchange(request, "");
+        assert!(matches!(result, Err(NoResponse::Lost(_))), "{result:?}");
         assert!(
-            text.starts_with("POST /troop/tokens HTTP/1.1\r\nHost: [::1]:8001\r\n"),
+            text.starts_with("POST /troop/tokens/a%20b HTTP/1.1\r\nHost: 127.0.0.1:"),
             "{text}"
         );
         assert!(text.contains("\r\nAuthorization: Bearer t\r\n"), "{text}");
