@@ -49,6 +49,50 @@ fn only_listed_crates_import_the_raft_store() {
     }
 }
 
+/// What opens a connection, looks up a name, or sets up the client side of TLS or HTTP.
+const OUTGOING: [&str; 13] = [
+    "TcpStream::connect",
+    "TcpSocket::new",
+    "UdpSocket::bind",
+    "UnixStream::connect",
+    "UnixDatagram::unbound",
+    "lookup_host",
+    "to_socket_addrs",
+    "hickory_resolver",
+    "ClientConfig::builder",
+    "TlsConnector",
+    "ServerCertVerifier for",
+    "client::conn::",
+    "client::legacy",
+];
+
+const MAY_CONNECT: [&str; 4] = [
+    "node/base/client/",
+    "node/proxy/gateway/",
+    "node/cluster/members/",
+    // Asks the kernel for the route to other nodes, and sends nothing.
+    "node/src/address.rs",
+];
+
+#[test]
+fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
+    let mut found = Vec::new();
+    for (path, text) in sources() {
+        let is_program = path.starts_with("node/") || path.starts_with("raft-store/");
+        let is_test = path.contains("/test") || path.contains("/examples/");
+        if !is_program || is_test || MAY_CONNECT.iter().any(|allowed| path.starts_with(allowed)) {
+            continue;
+        }
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let used = OUTGOING.iter().filter(|call| code.contains(**call));
+        found.extend(used.map(|call| format!("{path}: {call}")));
+    }
+    assert!(
+        found.is_empty(),
+        "call other servers through troop-client: {found:#?}"
+    );
+}
+
 #[test]
 fn every_crate_is_listed_in_a_layer() {
     let workspace = Workspace::read();
