@@ -5,11 +5,13 @@
 //!
 //! No I/O: random numbers and times are arguments, and spans are handed to an implementation of [`Spans`].
 
+mod formats;
 mod request_trace;
 mod trace_context;
 
+pub use formats::{ReadHeader, ReceivedTrace, TraceFormat, TraceIds, Written};
 pub use request_trace::RequestTrace;
-pub use trace_context::{TraceContext, TraceFormat};
+pub use trace_context::TraceContext;
 
 use std::borrow::Cow;
 

@@ -2,28 +2,26 @@
 //! upstream.
 //! If the node records traces itself, plugins and node share the trace.
 
-mod formats;
-
 use crate::shared::{
     config::{Config, wrong},
     log_fields,
 };
-use formats::{Context, Format, ReadHeader, TraceIds};
 use http::{HeaderName, HeaderValue};
 use serde_json::json;
+use std::borrow::Cow;
 use troop_plugin_api::{Exchange, Head, Misconfigured};
 use troop_schema::{Field, Record, typedef};
-use troop_telemetry::trace::RequestTrace as NodeTrace;
+use troop_telemetry::trace::{ReadHeader, ReceivedTrace, RequestTrace as NodeTrace, TraceFormat, TraceIds};
 
 /// Kong: the order in which formats are tried unless `propagation.extract` is set.
-const EXTRACTED: [Format; 7] = [
-    Format::B3,
-    Format::W3c,
-    Format::Jaeger,
-    Format::Ot,
-    Format::Datadog,
-    Format::Aws,
-    Format::Gcp,
+const EXTRACTED: [TraceFormat; 7] = [
+    TraceFormat::B3Several,
+    TraceFormat::W3c,
+    TraceFormat::Jaeger,
+    TraceFormat::Ot,
+    TraceFormat::Datadog,
+    TraceFormat::Aws,
+    TraceFormat::Gcp,
 ];
 
 /// How new traces are made.
@@ -39,7 +37,7 @@ pub(crate) struct NewTraces {
 impl NewTraces {
     /// A trace that belongs to no request, but to a TCP, TLS or UDP session.
     pub fn begin(self) -> RequestTrace {
-        begin(None, Context::default(), None, self)
+        begin(None, ReceivedTrace::default(), None, self)
     }
 }
 
@@ -70,11 +68,11 @@ impl RequestTrace {
 }
 
 pub(crate) struct Propagation {
-    extract: Vec<Format>,
+    extract: Vec<TraceFormat>,
     clear: Vec<HeaderName>,
     /// `None` stands for the format of the client.
-    inject: Vec<Option<Format>>,
-    default_format: Format,
+    inject: Vec<Option<TraceFormat>>,
+    default_format: TraceFormat,
 }
 
 impl Propagation {
@@ -83,7 +81,7 @@ impl Propagation {
         let own = config.get("propagation").and_then(|own| own.as_object());
         let empty = Record::new();
         let own = Config(own.unwrap_or(&empty));
-        let format = |name: Option<&str>| name.and_then(Format::named);
+        let format = |name: Option<&str>| name.and_then(TraceFormat::named);
         let default_format = format(own.text("default_format"));
         let lists = ["extract", "clear", "inject"].map(|list| own.optional_strings(list));
         let [extract, clear, inject] = lists;
@@ -100,13 +98,13 @@ impl Propagation {
                     .collect::<Result<_, _>>()
                     .map_err(|_| wrong("propagation", "not a header name"))?,
                 inject: formats(inject).map(|name| format(Some(name.as_str()))).collect(),
-                default_format: default_format.unwrap_or(Format::W3c),
+                default_format: default_format.unwrap_or(TraceFormat::W3c),
             });
         }
         let config = Config(config);
         let default_format = format(config.text("default_header_type"))
             .or(default_format)
-            .unwrap_or(Format::W3c);
+            .unwrap_or(TraceFormat::W3c);
         let header_type = config.text("header_type").unwrap_or("preserve");
         let (extract, inject) = match header_type {
             "ignore" => (Vec::new(), vec![Some(default_format)]),
@@ -124,7 +122,7 @@ impl Propagation {
     /// Continues the client's trace or begins one, and passes it on to the upstream.
     pub fn propagate(&self, exchange: &mut Exchange<'_>, new: NewTraces) -> RequestTrace {
         let request = &exchange.request;
-        let read = |name: &str| String::from_utf8(request.header(name)?).ok();
+        let read = |name: &str| String::from_utf8(request.header(name)?).ok().map(Cow::Owned);
         let (found, context) = self.extract(&read);
         let trace = begin(found, context, exchange.trace.as_deref(), new);
         if let Some(node_trace) = &mut exchange.trace {
@@ -142,20 +140,20 @@ impl Propagation {
 
     /// As [`Propagation::propagate`], for a request that got no further than the log.
     pub fn trace_of(&self, request: &dyn Head, node: Option<&NodeTrace>, new: NewTraces) -> RequestTrace {
-        let read = |name: &str| String::from_utf8(request.first(name)?.to_vec()).ok();
+        let read = |name: &str| str::from_utf8(request.first(name)?).ok().map(Cow::Borrowed);
         let (found, context) = self.extract(&read);
         begin(found, context, node, new)
     }
 
-    fn extract(&self, read: &ReadHeader<'_>) -> (Option<Format>, Context) {
+    fn extract(&self, read: &ReadHeader<'_>) -> (Option<TraceFormat>, ReceivedTrace) {
         let mut found = self.extract.iter().filter_map(|format| format.read(read));
         match found.next() {
             Some((format, context)) => (Some(format), context),
-            None => (None, Context::default()),
+            None => (None, ReceivedTrace::default()),
         }
     }
 
-    fn inject(&self, exchange: &mut Exchange<'_>, found: Option<Format>, trace: &RequestTrace) {
+    fn inject(&self, exchange: &mut Exchange<'_>, found: Option<TraceFormat>, trace: &RequestTrace) {
         let ids = TraceIds {
             trace_id: trace.trace_id,
             is_short: trace.is_short,
@@ -172,13 +170,18 @@ impl Propagation {
                     exchange.request.set_header(name, value);
                 }
             }
-            let path = format!("trace_id.{}", format.log_name());
+            let path = format!("trace_id.{}", format.as_str());
             log_fields::set(&mut exchange.shared, &path, written.trace_text.into());
         }
     }
 }
 
-fn begin(found: Option<Format>, context: Context, node: Option<&NodeTrace>, new: NewTraces) -> RequestTrace {
+fn begin(
+    found: Option<TraceFormat>,
+    context: ReceivedTrace,
+    node: Option<&NodeTrace>,
+    new: NewTraces,
+) -> RequestTrace {
     let decide = || match (new.sampling_rate, node) {
         (Some(rate), _) => rand::random::<f64>() < rate,
         (None, Some(node)) => node.sampled,
@@ -189,7 +192,10 @@ fn begin(found: Option<Format>, context: Context, node: Option<&NodeTrace>, new:
         true => u128::from(random_id()),
         false => rand::random::<u128>().max(1),
     };
-    let joined = matches!(found, Some(Format::B3 | Format::B3Single | Format::Jaeger)) && new.joins_spans;
+    let joined = matches!(
+        found,
+        Some(TraceFormat::B3Several | TraceFormat::B3 | TraceFormat::Jaeger)
+    ) && new.joins_spans;
     let joined = context.span_id.filter(|_| joined);
     RequestTrace {
         trace_id: context.trace_id.or(node_id).unwrap_or_else(new_id),
@@ -211,11 +217,11 @@ pub(crate) fn random_id() -> u64 {
 
 /// The field `propagation`.
 pub(crate) fn propagation_field(default_format: &str) -> Field {
-    let extracted = Format::ALL
+    let extracted = TraceFormat::ALL
         .into_iter()
-        .filter(|format| *format != Format::B3Single);
-    let extracted = extracted.map(Format::as_str);
-    let injected = || Format::ALL.map(Format::as_str);
+        .filter(|format| *format != TraceFormat::B3);
+    let extracted = extracted.map(TraceFormat::name);
+    let injected = || TraceFormat::ALL.map(TraceFormat::name);
     Field::record(vec![
         (
             "extract",
@@ -246,7 +252,7 @@ pub(crate) fn propagation_field(default_format: &str) -> Field {
 
 /// The deprecated field `header_type`.
 pub(crate) fn header_type_field(plugin: &str) -> Field {
-    let formats = Format::ALL.map(Format::as_str);
+    let formats = TraceFormat::ALL.map(TraceFormat::name);
     Field::string()
         .default("preserve")
         .one_of(["preserve", "ignore"].into_iter().chain(formats))
@@ -258,7 +264,7 @@ pub(crate) fn header_type_field(plugin: &str) -> Field {
 pub(crate) fn default_header_type_field(plugin: &str) -> Field {
     Field::string()
         .default("b3")
-        .one_of(Format::ALL.map(Format::as_str))
+        .one_of(TraceFormat::ALL.map(TraceFormat::name))
         .deprecated(&replaced_by_propagation(plugin, "default_header_type"), "b3")
         .describe("Format of the trace for clients that send none. Replaced by `propagation.default_format`.")
 }
@@ -277,9 +283,9 @@ mod tests {
         joins_spans: true,
     };
 
-    fn extracted(config: serde_json::Value, header: (&str, &str)) -> (Option<Format>, Context) {
+    fn extracted(config: serde_json::Value, header: (&str, &str)) -> (Option<TraceFormat>, ReceivedTrace) {
         let propagation = Propagation::configure(config.as_object().expect("an object"));
-        let read = |name: &str| (name == header.0).then(|| header.1.to_owned());
+        let read = |name: &str| (name == header.0).then(|| header.1.into());
         propagation.expect("a propagation").extract(&read)
     }
 
@@ -287,7 +293,7 @@ mod tests {
     fn only_listed_formats_are_extracted() {
         let header = ("uber-trace-id", "ab:cd:0:1");
         let all = json!({"header_type": "preserve"});
-        assert_eq!(extracted(all, header).0, Some(Format::Jaeger));
+        assert_eq!(extracted(all, header).0, Some(TraceFormat::Jaeger));
         for none in [
             json!({"propagation": {"extract": ["w3c"], "default_format": "w3c"}}),
             json!({"propagation": {"inject": ["w3c"], "default_format": "w3c"}}),
@@ -299,15 +305,15 @@ mod tests {
 
     #[test]
     fn a_shared_span_keeps_its_id_and_its_parent() {
-        let context = Context {
+        let context = ReceivedTrace {
             trace_id: Some(7),
             span_id: Some(8),
             parent_id: Some(9),
-            ..Context::default()
+            ..ReceivedTrace::default()
         };
-        let trace = begin(Some(Format::B3), context, None, NEW);
+        let trace = begin(Some(TraceFormat::B3Several), context, None, NEW);
         assert_eq!((trace.request_span, trace.parent_id), (8, Some(9)));
-        let trace = begin(Some(Format::W3c), context, None, NEW);
+        let trace = begin(Some(TraceFormat::W3c), context, None, NEW);
         assert_eq!((trace.request_span == 8, trace.parent_id), (false, Some(8)));
     }
 
@@ -318,7 +324,7 @@ mod tests {
             sampling_rate: None,
             ..NEW
         };
-        let trace = begin(None, Context::default(), Some(&node), new);
+        let trace = begin(None, ReceivedTrace::default(), Some(&node), new);
         assert_eq!(
             (trace.trace_id, trace.request_span, trace.sampled),
             (0xab, 0xcd, true)
@@ -327,16 +333,16 @@ mod tests {
 
     #[test]
     fn an_earlier_sampling_decision_holds() {
-        let context = Context {
+        let context = ReceivedTrace {
             sampled: Some(false),
-            ..Context::default()
+            ..ReceivedTrace::default()
         };
-        assert!(!begin(Some(Format::B3), context, None, NEW).sampled);
+        assert!(!begin(Some(TraceFormat::B3Several), context, None, NEW).sampled);
         let never = NewTraces {
             sampling_rate: Some(0.0),
             ..NEW
         };
-        assert!(!begin(None, Context::default(), None, never).sampled);
-        assert!(begin(None, Context::default(), None, NEW).sampled);
+        assert!(!begin(None, ReceivedTrace::default(), None, never).sampled);
+        assert!(begin(None, ReceivedTrace::default(), None, NEW).sampled);
     }
 }

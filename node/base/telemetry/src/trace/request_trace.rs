@@ -1,6 +1,6 @@
 //! The trace of one request: its ids and the sampling decision.
 
-use super::trace_context::{TraceContext, TraceFormat};
+use super::{formats::TraceFormat, trace_context::TraceContext};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestTrace {

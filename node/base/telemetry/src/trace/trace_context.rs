@@ -1,28 +1,11 @@
-//! Trace context in headers: W3C's `traceparent: 00-<trace>-<span>-01`, and Zipkin's B3 in one header (`b3:
-//! <trace>-<span>-1`) or in several (`X-B3-TraceId` and so on).
+//! The trace context that the node itself continues: W3C's `traceparent`, and Zipkin's B3 in one header or in
+//! several.
 //!
 //! The context is sent on in the format in which it came, so that the upstream finds it where it looks.
 //! Malformed headers count as absent.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TraceFormat {
-    /// `traceparent`
-    W3c,
-    /// `b3`
-    B3,
-    /// `X-B3-…`
-    B3Several,
-}
-
-impl TraceFormat {
-    /// Kong: what a trace id in this format is called in logs.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            TraceFormat::W3c => "w3c",
-            TraceFormat::B3 | TraceFormat::B3Several => "b3",
-        }
-    }
-}
+use super::formats::{ReceivedTrace, TraceFormat, TraceIds, b3_several, b3_single};
+use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
@@ -48,93 +31,35 @@ impl TraceContext {
 
     /// `header` returns the value of a header by its name in lower case.
     pub fn read<'h>(header: impl Fn(&str) -> Option<&'h str>) -> Option<Self> {
-        let w3c = header("traceparent").and_then(w3c);
-        let b3 = || header("b3").and_then(b3);
-        w3c.or_else(b3).or_else(|| b3_several(&header))
+        let header = |name: &str| header(name).map(Cow::Borrowed);
+        let w3c = TraceFormat::W3c.read(&header).map(|(_, received)| received);
+        Self::of(TraceFormat::W3c, w3c)
+            .or_else(|| Self::of(TraceFormat::B3, b3_single(&header("b3")?)))
+            .or_else(|| Self::of(TraceFormat::B3Several, b3_several(&header)))
+    }
+
+    /// A sampling decision without ids is no context.
+    fn of(format: TraceFormat, received: Option<ReceivedTrace>) -> Option<Self> {
+        let received = received?;
+        Some(TraceContext {
+            trace_id: received.trace_id?,
+            span_id: received.span_id?,
+            sampled: received.sampled,
+            format,
+        })
     }
 
     /// The headers to send on.
     pub fn write(&self) -> Vec<(&'static str, String)> {
-        let sampled = self.sampled.unwrap_or(false);
-        let (trace, span) = (
-            format!("{:032x}", self.trace_id),
-            format!("{:016x}", self.span_id),
-        );
-        let digit = if sampled { "1" } else { "0" };
-        match self.format {
-            TraceFormat::W3c => vec![("traceparent", format!("00-{trace}-{span}-0{digit}"))],
-            TraceFormat::B3 => vec![("b3", format!("{trace}-{span}-{digit}"))],
-            TraceFormat::B3Several => vec![
-                ("x-b3-traceid", trace),
-                ("x-b3-spanid", span),
-                ("x-b3-sampled", digit.to_owned()),
-            ],
-        }
+        let ids = TraceIds {
+            trace_id: self.trace_id,
+            is_short: false,
+            span_id: self.span_id,
+            parent_id: None,
+            sampled: self.sampled.unwrap_or(false),
+        };
+        self.format.write(&ids).headers
     }
-}
-
-/// Versions above 00 may have additional parts; `ff` is forbidden.
-fn w3c(text: &str) -> Option<TraceContext> {
-    let mut parts = text.trim().split('-');
-    let version = hex(parts.next()?, &[2])?;
-    let trace_id = hex(parts.next()?, &[32])?;
-    let span_id = hex(parts.next()?, &[16])?;
-    let flags = hex(parts.next()?, &[2])?;
-    let known = version != 0xff && (version > 0 || parts.next().is_none());
-    known.then(|| trace_context(trace_id, span_id, Some(flags & 1 == 1), TraceFormat::W3c))?
-}
-
-/// `<trace>-<span>[-<sampled>[-<parent>]]`. A lone `0` or `1` is a sampling decision without a trace id and
-/// is ignored.
-fn b3(text: &str) -> Option<TraceContext> {
-    let mut parts = text.trim().split('-');
-    let trace_id = hex(parts.next()?, &[16, 32])?;
-    let span_id = hex(parts.next()?, &[16])?;
-    let sampled = match parts.next() {
-        None => None,
-        Some(word) => Some(decision(word)?),
-    };
-    trace_context(trace_id, span_id, sampled, TraceFormat::B3)
-}
-
-fn b3_several<'h>(header: &impl Fn(&str) -> Option<&'h str>) -> Option<TraceContext> {
-    let trace_id = hex(header("x-b3-traceid")?.trim(), &[16, 32])?;
-    let span_id = hex(header("x-b3-spanid")?.trim(), &[16])?;
-    let debug = header("x-b3-flags") == Some("1");
-    let sampled = header("x-b3-sampled").and_then(|word| decision(word.trim()));
-    let sampled = if debug { Some(true) } else { sampled };
-    trace_context(trace_id, span_id, sampled, TraceFormat::B3Several)
-}
-
-fn trace_context(
-    trace_id: u128,
-    span_id: u128,
-    sampled: Option<bool>,
-    format: TraceFormat,
-) -> Option<TraceContext> {
-    let span_id = u64::try_from(span_id).ok()?;
-    (trace_id != 0 && span_id != 0).then_some(TraceContext {
-        trace_id,
-        span_id,
-        sampled,
-        format,
-    })
-}
-
-/// `d` is Zipkin's "debug": recorded whatever the sampling rate is.
-fn decision(word: &str) -> Option<bool> {
-    match word {
-        "1" | "true" | "d" => Some(true),
-        "0" | "false" => Some(false),
-        _ => None,
-    }
-}
-
-fn hex(text: &str, lengths: &[usize]) -> Option<u128> {
-    let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    (digits && lengths.contains(&text.len()))
-        .then(|| u128::from_str_radix(text, 16).ok())
-        .flatten()
 }
 
 #[cfg(test)]

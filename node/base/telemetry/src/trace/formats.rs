@@ -1,15 +1,15 @@
 //! Trace contexts in request headers. Malformed headers count as absent.
 
-use troop_telemetry::trace::TraceContext;
+use std::{borrow::Cow, ops::RangeInclusive};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum TraceFormat {
     /// `traceparent`
     W3c,
     /// `X-B3-…`
-    B3,
+    B3Several,
     /// `b3`
-    B3Single,
+    B3,
     /// `uber-trace-id`
     Jaeger,
     /// `ot-tracer-…`
@@ -24,7 +24,7 @@ pub(crate) enum Format {
 
 /// What headers say about a trace. Each part may be missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Context {
+pub struct ReceivedTrace {
     pub trace_id: Option<u128>,
     /// Whether the trace id has 64 bits. Formats that know both lengths keep it.
     pub is_short: bool,
@@ -37,62 +37,62 @@ pub(crate) struct Context {
 }
 
 /// Returns the value of a header by its name in lower case.
-pub(crate) type ReadHeader<'a> = dyn Fn(&str) -> Option<String> + 'a;
+pub type ReadHeader<'a> = dyn Fn(&str) -> Option<Cow<'a, str>> + 'a;
 
 /// The headers of a trace context, and how logs write its trace id.
-pub(crate) struct Written {
+pub struct Written {
     pub headers: Vec<(&'static str, String)>,
     pub trace_text: String,
 }
 
-impl Format {
-    pub const ALL: [Format; 8] = [
-        Format::W3c,
-        Format::B3,
-        Format::B3Single,
-        Format::Jaeger,
-        Format::Ot,
-        Format::Datadog,
-        Format::Aws,
-        Format::Gcp,
+impl TraceFormat {
+    pub const ALL: [TraceFormat; 8] = [
+        TraceFormat::W3c,
+        TraceFormat::B3Several,
+        TraceFormat::B3,
+        TraceFormat::Jaeger,
+        TraceFormat::Ot,
+        TraceFormat::Datadog,
+        TraceFormat::Aws,
+        TraceFormat::Gcp,
     ];
 
     /// As in configurations.
-    pub fn as_str(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
-            Format::W3c => "w3c",
-            Format::B3 => "b3",
-            Format::B3Single => "b3-single",
-            Format::Jaeger => "jaeger",
-            Format::Ot => "ot",
-            Format::Datadog => "datadog",
-            Format::Aws => "aws",
-            Format::Gcp => "gcp",
+            TraceFormat::W3c => "w3c",
+            TraceFormat::B3Several => "b3",
+            TraceFormat::B3 => "b3-single",
+            TraceFormat::Jaeger => "jaeger",
+            TraceFormat::Ot => "ot",
+            TraceFormat::Datadog => "datadog",
+            TraceFormat::Aws => "aws",
+            TraceFormat::Gcp => "gcp",
         }
     }
 
     pub fn named(name: &str) -> Option<Self> {
-        Format::ALL.into_iter().find(|format| format.as_str() == name)
+        TraceFormat::ALL.into_iter().find(|format| format.name() == name)
     }
 
     /// The key of the trace id in logs. Kong: both forms of B3 have the same.
-    pub fn log_name(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Format::B3Single => "b3",
-            other => other.as_str(),
+            TraceFormat::B3 => "b3",
+            other => other.name(),
         }
     }
 
-    /// Reads a context, with the format that it had: [`Format::B3`] reads both forms.
-    pub fn read(self, header: &ReadHeader<'_>) -> Option<(Format, Context)> {
+    /// Reads a context, with the format that it had: [`TraceFormat::B3Several`] reads both forms.
+    pub fn read(self, header: &ReadHeader<'_>) -> Option<(TraceFormat, ReceivedTrace)> {
         let context = match self {
-            Format::W3c => complete(header, &["traceparent"]),
-            Format::B3 | Format::B3Single => return b3(header),
-            Format::Jaeger => jaeger(&header("uber-trace-id")?),
-            Format::Ot => Some(ot(header)),
-            Format::Datadog => Some(datadog(header)),
-            Format::Aws => aws(&header("x-amzn-trace-id")?),
-            Format::Gcp => gcp(&header("x-cloud-trace-context")?),
+            TraceFormat::W3c => w3c(&header("traceparent")?),
+            TraceFormat::B3Several | TraceFormat::B3 => return b3(header),
+            TraceFormat::Jaeger => jaeger(&header("uber-trace-id")?),
+            TraceFormat::Ot => Some(ot(header)),
+            TraceFormat::Datadog => Some(datadog(header)),
+            TraceFormat::Aws => aws(&header("x-amzn-trace-id")?),
+            TraceFormat::Gcp => gcp(&header("x-cloud-trace-context")?),
         }?;
         let found = context.trace_id.is_some() || context.sampled.is_some();
         found.then_some((self, context))
@@ -106,8 +106,8 @@ impl Format {
         let (span, parent) = (format!("{:016x}", trace.span_id), trace.parent_id);
         let parent = parent.map(|id| format!("{id:016x}"));
         let (headers, trace_text) = match self {
-            Format::W3c => (vec![("traceparent", format!("00-{long}-{span}-0{digit}"))], &long),
-            Format::B3 => {
+            TraceFormat::W3c => (vec![("traceparent", format!("00-{long}-{span}-0{digit}"))], &long),
+            TraceFormat::B3Several => {
                 let mut headers = vec![
                     ("x-b3-traceid", kept.clone()),
                     ("x-b3-spanid", span),
@@ -116,18 +116,18 @@ impl Format {
                 headers.extend(parent.map(|id| ("x-b3-parentspanid", id)));
                 (headers, kept)
             }
-            Format::B3Single => {
+            TraceFormat::B3 => {
                 let parent = parent.map_or_else(String::new, |id| format!("-{id}"));
                 (vec![("b3", format!("{kept}-{span}-{digit}{parent}"))], kept)
             }
-            Format::Jaeger => {
+            TraceFormat::Jaeger => {
                 let parent = parent.unwrap_or_else(|| "0".to_owned());
                 (
                     vec![("uber-trace-id", format!("{kept}:{span}:{parent}:0{digit}"))],
                     kept,
                 )
             }
-            Format::Ot => {
+            TraceFormat::Ot => {
                 let headers = vec![
                     ("ot-tracer-traceid", kept.clone()),
                     ("ot-tracer-spanid", span),
@@ -135,7 +135,7 @@ impl Format {
                 ];
                 (headers, kept)
             }
-            Format::Datadog => {
+            TraceFormat::Datadog => {
                 let trace_text = (trace.trace_id as u64).to_string();
                 let headers = vec![
                     ("x-datadog-trace-id", trace_text.clone()),
@@ -144,12 +144,12 @@ impl Format {
                 ];
                 return Written { headers, trace_text };
             }
-            Format::Aws => {
+            TraceFormat::Aws => {
                 let (time, rest) = long.split_at(8);
                 let value = format!("Root=1-{time}-{rest};Parent={span};Sampled={digit}");
                 (vec![("x-amzn-trace-id", value)], &long)
             }
-            Format::Gcp => {
+            TraceFormat::Gcp => {
                 let value = format!("{long}/{};o={digit}", trace.span_id);
                 (vec![("x-cloud-trace-context", value)], &long)
             }
@@ -163,7 +163,7 @@ impl Format {
 
 /// What is sent to the upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TraceIds {
+pub struct TraceIds {
     pub trace_id: u128,
     pub is_short: bool,
     /// The span that calls the upstream.
@@ -172,72 +172,95 @@ pub(crate) struct TraceIds {
     pub sampled: bool,
 }
 
-/// A context with trace and span, read as the node itself reads it, from these headers only.
-fn complete(header: &ReadHeader<'_>, names: &[&str]) -> Option<Context> {
-    let values: Vec<_> = names.iter().map(|name| (*name, header(name))).collect();
-    let find = |name: &str| {
-        let (_, value) = values.iter().find(|(own, _)| *own == name)?;
-        value.as_deref()
-    };
-    let found = TraceContext::read(find)?;
-    Some(Context {
-        trace_id: Some(found.trace_id),
-        span_id: Some(found.span_id),
-        sampled: found.sampled,
-        ..Context::default()
+/// `00-<trace>-<span>-<flags>`. Versions above 00 may have additional parts; `ff` is forbidden.
+fn w3c(value: &str) -> Option<ReceivedTrace> {
+    let mut parts = value.trim().split('-');
+    let version = hex(parts.next()?, 2..=2)?;
+    let trace_id = hex(parts.next()?, 32..=32).filter(|id| *id != 0)?;
+    let span_id = span_id(parts.next()?)?;
+    let flags = hex(parts.next()?, 2..=2)?;
+    let is_known = version != 0xff && (version > 0 || parts.next().is_none());
+    is_known.then_some(ReceivedTrace {
+        trace_id: Some(trace_id),
+        span_id: Some(span_id),
+        sampled: Some(flags & 1 == 1),
+        ..ReceivedTrace::default()
     })
 }
 
 /// B3 may also hold a sampling decision alone.
-fn b3(header: &ReadHeader<'_>) -> Option<(Format, Context)> {
-    if let Some(value) = header("b3") {
-        let mut parts = value.trim().split('-');
-        let (first, parent) = (parts.next().unwrap_or_default(), parts.nth(2));
-        let context = match first {
-            "0" => Some(only_sampled(false)),
-            "1" | "d" => Some(only_sampled(true)),
-            _ => complete(header, &["b3"]),
-        };
-        if let Some(context) = context {
-            let context = Context {
-                is_short: first.len() == 16,
-                parent_id: parent.and_then(|id| hex(id, 16..=16)).map(|id| id as u64),
-                ..context
-            };
-            return Some((Format::B3Single, context));
-        }
-    }
-    let several = ["x-b3-traceid", "x-b3-spanid", "x-b3-sampled", "x-b3-flags"];
-    if let Some(context) = complete(header, &several) {
-        let context = Context {
-            is_short: header("x-b3-traceid").is_some_and(|id| id.trim().len() == 16),
-            parent_id: header("x-b3-parentspanid")
-                .and_then(|id| hex(id.trim(), 16..=16))
-                .map(|id| id as u64),
-            ..context
-        };
-        return Some((Format::B3, context));
-    }
-    let is_debug = header("x-b3-flags").as_deref() == Some("1");
-    let sampled = header("x-b3-sampled").and_then(|value| flag(value.trim()));
-    let sampled = if is_debug { Some(true) } else { sampled };
-    Some((Format::B3, only_sampled(sampled?)))
+fn b3(header: &ReadHeader<'_>) -> Option<(TraceFormat, ReceivedTrace)> {
+    let single = header("b3").and_then(|value| b3_single(&value));
+    let single = single.map(|received| (TraceFormat::B3, received));
+    single.or_else(|| Some((TraceFormat::B3Several, b3_several(header)?)))
 }
 
-fn only_sampled(sampled: bool) -> Context {
-    Context {
-        sampled: Some(sampled),
-        ..Context::default()
+/// `<trace>-<span>[-<sampled>[-<parent>]]`
+pub(super) fn b3_single(value: &str) -> Option<ReceivedTrace> {
+    let mut parts = value.trim().split('-');
+    let first = parts.next()?;
+    if matches!(first, "0" | "1" | "d") {
+        return b3_decision(first);
     }
+    let ids = b3_ids(first, parts.next()?)?;
+    let decision = match parts.next() {
+        Some(word) => b3_decision(word)?,
+        None => ReceivedTrace::default(),
+    };
+    Some(ReceivedTrace {
+        parent_id: parts.next().and_then(span_id),
+        sampled: decision.sampled,
+        ..ids
+    })
+}
+
+pub(super) fn b3_several(header: &ReadHeader<'_>) -> Option<ReceivedTrace> {
+    let decision = match header("x-b3-flags").as_deref() {
+        Some("1") => b3_decision("d"),
+        _ => header("x-b3-sampled").and_then(|word| b3_decision(word.trim())),
+    };
+    let ids = || b3_ids(header("x-b3-traceid")?.trim(), header("x-b3-spanid")?.trim());
+    let Some(ids) = ids() else {
+        return decision;
+    };
+    let decision = decision.unwrap_or_default();
+    Some(ReceivedTrace {
+        parent_id: header("x-b3-parentspanid").and_then(|id| span_id(id.trim())),
+        sampled: decision.sampled,
+        ..ids
+    })
+}
+
+fn b3_ids(trace: &str, span: &str) -> Option<ReceivedTrace> {
+    let trace_id = hex(trace, 16..=16).or_else(|| hex(trace, 32..=32));
+    Some(ReceivedTrace {
+        trace_id: Some(trace_id.filter(|id| *id != 0)?),
+        is_short: trace.len() == 16,
+        span_id: Some(span_id(span)?),
+        ..ReceivedTrace::default()
+    })
+}
+
+/// `d` is Zipkin's "debug": recorded whatever the sampling rate is.
+fn b3_decision(word: &str) -> Option<ReceivedTrace> {
+    Some(ReceivedTrace {
+        sampled: Some(word == "d" || flag(word)?),
+        ..ReceivedTrace::default()
+    })
+}
+
+/// Zero means "none".
+fn span_id(text: &str) -> Option<u64> {
+    hex(text, 16..=16).filter(|id| *id != 0).map(|id| id as u64)
 }
 
 /// `<trace>:<span>:<parent>:<flags>`
-fn jaeger(value: &str) -> Option<Context> {
+fn jaeger(value: &str) -> Option<ReceivedTrace> {
     let parts: Vec<&str> = value.trim().split(':').collect();
     let [trace_id, span_id, parent_id, flags] = parts[..] else {
         return None;
     };
-    Some(Context {
+    Some(ReceivedTrace {
         trace_id: Some(hex(trace_id, 1..=32).filter(|id| *id != 0)?),
         is_short: trace_id.len() <= 16,
         span_id: Some(hex(span_id, 1..=16).filter(|id| *id != 0)? as u64),
@@ -246,14 +269,14 @@ fn jaeger(value: &str) -> Option<Context> {
     })
 }
 
-fn ot(header: &ReadHeader<'_>) -> Context {
+fn ot(header: &ReadHeader<'_>) -> ReceivedTrace {
     let trace_text = header("ot-tracer-traceid").unwrap_or_default();
     let trace_id = match trace_text.len() {
         16 | 32 => hex(&trace_text, 16..=32),
         _ => None,
     };
     let span_id = header("ot-tracer-spanid").and_then(|id| hex(&id, 16..=16));
-    Context {
+    ReceivedTrace {
         trace_id,
         is_short: trace_text.len() == 16,
         span_id: span_id.filter(|_| trace_id.is_some()).map(|id| id as u64),
@@ -263,10 +286,10 @@ fn ot(header: &ReadHeader<'_>) -> Context {
 }
 
 /// Ids are decimal numbers of 64 bits.
-fn datadog(header: &ReadHeader<'_>) -> Context {
+fn datadog(header: &ReadHeader<'_>) -> ReceivedTrace {
     let number = |name| header(name)?.trim().parse::<u64>().ok();
     let trace_id = number("x-datadog-trace-id").filter(|id| *id != 0);
-    Context {
+    ReceivedTrace {
         trace_id: trace_id.map(u128::from),
         is_short: true,
         span_id: number("x-datadog-parent-id").filter(|_| trace_id.is_some()),
@@ -280,8 +303,8 @@ fn datadog(header: &ReadHeader<'_>) -> Context {
 }
 
 /// `Root=1-<8 digits>-<24 digits>;Parent=<span>;Sampled=1`. A load balancer of AWS sends the root alone.
-fn aws(value: &str) -> Option<Context> {
-    let mut context = Context::default();
+fn aws(value: &str) -> Option<ReceivedTrace> {
+    let mut context = ReceivedTrace::default();
     for pair in value.split(';') {
         let Some((name, value)) = pair.split_once('=') else {
             continue;
@@ -301,17 +324,17 @@ fn aws(value: &str) -> Option<Context> {
 }
 
 /// `<trace>/<span as a decimal number>;o=1`
-fn gcp(value: &str) -> Option<Context> {
+fn gcp(value: &str) -> Option<ReceivedTrace> {
     let (trace_id, rest) = value.trim().split_once('/')?;
     let (span_id, options) = match rest.split_once(';') {
         Some((span_id, options)) => (span_id, Some(options)),
         None => (rest, None),
     };
-    Some(Context {
+    Some(ReceivedTrace {
         trace_id: Some(hex(trace_id, 32..=32).filter(|id| *id != 0)?),
         span_id: Some(span_id.parse().ok()?),
         sampled: Some(options == Some("o=1")),
-        ..Context::default()
+        ..ReceivedTrace::default()
     })
 }
 
@@ -323,7 +346,7 @@ fn flag(value: &str) -> Option<bool> {
     }
 }
 
-fn hex(text: &str, lengths: std::ops::RangeInclusive<usize>) -> Option<u128> {
+fn hex(text: &str, lengths: RangeInclusive<usize>) -> Option<u128> {
     let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     (digits && lengths.contains(&text.len()))
         .then(|| u128::from_str_radix(text, 16).ok())
