@@ -260,3 +260,31 @@ fn an_unreachable_collector_loses_spans_but_fails_no_request() {
         if lost { Ok(()) } else { Err(text) }
     });
 }
+
+#[test]
+fn the_flags_of_a_trace_reach_the_upstream() {
+    let (origin, collector) = (Origin::start("origin"), Collector::start());
+    let with_plugin = Node::single(&[]);
+    let plugin = json!({"name": "opentelemetry", "config": {"traces_endpoint": collector.endpoint()}});
+    with_plugin.admin().post("/plugins", &plugin).expecting(201);
+    let of_both = [
+        ("traceparent", format!("00-{TRACE}-{SPAN}-03"), "-03"),
+        ("traceparent", format!("00-{TRACE}-{SPAN}-02"), "-02"),
+        // Flags without a meaning are not passed on.
+        ("traceparent", format!("00-{TRACE}-{SPAN}-f1"), "-01"),
+        ("b3", format!("{TRACE}-{SPAN}-d"), "-d"),
+    ];
+    let jaeger = [("uber-trace-id", format!("{TRACE}:{SPAN}:0:3"), ":03")];
+    for (node, own) in [(traced(&collector, "0"), &[][..]), (with_plugin, &jaeger[..])] {
+        node.admin().publish("p", origin.address(), "/p");
+        for (name, value, flags) in of_both.iter().chain(own) {
+            let seen = node.proxy(&Request::get("/p").header(name, value));
+            let sent_on = header_value(&seen.expecting(200).json(), name);
+            assert!(!sent_on.contains(SPAN), "{sent_on}");
+            // The plugin writes the parent after B3's decision.
+            let without_parent = sent_on.split_at_checked(51).filter(|_| *name == "b3");
+            let sent_on = without_parent.map_or(&*sent_on, |(start, _)| start);
+            assert!(sent_on.ends_with(flags), "{value} became {sent_on}");
+        }
+    }
+}

@@ -9,7 +9,7 @@ mod formats;
 mod request_trace;
 mod trace_context;
 
-pub use formats::{ReadHeader, ReceivedTrace, TraceFormat, TraceIds, Written};
+pub use formats::{ReadHeader, ReceivedTrace, TraceFlags, TraceFormat, TraceIds, Written};
 pub use request_trace::RequestTrace;
 pub use trace_context::TraceContext;
 

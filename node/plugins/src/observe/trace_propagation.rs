@@ -11,7 +11,9 @@ use serde_json::json;
 use std::borrow::Cow;
 use troop_plugin_api::{Exchange, Head, Misconfigured};
 use troop_schema::{Field, Record, typedef};
-use troop_telemetry::trace::{ReadHeader, ReceivedTrace, RequestTrace as NodeTrace, TraceFormat, TraceIds};
+use troop_telemetry::trace::{
+    ReadHeader, ReceivedTrace, RequestTrace as NodeTrace, TraceFlags, TraceFormat, TraceIds,
+};
 
 /// Kong: the order in which formats are tried unless `propagation.extract` is set.
 const EXTRACTED: [TraceFormat; 7] = [
@@ -55,6 +57,7 @@ pub(crate) struct RequestTrace {
     /// The span that calls the upstream.
     pub upstream_span: u64,
     pub sampled: bool,
+    flags: TraceFlags,
 }
 
 impl RequestTrace {
@@ -160,6 +163,7 @@ impl Propagation {
             span_id: trace.upstream_span,
             parent_id: Some(trace.request_span).filter(|id| *id != trace.upstream_span),
             sampled: trace.sampled,
+            flags: trace.flags,
         };
         for format in &self.inject {
             let format = format.or(found).unwrap_or(self.default_format);
@@ -207,6 +211,7 @@ fn begin(
         request_span: joined.or(node.map(|node| node.id)).unwrap_or_else(random_id),
         upstream_span: random_id(),
         sampled: context.sampled.unwrap_or_else(decide),
+        flags: context.flags,
     }
 }
 

@@ -34,6 +34,16 @@ pub struct ReceivedTrace {
     pub parent_id: Option<u64>,
     /// The sampling decision.
     pub sampled: Option<bool>,
+    pub flags: TraceFlags,
+}
+
+/// What the first node of a trace says of it beside the sampling decision. Later nodes pass it on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TraceFlags {
+    /// W3C: the trace id is random, so that samplers may decide by it.
+    pub is_random: bool,
+    /// B3 and Jaeger: the trace is recorded whatever the sampling rates are.
+    pub is_debug: bool,
 }
 
 /// Returns the value of a header by its name in lower case.
@@ -105,25 +115,34 @@ impl TraceFormat {
         let kept = if trace.is_short { &short } else { &long };
         let (span, parent) = (format!("{:016x}", trace.span_id), trace.parent_id);
         let parent = parent.map(|id| format!("{id:016x}"));
+        let is_debug = trace.flags.is_debug && trace.sampled;
         let (headers, trace_text) = match self {
-            TraceFormat::W3c => (vec![("traceparent", format!("00-{long}-{span}-0{digit}"))], &long),
+            TraceFormat::W3c => {
+                let flags = digit | u8::from(trace.flags.is_random) << 1;
+                (vec![("traceparent", format!("00-{long}-{span}-0{flags}"))], &long)
+            }
             TraceFormat::B3Several => {
                 let mut headers = vec![
                     ("x-b3-traceid", kept.clone()),
                     ("x-b3-spanid", span),
-                    ("x-b3-sampled", digit.to_string()),
+                    (
+                        if is_debug { "x-b3-flags" } else { "x-b3-sampled" },
+                        digit.to_string(),
+                    ),
                 ];
                 headers.extend(parent.map(|id| ("x-b3-parentspanid", id)));
                 (headers, kept)
             }
             TraceFormat::B3 => {
                 let parent = parent.map_or_else(String::new, |id| format!("-{id}"));
-                (vec![("b3", format!("{kept}-{span}-{digit}{parent}"))], kept)
+                let decision = if is_debug { 'd' } else { char::from(b'0' + digit) };
+                (vec![("b3", format!("{kept}-{span}-{decision}{parent}"))], kept)
             }
             TraceFormat::Jaeger => {
                 let parent = parent.unwrap_or_else(|| "0".to_owned());
+                let flags = digit | u8::from(is_debug) << 1;
                 (
-                    vec![("uber-trace-id", format!("{kept}:{span}:{parent}:0{digit}"))],
+                    vec![("uber-trace-id", format!("{kept}:{span}:{parent}:0{flags}"))],
                     kept,
                 )
             }
@@ -170,6 +189,7 @@ pub struct TraceIds {
     pub span_id: u64,
     pub parent_id: Option<u64>,
     pub sampled: bool,
+    pub flags: TraceFlags,
 }
 
 /// `00-<trace>-<span>-<flags>`. Versions above 00 may have additional parts; `ff` is forbidden.
@@ -184,6 +204,10 @@ fn w3c(value: &str) -> Option<ReceivedTrace> {
         trace_id: Some(trace_id),
         span_id: Some(span_id),
         sampled: Some(flags & 1 == 1),
+        flags: TraceFlags {
+            is_random: flags & 2 == 2,
+            is_debug: false,
+        },
         ..ReceivedTrace::default()
     })
 }
@@ -210,6 +234,7 @@ pub(super) fn b3_single(value: &str) -> Option<ReceivedTrace> {
     Some(ReceivedTrace {
         parent_id: parts.next().and_then(span_id),
         sampled: decision.sampled,
+        flags: decision.flags,
         ..ids
     })
 }
@@ -227,6 +252,7 @@ pub(super) fn b3_several(header: &ReadHeader<'_>) -> Option<ReceivedTrace> {
     Some(ReceivedTrace {
         parent_id: header("x-b3-parentspanid").and_then(|id| span_id(id.trim())),
         sampled: decision.sampled,
+        flags: decision.flags,
         ..ids
     })
 }
@@ -245,6 +271,10 @@ fn b3_ids(trace: &str, span: &str) -> Option<ReceivedTrace> {
 fn b3_decision(word: &str) -> Option<ReceivedTrace> {
     Some(ReceivedTrace {
         sampled: Some(word == "d" || flag(word)?),
+        flags: TraceFlags {
+            is_random: false,
+            is_debug: word == "d",
+        },
         ..ReceivedTrace::default()
     })
 }
@@ -260,12 +290,17 @@ fn jaeger(value: &str) -> Option<ReceivedTrace> {
     let [trace_id, span_id, parent_id, flags] = parts[..] else {
         return None;
     };
+    let flags = hex(flags, 1..=2)?;
     Some(ReceivedTrace {
         trace_id: Some(hex(trace_id, 1..=32).filter(|id| *id != 0)?),
         is_short: trace_id.len() <= 16,
         span_id: Some(hex(span_id, 1..=16).filter(|id| *id != 0)? as u64),
         parent_id: hex(parent_id, 16..=16).map(|id| id as u64),
-        sampled: Some(hex(flags, 1..=2)? & 1 == 1),
+        sampled: Some(flags & 1 == 1),
+        flags: TraceFlags {
+            is_random: false,
+            is_debug: flags & 2 == 2,
+        },
     })
 }
 
@@ -281,6 +316,7 @@ fn ot(header: &ReadHeader<'_>) -> ReceivedTrace {
         is_short: trace_text.len() == 16,
         span_id: span_id.filter(|_| trace_id.is_some()).map(|id| id as u64),
         parent_id: None,
+        flags: TraceFlags::default(),
         sampled: header("ot-tracer-sampled").and_then(|value| flag(&value)),
     }
 }
@@ -294,6 +330,7 @@ fn datadog(header: &ReadHeader<'_>) -> ReceivedTrace {
         is_short: true,
         span_id: number("x-datadog-parent-id").filter(|_| trace_id.is_some()),
         parent_id: None,
+        flags: TraceFlags::default(),
         sampled: match header("x-datadog-sampling-priority").as_deref() {
             Some("1" | "2") => Some(true),
             Some("0" | "-1") => Some(false),

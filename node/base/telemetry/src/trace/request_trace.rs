@@ -1,6 +1,9 @@
 //! The trace of one request: its ids and the sampling decision.
 
-use super::{formats::TraceFormat, trace_context::TraceContext};
+use super::{
+    formats::{TraceFlags, TraceFormat},
+    trace_context::TraceContext,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestTrace {
@@ -11,6 +14,7 @@ pub struct RequestTrace {
     pub id: u64,
     /// Whether spans are recorded.
     pub sampled: bool,
+    flags: TraceFlags,
     format: TraceFormat,
 }
 
@@ -33,6 +37,7 @@ impl RequestTrace {
                 parent: Some(trace_context.span_id),
                 id,
                 sampled: trace_context.sampled.unwrap_or_else(sample),
+                flags: trace_context.flags,
                 format: trace_context.format,
             },
             None => RequestTrace {
@@ -40,6 +45,7 @@ impl RequestTrace {
                 parent: None,
                 id,
                 sampled: sample(),
+                flags: TraceFlags::default(),
                 format: TraceFormat::W3c,
             },
         }
@@ -51,6 +57,7 @@ impl RequestTrace {
             trace_id: self.trace_id,
             span_id: from,
             sampled: Some(self.sampled),
+            flags: self.flags,
             format: self.format,
         }
     }
@@ -79,6 +86,7 @@ mod tests {
             trace_id: 7,
             span_id: 8,
             sampled,
+            flags: TraceFlags::default(),
             format: TraceFormat::B3,
         })
     }

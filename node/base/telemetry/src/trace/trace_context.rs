@@ -4,7 +4,7 @@
 //! The context is sent on in the format in which it came, so that the upstream finds it where it looks.
 //! Malformed headers count as absent.
 
-use super::formats::{ReceivedTrace, TraceFormat, TraceIds, b3_several, b3_single};
+use super::formats::{ReceivedTrace, TraceFlags, TraceFormat, TraceIds, b3_several, b3_single};
 use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,7 @@ pub struct TraceContext {
     pub span_id: u64,
     /// The sampling decision; `None` if it was not made yet.
     pub sampled: Option<bool>,
+    pub flags: TraceFlags,
     pub format: TraceFormat,
 }
 
@@ -45,6 +46,7 @@ impl TraceContext {
             trace_id: received.trace_id?,
             span_id: received.span_id?,
             sampled: received.sampled,
+            flags: received.flags,
             format,
         })
     }
@@ -57,6 +59,7 @@ impl TraceContext {
             span_id: self.span_id,
             parent_id: None,
             sampled: self.sampled.unwrap_or(false),
+            flags: self.flags,
         };
         self.format.write(&ids).headers
     }
@@ -152,6 +155,7 @@ mod tests {
             trace_id: 0xab,
             span_id: 0xcd,
             sampled: Some(true),
+            flags: TraceFlags::default(),
             format: TraceFormat::W3c,
         };
         for format in [TraceFormat::W3c, TraceFormat::B3, TraceFormat::B3Several] {

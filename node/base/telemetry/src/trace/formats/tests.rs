@@ -20,6 +20,7 @@ fn each_format_reads_what_it_writes() {
         span_id: SPAN,
         parent_id: Some(5),
         sampled: true,
+        flags: TraceFlags::default(),
     };
     for format in TraceFormat::ALL {
         let written = format.write(&ids).headers;
@@ -56,6 +57,7 @@ fn a_trace_id_of_64_bits_stays_short_where_the_format_allows_it() {
             span_id: 1,
             parent_id: None,
             sampled: false,
+            flags: TraceFlags::default(),
         };
         assert_eq!(format.write(&ids).headers[0], (name, short.to_owned()));
         assert_eq!(format.write(&ids).trace_text, short);
