@@ -23,7 +23,7 @@ impl Plugin for Acl {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::GroupCheck::configure(setup.config)?))
+        Ok(Arc::new(handler::GroupCheck::configure(setup.read(self)?)?))
     }
 }
 

@@ -33,6 +33,7 @@ pub mod response;
 pub mod scripts;
 pub mod session;
 pub mod shared;
+mod typed_config;
 
 pub use action::{Action, PluginError, Reply, ReplyBody};
 pub use admin_endpoints::{AdminEndpoints, AdminRequest};

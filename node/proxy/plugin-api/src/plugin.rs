@@ -8,9 +8,11 @@ use crate::{
     handler::Handler,
     lookup::LookupError,
     records::{NoRecords, Records},
+    typed_config,
 };
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, LocalBoxFuture, ready};
+use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use thiserror::Error;
 use troop_schema::{PluginSchema, Record};
@@ -28,6 +30,20 @@ pub struct Setup<'a> {
     pub config: &'a Record,
     /// Runs work that requests must not wait for.
     pub background_tasks: &'a Arc<dyn BackgroundTasks>,
+}
+
+impl Setup<'_> {
+    /// The configuration as a struct whose fields have the names of the schema's. It need not have all of them.
+    /// A field that the plugin got after the instance was stored has its default.
+    ///
+    /// # Errors
+    /// The struct has a field that the plugin's schema lacks, or one of another type.
+    pub fn read<T: DeserializeOwned>(&self, plugin: &dyn Plugin) -> Result<T, Misconfigured> {
+        typed_config::read(self.config, &|| plugin.schema()).map_err(|error| Misconfigured {
+            field: error.field,
+            reason: error.reason.to_owned(),
+        })
+    }
 }
 
 /// A stored configuration that passed the schema but that the plugin cannot use.

@@ -2,15 +2,12 @@
 //! Groups may also come from a token, a session or a script. They count for clients without a consumer or without a
 //! credential, and with `always_use_authenticated_groups` for all.
 
-use crate::{
-    auth::authentication::GROUPS_HEADER,
-    shared::config::{Config, wrong},
-};
+use crate::{auth::authentication::GROUPS_HEADER, shared::config::wrong};
 use http::HeaderName;
+use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Groups, Handler, Misconfigured, Phases, PluginError, Reply,
 };
-use troop_schema::Record;
 use uuid::Uuid;
 
 const CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
@@ -28,19 +25,26 @@ enum List {
     Deny(Vec<String>),
 }
 
+#[derive(Deserialize)]
+pub(super) struct Config {
+    allow: Option<Vec<String>>,
+    deny: Option<Vec<String>>,
+    hide_groups_header: bool,
+    always_use_authenticated_groups: bool,
+}
+
 impl GroupCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let list = |field| Ok(config.optional_strings(field)?.filter(|list| !list.is_empty()));
-        let list = match (list("allow")?, list("deny")?) {
+    pub fn configure(config: Config) -> Result<Self, Misconfigured> {
+        let filled = |list: Option<Vec<String>>| list.filter(|list| !list.is_empty());
+        let list = match (filled(config.allow), filled(config.deny)) {
             (Some(allow), None) => List::Allow(allow),
             (None, Some(deny)) => List::Deny(deny),
             _ => return Err(wrong("allow", "exactly one of allow and deny must be set")),
         };
         Ok(GroupCheck {
             list,
-            hide_header: config.flag("hide_groups_header")?,
-            prefers_token: config.flag("always_use_authenticated_groups")?,
+            hide_header: config.hide_groups_header,
+            prefers_token: config.always_use_authenticated_groups,
         })
     }
 

@@ -7,7 +7,8 @@ use http::{
     HeaderName, HeaderValue,
     header::{CACHE_CONTROL, RETRY_AFTER},
 };
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, Response, Setup,
@@ -65,21 +66,21 @@ impl Plugin for Maintenance {
 
     /// Called once per plugin instance and after each change, never while a request waits.
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let missing = |field| Misconfigured {
-            field,
-            reason: "missing".to_owned(),
-        };
-        let config = setup.config;
-        let methods = config.get("methods").and_then(Value::as_array);
-        let methods = methods.ok_or_else(|| missing("methods"))?.iter();
-        let message = config.get("message").and_then(Value::as_str);
-        let seconds = config.get("retry_after_seconds").and_then(Value::as_u64);
+        let config: Config = setup.read(self)?;
         Ok(Arc::new(MaintenanceHandler {
-            methods: methods.filter_map(Value::as_str).map(str::to_owned).collect(),
-            message: message.ok_or_else(|| missing("message"))?.to_owned(),
-            retry_after: seconds.ok_or_else(|| missing("retry_after_seconds"))?.into(),
+            methods: config.methods,
+            message: config.message,
+            retry_after: config.retry_after_seconds.into(),
         }))
     }
+}
+
+/// The fields of the schema.
+#[derive(Deserialize)]
+struct Config {
+    methods: Vec<String>,
+    message: String,
+    retry_after_seconds: u32,
 }
 
 /// One configured instance, shared by all requests.
