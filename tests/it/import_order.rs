@@ -138,9 +138,10 @@ fn test_modules(files: &BTreeMap<Module, String>) -> Vec<Module> {
 fn code(path: &Path) -> String {
     let text = fs::read_to_string(path).expect("a readable source");
     let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let lines = text
-        .lines()
-        .map(|line| line.split("//").next().unwrap_or_default());
+    let lines = text.lines().zip([""].into_iter().chain(text.lines()));
+    // An indented attribute is that of a statement.
+    let lines = lines.filter(|(_, before)| !before.ends_with(" #[cfg(test)]"));
+    let lines = lines.map(|(line, _)| line.split("//").next().unwrap_or_default());
     lines.collect::<Vec<_>>().join("\n")
 }
 

@@ -12,6 +12,7 @@ use futures_util::{FutureExt, future::LocalBoxFuture};
 use http::{HeaderName, HeaderValue};
 use serde_json::Value;
 use std::{
+    cell::RefCell,
     collections::HashMap,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
@@ -151,7 +152,31 @@ pub(crate) fn try_configured(
         config: &config,
         background_tasks: &(Arc::new(tasks.clone()) as Arc<dyn BackgroundTasks>),
     };
-    plugin.configure(&setup)
+    SCHEMA.set(Some(plugin.schema().config_document()));
+    let handler = plugin.configure(&setup);
+    SCHEMA.set(None);
+    handler
+}
+
+thread_local! {
+    /// Of the plugin that is being configured.
+    static SCHEMA: RefCell<Option<Value>> = const { RefCell::new(None) };
+}
+
+/// Panics if a plugin is being configured whose schema has no such field, at any depth.
+pub(crate) fn assert_is_in_schema(field: &str) {
+    fn has(schema: &Value, field: &str) -> bool {
+        let mut fields = schema["fields"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object)
+            .flatten();
+        let mut inner = ["elements", "values"].iter().filter_map(|part| schema.get(part));
+        fields.any(|(name, spec)| name == field || has(spec, field)) || inner.any(|spec| has(spec, field))
+    }
+    let is_known = SCHEMA.with_borrow(|schema| schema.as_ref().is_none_or(|schema| has(schema, field)));
+    assert!(is_known, "the plugin reads `{field}`, which its schema lacks");
 }
 
 impl TestExchange {

@@ -77,7 +77,7 @@ struct Templates {
 
 impl Templates {
     fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let templates = config.get("templates").and_then(Value::as_array);
+        let templates = Config(config).get("templates").and_then(Value::as_array);
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let templates = templates.into_iter().flatten();
         let templates = templates.filter_map(|one| Some((text(&one["name"])?, text(&one["template"])?)));

@@ -35,7 +35,10 @@ impl ModelCaller {
     /// `config` has the fields of `schema.rs`.
     pub fn configure(config: &Record, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
         let (model, empty) = (Model::configure(config)?, Record::new());
-        let auth = config.get("auth").and_then(Value::as_object).unwrap_or(&empty);
+        let auth = Config(config)
+            .get("auth")
+            .and_then(Value::as_object)
+            .unwrap_or(&empty);
         let auth = Config(auth);
         let tasks = setup.background_tasks;
         let aws = (model.format == Format::Bedrock).then(|| {
@@ -148,7 +151,7 @@ impl TextTransformer {
     /// Reads the fields of `call_fields`.
     pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
         let config = Config(setup.config);
-        let llm = setup.config.get("llm").and_then(Value::as_object);
+        let llm = Config(setup.config).get("llm").and_then(Value::as_object);
         let proxy = |scheme: &str| {
             let host = config.text(&format!("{scheme}_proxy_host"))?.to_owned();
             let port = config.number(&format!("{scheme}_proxy_port"))? as u16;

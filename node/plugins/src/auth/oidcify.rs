@@ -269,7 +269,7 @@ fn options(config: &Config<'_>) -> Result<Options, Misconfigured> {
 
 fn request_headers(config: &Config<'_>) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
     let mut headers = Vec::new();
-    let claims = config.0.get("headers_from_claims").and_then(Value::as_object);
+    let claims = config.get("headers_from_claims").and_then(Value::as_object);
     for (name, claim) in claims.into_iter().flatten() {
         let claim = claim.as_str().unwrap_or_default().to_owned();
         headers.push((

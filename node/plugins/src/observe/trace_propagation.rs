@@ -81,7 +81,7 @@ pub(crate) struct Propagation {
 impl Propagation {
     /// Reads `propagation`. Kong: unless one of its lists is set, `header_type` and `default_header_type` count.
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let own = config.get("propagation").and_then(|own| own.as_object());
+        let own = Config(config).get("propagation").and_then(|own| own.as_object());
         let empty = Record::new();
         let own = Config(own.unwrap_or(&empty));
         let format = |name: Option<&str>| name.and_then(TraceFormat::named);
@@ -105,9 +105,13 @@ impl Propagation {
             });
         }
         let config = Config(config);
-        let default_format = format(config.text("default_header_type"))
-            .or(default_format)
-            .unwrap_or(TraceFormat::W3c);
+        let default_format = format(
+            config
+                .if_present("default_header_type")
+                .and_then(|config| config.text("default_header_type")),
+        )
+        .or(default_format)
+        .unwrap_or(TraceFormat::W3c);
         let header_type = config.text("header_type").unwrap_or("preserve");
         let (extract, inject) = match header_type {
             "ignore" => (Vec::new(), vec![Some(default_format)]),

@@ -12,9 +12,21 @@ use troop_schema::{Field, FieldError, Record};
 pub(crate) struct Config<'a>(pub &'a Record);
 
 impl<'a> Config<'a> {
+    /// In the tests of a plugin, reading a field that its schema lacks panics.
+    pub fn get(&self, field: &str) -> Option<&'a Value> {
+        #[cfg(test)]
+        crate::test_exchange::assert_is_in_schema(field);
+        self.0.get(field)
+    }
+
+    /// For code of several plugins, with a field that only some of them have.
+    pub fn if_present(&self, field: &str) -> Option<&Self> {
+        self.0.contains_key(field).then_some(self)
+    }
+
     /// An optional string.
     pub fn text(&self, field: &str) -> Option<&'a str> {
-        self.0.get(field).and_then(Value::as_str)
+        self.get(field).and_then(Value::as_str)
     }
 
     /// An optional secret of which a key is made. Everybody could make that of a blank one.
@@ -27,14 +39,14 @@ impl<'a> Config<'a> {
 
     /// An optional list of strings.
     pub fn optional_strings(&self, field: &'static str) -> Result<Option<Vec<String>>, Misconfigured> {
-        match self.0.get(field) {
+        match self.get(field) {
             None | Some(Value::Null) => Ok(None),
             Some(_) => self.strings(field).map(Some),
         }
     }
 
     pub fn strings(&self, field: &'static str) -> Result<Vec<String>, Misconfigured> {
-        let list = self.0.get(field).and_then(Value::as_array);
+        let list = self.get(field).and_then(Value::as_array);
         let list = list.ok_or_else(|| wrong(field, "missing list"))?;
         list.iter()
             .map(|v| {
@@ -46,13 +58,13 @@ impl<'a> Config<'a> {
     }
 
     pub fn flag(&self, field: &'static str) -> Result<bool, Misconfigured> {
-        let value = self.0.get(field).and_then(Value::as_bool);
+        let value = self.get(field).and_then(Value::as_bool);
         value.ok_or_else(|| wrong(field, "not a boolean"))
     }
 
     /// An optional number.
     pub fn number(&self, field: &str) -> Option<f64> {
-        self.0.get(field).and_then(Value::as_f64)
+        self.get(field).and_then(Value::as_f64)
     }
 
     /// A duration given in milliseconds; `default` if the field is not set.
@@ -63,7 +75,7 @@ impl<'a> Config<'a> {
 
     /// An integer within the range of the type.
     pub fn integer<T: TryFrom<i64>>(&self, field: &'static str) -> Result<T, Misconfigured> {
-        let value = self.0.get(field).and_then(Value::as_i64);
+        let value = self.get(field).and_then(Value::as_i64);
         let value = value.ok_or_else(|| wrong(field, "not an integer"))?;
         T::try_from(value).map_err(|_| wrong(field, "out of range"))
     }
@@ -119,5 +131,42 @@ pub(crate) fn header_name(name: &str) -> Result<(), String> {
         Err(format!(
             "bad header name '{name}', allowed characters are A-Z, a-z, 0-9, '_', and '-'"
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_exchange::configured;
+    use std::sync::Arc;
+    use troop_plugin_api::{Handler, Plugin, Setup};
+    use troop_schema::PluginSchema;
+
+    struct Misspelling;
+
+    impl Plugin for Misspelling {
+        fn name(&self) -> &'static str {
+            "misspelling"
+        }
+
+        fn priority(&self) -> i32 {
+            0
+        }
+
+        fn schema(&self) -> PluginSchema {
+            PluginSchema::new(self.name(), vec![("realm", realm())])
+        }
+
+        fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+            let config = Config(setup.config);
+            assert_eq!((config.text("realm"), config.text("relam")), (None, None));
+            Err(wrong("realm", "both were read"))
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "the plugin reads `relam`, which its schema lacks")]
+    fn a_plugin_that_reads_a_field_which_its_schema_lacks_fails_its_tests() {
+        configured(&Misspelling, serde_json::json!({}));
     }
 }

@@ -2,7 +2,7 @@
 //! Changes are always applied in this order: remove, rename, replace existing values, add missing ones,
 //! append.
 
-use crate::shared::config::wrong;
+use crate::shared::config::{Config, wrong};
 use serde_json::Value;
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
@@ -137,7 +137,7 @@ fn entries(
 }
 
 fn texts(config: &Record, action: &'static str, kind: &str) -> Result<Vec<String>, Misconfigured> {
-    let list = config.get(action).and_then(|of| of.get(kind));
+    let list = Config(config).get(action).and_then(|of| of.get(kind));
     let Some(list) = list.filter(|list| !list.is_null()) else {
         return Ok(Vec::new());
     };

@@ -18,7 +18,7 @@ pub(super) fn read(config: &Config<'_>, own_keys: &Arc<OwnKeys>) -> Result<Vec<C
     let (ids, secrets) = (list("client_id")?, list("client_secret")?);
     let (ways, algorithms) = (list("client_auth")?, list("client_alg")?);
     let redirect_uris = list("redirect_uri")?;
-    let keys = config.0.get("client_jwk").and_then(Value::as_array);
+    let keys = config.get("client_jwk").and_then(Value::as_array);
     let at_or_last = |list: &[String], at: usize| list.get(at).or(list.last()).cloned();
     let mut clients = Vec::new();
     for (at, id) in ids.into_iter().enumerate() {

@@ -62,7 +62,7 @@ pub(super) fn configure(
     Ok(match Config(setup.config).text("session_storage") {
         Some("redis") => {
             let server = RedisServer::configure(setup.config)?.with_replies_of(SESSION_MAX_BYTES);
-            let redis = setup.config.get("redis");
+            let redis = Config(setup.config).get("redis");
             let prefix = redis.and_then(|redis| redis.get("prefix")?.as_str());
             SessionStorage::Redis {
                 client: clients.client(server, setup.background_tasks),

@@ -15,7 +15,7 @@ pub(super) struct CookieFormat {
 impl CookieFormat {
     /// The cookie whose name is in `field`. All have the same attributes.
     pub fn configure(config: &Config<'_>, field: &'static str) -> Result<Self, Misconfigured> {
-        let is_on = |field: &str| config.0.get(field) != Some(&Value::Bool(false));
+        let is_on = |field: &str| config.get(field) != Some(&Value::Bool(false));
         let mut attributes = String::new();
         if let Some(domain) = config.text("cookie_domain") {
             attributes += &format!("; Domain={domain}");

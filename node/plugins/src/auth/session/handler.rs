@@ -75,7 +75,7 @@ struct Opened {
 impl SessionHandler {
     pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
         let config = Config(setup.config);
-        let is_on = |field: &str| config.0.get(field).and_then(|flag| flag.as_bool()) == Some(true);
+        let is_on = |field: &str| config.get(field).and_then(|flag| flag.as_bool()) == Some(true);
         let text = |field| config.text(field).map(str::to_owned);
         let timeouts = Timeouts::configure(&config);
         let remembering = if is_on("remember") {

@@ -47,7 +47,7 @@ impl Agent {
         let config = Config(config);
         let text = |name, default: &str| config.text(name).unwrap_or(default).to_owned();
         let port = environment("KONG_DATADOG_AGENT_PORT").and_then(|port| port.parse().ok());
-        let metrics = config.0.get("metrics").and_then(Value::as_array);
+        let metrics = config.get("metrics").and_then(Value::as_array);
         let metrics = metrics.into_iter().flatten().filter_map(Value::as_object);
         Ok(Agent {
             datagrams: Datagrams {

@@ -43,7 +43,9 @@ fn add_headers(config: &Record, endpoint: &mut HttpEndpoint) -> Result<(), Misco
     let kind = Config(config).text("content_type").unwrap_or("application/json");
     let headers = &mut endpoint.headers;
     headers.insert(CONTENT_TYPE, HeaderValue::from_str(kind).map_err(unfit)?);
-    let own = config.get("headers").and_then(serde_json::Value::as_object);
+    let own = Config(config)
+        .get("headers")
+        .and_then(serde_json::Value::as_object);
     for (name, value) in own.into_iter().flatten() {
         let name = HeaderName::try_from(name.as_str());
         let name = name.map_err(|_| wrong("headers", "not a header name"))?;

@@ -116,7 +116,12 @@ const OLD_DELAYS: [(&str, f64); 2] = [("flush_timeout", 2.0), ("batch_flush_dela
 
 /// Kong: a former name takes precedence, unless it has its default.
 fn old_value(config: &Record, names: &[(&str, f64)]) -> Option<f64> {
-    let value = |(name, default): &(&str, f64)| Config(config).number(name).filter(|own| own != default);
+    let value = |(name, default): &(&str, f64)| {
+        Config(config)
+            .if_present(name)?
+            .number(name)
+            .filter(|own| own != default)
+    };
     names.iter().find_map(value)
 }
 
@@ -130,7 +135,7 @@ pub(crate) fn batch_max(config: &Record) -> Result<usize, Misconfigured> {
 }
 
 fn queue_of(config: &Record) -> Result<Config<'_>, Misconfigured> {
-    let queue = config.get("queue").and_then(|queue| queue.as_object());
+    let queue = Config(config).get("queue").and_then(|queue| queue.as_object());
     queue.map(Config).ok_or_else(|| wrong("queue", "missing"))
 }
 

@@ -5,7 +5,7 @@ use crate::{
         Delivery, Queued, SendError, Sink,
         http_endpoint::{HttpEndpoint, Timeouts},
     },
-    shared::config::wrong,
+    shared::config::{Config, wrong},
 };
 use bytes::Bytes;
 use futures_util::{
@@ -39,7 +39,7 @@ impl Collector {
         field: &'static str,
         node_id: &Arc<OnceLock<String>>,
     ) -> Result<Option<Self>, Misconfigured> {
-        let Some(url) = config.get(field).and_then(Value::as_str) else {
+        let Some(url) = Config(config).get(field).and_then(Value::as_str) else {
             return Ok(None);
         };
         let mut endpoint = HttpEndpoint::new(url, Timeouts::configure(config)?, field)?;
@@ -80,7 +80,11 @@ impl Collector {
 }
 
 fn texts(config: &Record, field: &str) -> impl Iterator<Item = (String, String)> {
-    let map = config.get(field).and_then(Value::as_object).into_iter().flatten();
+    let map = Config(config)
+        .get(field)
+        .and_then(Value::as_object)
+        .into_iter()
+        .flatten();
     let texts = map.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
     texts.collect::<Vec<_>>().into_iter()
 }

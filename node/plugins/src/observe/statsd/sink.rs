@@ -46,7 +46,7 @@ impl Server {
         if tag_style.is_none() && config.flag("hostname_in_prefix").unwrap_or(false) {
             prefix += &format!(".node.{hostname}");
         }
-        let metrics = record.get("metrics").and_then(Value::as_array);
+        let metrics = Config(record).get("metrics").and_then(Value::as_array);
         let metrics = metrics.into_iter().flatten().filter_map(Value::as_object);
         let statuses = config.optional_strings("allow_status_codes")?;
         Ok(Server {

@@ -72,7 +72,7 @@ impl Tracer {
         let text = |field| config.text(field).map(str::to_owned);
         let header = config.text("http_response_header_for_traceid");
         let header = header.map(HeaderName::try_from).transpose();
-        let tags = setup.config.get("static_tags").and_then(Value::as_array);
+        let tags = Config(setup.config).get("static_tags").and_then(Value::as_array);
         let tag = |tag: &Value| Some((tag["name"].as_str()?.into(), tag["value"].as_str()?.into()));
         let collector = match config.text("http_endpoint") {
             Some(url) => Some(Collector::configure(url, setup.config)?),

@@ -38,7 +38,7 @@ pub(crate) struct RedisServer {
 impl RedisServer {
     /// Reads Kong's record `redis`.
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = config.get("redis").and_then(|redis| redis.as_object());
+        let config = Config(config).get("redis").and_then(|redis| redis.as_object());
         let config = Config(config.ok_or_else(|| wrong("redis", "missing"))?);
         let text = |field: &'static str| {
             config
@@ -47,7 +47,7 @@ impl RedisServer {
                 .map(str::to_owned)
         };
         let host = text("host").ok_or_else(|| wrong("redis", "no host"))?;
-        let is_on = |field: &'static str| config.0.get(field).and_then(|flag| flag.as_bool()) == Some(true);
+        let is_on = |field: &'static str| config.get(field).and_then(|flag| flag.as_bool()) == Some(true);
         let tls = is_on("ssl").then(|| ServerTls {
             name: text("server_name").unwrap_or_else(|| host.clone()),
             verify: is_on("ssl_verify"),

@@ -57,7 +57,8 @@ impl RedisCounts {
         let client = clients.client(RedisServer::configure(setup.config)?, setup.background_tasks);
         // Kong: -1 stands for no exchange.
         let sync_rate = Config(setup.config)
-            .number("sync_rate")
+            .if_present("sync_rate")
+            .and_then(|config| config.number("sync_rate"))
             .filter(|rate| *rate > 0.0);
         let interval = sync_rate.and_then(|rate| Duration::try_from_secs_f64(rate).ok());
         let totals = interval.map(|_| Arc::clone(counters));

@@ -96,11 +96,11 @@ struct Storing {
 
 impl CacheHandler {
     pub fn configure(config: &Record, cache: &Arc<ResponseCache>) -> Result<Self, Misconfigured> {
-        let shown = config.get("response_headers");
+        let shown = Config(config).get("response_headers");
         let is_shown = |name: &str| shown.and_then(|shown| shown.get(name)) != Some(&Value::Bool(false));
-        let statuses = config.get("response_code").and_then(Value::as_array);
+        let statuses = Config(config).get("response_code").and_then(Value::as_array);
         let statuses = statuses.ok_or_else(|| wrong("response_code", "missing"))?;
-        let seconds = |field: &str| config.get(field).and_then(Value::as_u64);
+        let seconds = |field: &str| Config(config).get(field).and_then(Value::as_u64);
         let config = Config(config);
         Ok(CacheHandler {
             cache: Arc::clone(cache),

@@ -58,7 +58,7 @@ impl KeyRules {
         let mut headers: Vec<_> = headers.iter().map(|name| name.to_ascii_lowercase()).collect();
         headers.sort_unstable();
         Ok(KeyRules {
-            ignores_case: config.0.get("ignore_uri_case") == Some(&Value::Bool(true)),
+            ignores_case: config.get("ignore_uri_case") == Some(&Value::Bool(true)),
             query_arguments: config.optional_strings("vary_query_params")?,
             headers,
         })

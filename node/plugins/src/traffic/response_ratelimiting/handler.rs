@@ -76,7 +76,9 @@ impl Limiter {
     pub fn configure(setup: &Setup<'_>, counter_sets: &CounterSets) -> Result<Self, Misconfigured> {
         let config = Config(setup.config);
         let header = config.text("header_name").unwrap_or("x-kong-limit");
-        let limits = setup.config.get("limits").and_then(|limits| limits.as_object());
+        let limits = Config(setup.config)
+            .get("limits")
+            .and_then(|limits| limits.as_object());
         let limits = limits.ok_or_else(|| wrong("limits", "missing"))?;
         let admission = Admission::configure(setup, counter_sets, "response-ratelimit")?;
         let limit = |(name, quota): (&String, &Value)| {

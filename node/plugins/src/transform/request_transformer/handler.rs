@@ -5,7 +5,10 @@ use super::{
     fields::HeaderChanges,
     template::{Owner, RequestValues, Template, split_query},
 };
-use crate::shared::{config::wrong, edits::Changes};
+use crate::shared::{
+    config::{Config, wrong},
+    edits::Changes,
+};
 use http::{HeaderName, HeaderValue, Method};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use std::cell::RefCell;
@@ -55,7 +58,7 @@ impl Transformer {
             .get("replace")
             .and_then(|replace| replace.get("uri")?.as_str());
         let (path, path_query) = path.map(split_query).unzip();
-        let method = config.get("http_method").and_then(|m| m.as_str());
+        let method = Config(config).get("http_method").and_then(|m| m.as_str());
         Ok(Transformer {
             path: path.map(template),
             path_query: path_query.flatten().map(template),
