@@ -232,7 +232,7 @@ fn an_import_fails_if_a_list_breaks_off() {
     ] {
         let first = first.clone();
         let kong = HttpServer::start(move |request| {
-            let (status, body) = match request.target() {
+            let (status, body) = match request.target.as_str() {
                 "/" => (200, json!({"version": "3.9.1"})),
                 target if target.contains("offset=b") => (status, second.clone()),
                 target if target.starts_with("/services?") => (200, first.clone()),

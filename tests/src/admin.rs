@@ -155,6 +155,7 @@ mod tests {
     fn a_request_is_repeated_only_if_nothing_happened() {
         let check = |status, message: &str, expected| {
             let response = Response {
+                trailers: Vec::new(),
                 status,
                 headers: Vec::new(),
                 body: json!({ "message": message }).to_string().into_bytes(),

@@ -3,14 +3,9 @@
 //! Pages are small whatever size is requested, so a reader that only takes the first page fails its test.
 //! Other paths get 404, as with a Kong of another edition.
 
-use serde_json::{Value, json};
-use std::{
-    collections::BTreeMap,
-    io::{BufRead as _, BufReader, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
-    sync::Arc,
-    thread,
-};
+use crate::http_server::HttpServer;
+use serde_json::{Map, Value, json};
+use std::net::SocketAddr;
 
 /// Rows per page.
 const PAGE_SIZE: usize = 2;
@@ -24,17 +19,18 @@ pub struct FakeKong {
 impl FakeKong {
     /// Serves these collections: rows by path.
     pub fn start(collections: &Value) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("a bound listener has an address");
         let collections = collections.as_object().expect("rows by path").clone();
-        let collections: Arc<BTreeMap<String, Value>> = Arc::new(collections.into_iter().collect());
-        thread::spawn(move || {
-            for line in listener.incoming().flatten() {
-                let collections = Arc::clone(&collections);
-                thread::spawn(move || response(line, &collections));
-            }
+        let server = HttpServer::start(move |request| {
+            let (status, document) = show(&request.target, &collections);
+            (
+                status,
+                vec![("Content-Type", "application/json".to_owned())],
+                document.to_string(),
+            )
         });
-        FakeKong { address }
+        FakeKong {
+            address: server.address(),
+        }
     }
 
     pub fn url(&self) -> String {
@@ -42,24 +38,7 @@ impl FakeKong {
     }
 }
 
-/// Serves one request. The client may close the connection early.
-fn response(mut line: TcpStream, collections: &BTreeMap<String, Value>) {
-    let mut head = BufReader::new(&line).lines().map_while(Result::ok);
-    let first = head.next().unwrap_or_default();
-    // Read the rest of the head: closing a socket with unread data resets the connection and can lose the
-    // response.
-    head.take_while(|field| !field.is_empty()).for_each(drop);
-    let target = first.split(' ').nth(1).unwrap_or("/");
-    let (status, document) = show(target, collections);
-    let body = document.to_string();
-    let _ = write!(
-        line,
-        "HTTP/1.1 {status} X\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    );
-}
-
-fn show(target: &str, collections: &BTreeMap<String, Value>) -> (u16, Value) {
+fn show(target: &str, collections: &Map<String, Value>) -> (u16, Value) {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     if path == "/" {
         let configuration = json!({"database": "postgres"});

@@ -10,7 +10,7 @@
 //!
 //! Tests never sleep and hope: they wait for a condition with a deadline. They must pass on a machine that is ten times
 //! slower: a time that proves something is compared with one that was measured in the same run. The harness is
-//! blocking, uses the standard library and shares no code with the program under test, not even an HTTP parser.
+//! blocking, and shares no code with the program under test, not even an HTTP parser.
 //! Failures are panics that carry the facts.
 
 pub mod admin;
@@ -19,23 +19,19 @@ pub mod browser;
 pub mod cluster;
 pub mod collector;
 pub mod curl;
-pub mod deadline;
 pub mod hanging_disk;
-pub mod http_server;
 pub mod kong;
 pub mod link;
 pub mod load;
 pub mod node;
-pub mod origin;
 pub mod permits;
-pub mod ports;
 pub mod postgres;
 pub mod program;
-pub mod redis;
 pub mod relay;
 pub mod release;
-pub mod response;
 pub mod s3;
-pub mod tls_files;
 pub mod tls_server;
-pub mod wire;
+
+pub use troop_test_kit::{
+    deadline, http_server, listener, origin, ports, received, redis, response, tls_files, wire,
+};

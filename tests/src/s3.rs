@@ -1,13 +1,14 @@
 //! A server with as much of S3's protocol as backups need: objects written in parts, read, listed and deleted.
 //! It keeps them in memory, and refuses requests that do not name its access key, or name a session.
 
-use crate::origin::Received;
+use crate::{
+    http_server::{HttpServer, response},
+    received::Received,
+};
 use std::{
     collections::BTreeMap,
-    io::{BufReader, Result, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread,
 };
 
 pub const ACCESS_KEY: &str = "AKIDTEST";
@@ -34,18 +35,22 @@ type Answer = (u16, Vec<u8>);
 
 impl S3Server {
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("a bound socket has an address");
         let state: Arc<Mutex<State>> = Arc::default();
         let ours = Arc::clone(&state);
-        thread::spawn(move || {
-            for connection in listener.incoming().flatten() {
-                let state = Arc::clone(&ours);
-                // The client may close a connection at any time.
-                thread::spawn(move || serve(connection, &state).ok());
+        let server = HttpServer::start(move |request| {
+            let (status, body) = respond(request, &mut lock(&ours));
+            let mut response = response(status, body);
+            for (name, value) in [("etag", "\"e\""), ("last-modified", LAST_MODIFIED)] {
+                response
+                    .headers_mut()
+                    .insert(name, value.parse().expect("a header value"));
             }
+            response
         });
-        S3Server { address, state }
+        S3Server {
+            address: server.address(),
+            state,
+        }
     }
 
     pub fn url(&self) -> String {
@@ -72,21 +77,6 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn serve(connection: TcpStream, state: &Mutex<State>) -> Result<()> {
-    let mut responses = connection.try_clone()?;
-    let mut reader = BufReader::new(connection);
-    while let Some(request) = Received::read(&mut reader)? {
-        let (status, body) = respond(&request, &mut lock(state));
-        write!(
-            responses,
-            "HTTP/1.1 {status} As Computed\r\nContent-Length: {}\r\nETag: \"e\"\r\nLast-Modified: {LAST_MODIFIED}\r\n\r\n",
-            body.len()
-        )?;
-        responses.write_all(&body)?;
-    }
-    Ok(())
-}
-
 fn respond(request: &Received, state: &mut State) -> Answer {
     let signed = request.header("Authorization").unwrap_or_default();
     if !signed.contains(&format!("Credential={ACCESS_KEY}/")) {
@@ -95,7 +85,11 @@ fn respond(request: &Received, state: &mut State) -> Answer {
     if request.header("X-Amz-Security-Token").is_some() {
         return xml(400, "<Error><Code>InvalidToken</Code></Error>");
     }
-    let (path, query) = request.target().split_once('?').unwrap_or((request.target(), ""));
+    let (path, query) = request
+        .target
+        .as_str()
+        .split_once('?')
+        .unwrap_or((request.target.as_str(), ""));
     let parameter = |name: &str| {
         let mut pairs = query
             .split('&')
@@ -108,7 +102,7 @@ fn respond(request: &Received, state: &mut State) -> Answer {
         return xml(404, "<Error><Code>NoSuchBucket</Code></Error>");
     };
     let key = key.trim_start_matches('/').to_owned();
-    match (request.method(), parameter("uploadId")) {
+    match (&*request.method, parameter("uploadId")) {
         ("POST", None) => {
             let id = format!("u{}", state.uploads.len() + 1);
             state.uploads.insert(id.clone(), BTreeMap::new());

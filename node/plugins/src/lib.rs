@@ -15,8 +15,6 @@ mod shared;
 mod test_exchange;
 #[cfg(test)]
 mod test_records;
-#[cfg(test)]
-mod test_server;
 pub mod traffic;
 pub mod transform;
 

@@ -15,13 +15,7 @@ use troop_tests::{
 
 #[test]
 fn plugins_that_call_other_servers_run_on_every_node() {
-    let names = [
-        "token-exchange",
-        "forward-auth",
-        "redis-quota",
-        "log-shipper",
-        "audit-log",
-    ];
+    let names = ["token-exchange", "forward-auth", "log-shipper", "audit-log"];
     with_plugins(&names, |cluster| {
         let origin = Origin::start("origin");
         for name in names {
@@ -30,9 +24,21 @@ fn plugins_that_call_other_servers_run_on_every_node() {
         }
         a_token_is_exchanged_once_per_node(cluster);
         another_server_decides_who_may_pass(cluster);
-        all_nodes_count_in_redis(cluster);
         a_timer_ships_each_log_entry(cluster);
         log_entries_are_sent_in_batches(cluster);
+    });
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_plugin_counts_in_redis_on_every_node() {
+    with_plugins(&["redis-quota"], |cluster| {
+        let origin = Origin::start("origin");
+        cluster
+            .node(1)
+            .admin()
+            .publish("redis-quota", origin.address(), "/redis-quota");
+        all_nodes_count_in_redis(cluster);
     });
 }
 
@@ -121,8 +127,8 @@ fn another_server_decides_who_may_pass(cluster: &Cluster) {
 fn all_nodes_count_in_redis(cluster: &Cluster) {
     const WINDOW: Duration = Duration::from_secs(86_400);
     wait_for_time_left(WINDOW);
-    let redis = Redis::start("secret");
-    let (host, port) = (redis.address().ip().to_string(), redis.address().port());
+    let redis = Redis::start(&["--requirepass", "secret"]);
+    let (host, port) = ("127.0.0.1", redis.port);
     let config = json!({
         "limit": 4,
         "window": WINDOW.as_secs(),
@@ -135,7 +141,13 @@ fn all_nodes_count_in_redis(cluster: &Cluster) {
     }
     let refused = cluster.node(2).fetch("/redis-quota").expecting(429);
     assert!(refused.required_header("Retry-After").parse::<u32>().is_ok());
-    assert_eq!(redis.values(), [5]);
+    let key = redis.command(&["-a", "secret", "--no-auth-warning", "KEYS", "*"]);
+    assert_eq!(
+        redis
+            .command(&["-a", "secret", "--no-auth-warning", "GET", key.trim()])
+            .trim(),
+        "5"
+    );
 }
 
 fn a_timer_ships_each_log_entry(cluster: &Cluster) {

@@ -8,7 +8,11 @@ use troop_tests::{admin::merged, http_server::HttpServer};
 fn service(header: &'static str, more: &'static [(&'static str, &'static str)]) -> HttpServer {
     HttpServer::start(move |request| {
         let headers = [("Content-Type", "text/plain")].iter().chain(more);
-        let body = format!("{} {}", request.target(), request.header(header).unwrap_or("-"));
+        let body = format!(
+            "{} {}",
+            request.target.as_str(),
+            request.header(header).unwrap_or("-")
+        );
         (
             200,
             headers

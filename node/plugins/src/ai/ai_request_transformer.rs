@@ -89,19 +89,19 @@ impl Handler for RequestTransformer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        test_exchange::{TestExchange, TestResult, configured},
-        test_server::{Received, TestServer, response},
-    };
+    use crate::test_exchange::{TestExchange, TestResult, configured};
     use serde_json::json;
+    use troop_test_kit::{
+        http_server::{HttpServer, response},
+        received::Received,
+    };
 
     async fn run(answer: &'static str, status: u16) -> (TestResult, Received) {
-        let mut server = TestServer::start(move |_| {
+        let mut server = HttpServer::start(move |_| {
             let answer = json!({"choices": [{"message": {"content": answer}}]});
             response(status, answer.to_string())
-        })
-        .await;
-        let model = json!({"provider": "openai", "name": "m", "options": {"upstream_url": format!("http://{}/v1", server.address)}});
+        });
+        let model = json!({"provider": "openai", "name": "m", "options": {"upstream_url": format!("http://{}/v1", server.address())}});
         let auth = json!({"header_name": "authorization", "header_value": "Bearer k"});
         let config = json!({
             "prompt": "do it", "transformation_extract_pattern": "{((.|\\n)*)}",

@@ -170,19 +170,16 @@ impl Handler for ResponseTransformer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        test_exchange::{TestExchange, TestResult, configured},
-        test_server::{TestServer, response},
-    };
+    use crate::test_exchange::{TestExchange, TestResult, configured};
     use serde_json::json;
+    use troop_test_kit::http_server::{HttpServer, response};
 
     async fn run_with(method: &'static str, answer: &'static str, has_instructions: bool) -> TestResult {
-        let server = TestServer::start(move |_| {
+        let server = HttpServer::start(move |_| {
             let answer = json!({"choices": [{"message": {"content": answer}}]});
             response(200, answer.to_string())
-        })
-        .await;
-        let model = json!({"provider": "openai", "name": "m", "options": {"upstream_url": format!("http://{}/", server.address)}});
+        });
+        let model = json!({"provider": "openai", "name": "m", "options": {"upstream_url": format!("http://{}/", server.address())}});
         let config = json!({
             "prompt": "do it", "parse_llm_response_json_instructions": has_instructions,
             "llm": {"route_type": "llm/v1/chat", "model": model},

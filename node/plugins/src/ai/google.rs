@@ -130,20 +130,19 @@ mod tests {
     use crate::{
         shared::base64_engines::{BASE64, BASE64_URL},
         test_exchange::TestTasks,
-        test_server::{TestServer, response},
     };
     use aws_lc_rs::{encoding::AsDer, rsa::KeySize, signature::RsaKeyPair};
     use base64::Engine as _;
+    use troop_test_kit::http_server::{HttpServer, response};
 
     #[tokio::test]
     async fn a_signed_statement_is_exchanged_for_a_token() {
-        let mut server =
-            TestServer::start(|_| response(200, r#"{"access_token":"t","expires_in":3600}"#)).await;
+        let mut server = HttpServer::start(|_| response(200, r#"{"access_token":"t","expires_in":3600}"#));
         let pair = RsaKeyPair::generate(KeySize::Rsa2048).expect("a key");
         let der = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).expect("DER");
         let der = BASE64.encode(der.as_ref());
         let file = json!({
-            "client_email": "a@b.test", "token_uri": format!("http://{}/token", server.address),
+            "client_email": "a@b.test", "token_uri": format!("http://{}/token", server.address()),
             "private_key": format!("-----BEGIN PRIVATE KEY-----\n{der}\n-----END PRIVATE KEY-----\n"),
         });
         let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());

@@ -209,6 +209,4 @@ impl RedisClient {
 }
 
 #[cfg(test)]
-pub(crate) mod test_server;
-#[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! Integration tests of the data plane over real sockets, in one binary so that it links once.
 //!
-//! `it/harness.rs` starts a gateway with a store in memory, `it/origin.rs` an HTTP/1.1 upstream,
-//! `it/raw_client.rs` a client that sends exact bytes.
+//! `it/harness.rs` starts a gateway with a store in memory, `it/origin.rs` an HTTP/1.1 upstream.
 
 #[path = "it/active_health_checks.rs"]
 mod active_health_checks;
@@ -61,8 +60,6 @@ mod plugin_phases;
 mod plugins;
 #[path = "it/proxying.rs"]
 mod proxying;
-#[path = "it/raw_client.rs"]
-mod raw_client;
 #[path = "it/request_validation.rs"]
 mod request_validation;
 #[path = "it/retries_and_errors.rs"]
@@ -91,3 +88,5 @@ mod unix_sockets;
 mod upstream_tls;
 #[path = "it/websockets.rs"]
 mod websockets;
+
+use troop_test_kit::raw_client;

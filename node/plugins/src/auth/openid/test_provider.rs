@@ -1,7 +1,6 @@
 //! A small identity provider over real sockets. Tests choose its keys and see what it was asked.
 
 use super::test_client_key::merged;
-use crate::test_server::{Received, TestServer, response};
 use aws_lc_rs::{
     digest::{SHA256, digest},
     rand::SystemRandom,
@@ -17,12 +16,16 @@ use std::{
 };
 use troop_jose::{KeySet, Token, VerifyingKey};
 use troop_stdx::clock::now_s;
+use troop_test_kit::{
+    http_server::{HttpServer, response},
+    received::Received,
+};
 use troop_web::query::{self, written};
 
 pub(crate) struct TestProvider {
     pub issuer: String,
     state: Arc<Mutex<State>>,
-    _server: TestServer,
+    _server: HttpServer,
 }
 
 struct State {
@@ -95,9 +98,9 @@ impl TestProvider {
             lifetime_s: 300,
         }));
         let own = Arc::clone(&state);
-        let server = TestServer::start(move |request| own.lock().expect("a state").respond(request)).await;
+        let server = HttpServer::start(move |request| own.lock().expect("a state").respond(request));
         TestProvider {
-            issuer: format!("http://{}", server.address),
+            issuer: format!("http://{}", server.address()),
             state,
             _server: server,
         }

@@ -3,11 +3,7 @@
 mod test_authority;
 
 use super::*;
-use crate::{
-    test_exchange::TestTasks,
-    test_records::TestRecords,
-    test_server::{TestServer, response},
-};
+use crate::{test_exchange::TestTasks, test_records::TestRecords};
 use futures_util::future::BoxFuture;
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
@@ -15,6 +11,7 @@ use std::time::{Duration, Instant};
 use test_authority::TestAuthority;
 use troop_plugin_api::{AdminRequest, BackgroundTasks, LookupError, RecordFuture, Records, Scope};
 use troop_schema::Record;
+use troop_test_kit::http_server::{HttpServer, response};
 use uuid::Uuid;
 
 /// The store of a cluster whose nodes get all messages.
@@ -289,8 +286,8 @@ async fn a_name_that_the_list_of_certificates_lacks_is_added_again() {
 #[tokio::test]
 async fn the_reason_of_a_failure_names_a_server_that_is_no_authority() {
     let cluster = Cluster::start(1);
-    let server = TestServer::start(|_| response(503, "<html>go away</html>")).await;
-    let directory = format!("http://{}/directory", server.address);
+    let server = HttpServer::start(|_| response(503, "<html>go away</html>"));
+    let directory = format!("http://{}/directory", server.address());
     let _handlers = cluster.configure_with(&directory, json!(["a.test"]));
     let until = Instant::now() + Duration::from_secs(60);
     let reason = loop {

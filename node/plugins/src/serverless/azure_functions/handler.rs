@@ -130,10 +130,8 @@ impl Handler for Function {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        test_exchange::TestExchange,
-        test_server::{TestServer, response},
-    };
+    use crate::test_exchange::TestExchange;
+    use troop_test_kit::http_server::{HttpServer, response};
 
     fn function(url: String) -> Function {
         let config = json!({"appname": "a", "functionname": "/f/", "hostdomain": "b.test", "routeprefix": "api", "https": false, "apikey": "k"});
@@ -159,8 +157,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_function_gets_the_request_and_the_key() {
-        let mut server = TestServer::start(|_| response(418, "tea")).await;
-        let function = function(format!("http://{}/api/f", server.address));
+        let mut server = HttpServer::start(|_| response(418, "tea"));
+        let function = function(format!("http://{}/api/f", server.address()));
         let result = exchange().run_waiting(&function).await;
         assert_eq!(result.refused(), Some((418, "tea".to_owned())));
         let call = server.next().await;
@@ -170,7 +168,7 @@ mod tests {
             (call.header("x-functions-key"), call.header("te")),
             (Some("k"), None)
         );
-        assert_eq!(call.header("host"), Some(&*server.address.to_string()));
+        assert_eq!(call.header("host"), Some(&*server.address().to_string()));
     }
 
     #[tokio::test]
@@ -184,11 +182,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_headers_with_keys_are_never_the_clients() {
-        let mut server = TestServer::start(|_| response(200, "")).await;
+        let mut server = HttpServer::start(|_| response(200, ""));
         let mut exchange = exchange();
         exchange.headers = vec![("x-functions-key", "mine"), ("x-functions-clientid", "mine")];
         exchange
-            .run_waiting(&function(format!("http://{}/", server.address)))
+            .run_waiting(&function(format!("http://{}/", server.address())))
             .await;
         let call = server.next().await;
         assert_eq!(

@@ -1,6 +1,6 @@
 //! Commands over real connections, and servers that die, hang, come back or send nonsense.
 
-use super::{test_server::TestServer, *};
+use super::*;
 use crate::test_exchange::TestTasks;
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
@@ -9,6 +9,7 @@ use tokio::{
     net::TcpListener,
     time::sleep,
 };
+use troop_test_kit::redis::Redis;
 
 /// Longer than everything that the tests wait for, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -49,7 +50,7 @@ async fn until_answered(client: &RedisClient) -> i64 {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn many_commands_share_one_connection() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let client = client(redis.port, json!({}));
     let counted = futures_util::future::join_all((0..100).map(|_| {
         let client = Arc::clone(&client);
@@ -90,7 +91,7 @@ async fn users_passwords_and_databases_are_used() {
         "~*",
         "+@all",
     ];
-    let redis = TestServer::start(&acl);
+    let redis = Redis::start(&acl);
     for (changes, fits) in [
         (json!({"password": "pw", "database": 3}), true),
         (json!({"username": "anna", "password": "secret"}), true),
@@ -115,7 +116,7 @@ async fn users_passwords_and_databases_are_used() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_server_that_died_is_found_again() {
-    let mut redis = TestServer::start(&[]);
+    let mut redis = Redis::start(&[]);
     let client = client(redis.port, json!({}));
     assert_eq!(until_answered(&client).await, 1);
     redis.kill();
@@ -128,7 +129,7 @@ async fn a_server_that_died_is_found_again() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_server_that_hangs_delays_one_timeout_only() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let client = client(redis.port, json!({"timeout": 500}));
     until_answered(&client).await;
     redis.freeze();
@@ -153,7 +154,7 @@ async fn a_server_that_hangs_delays_one_timeout_only() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_server_that_became_a_replica_is_left() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let client = client(redis.port, json!({}));
     until_answered(&client).await;
     let mut ask = redis::cmd("CLIENT");
@@ -213,7 +214,7 @@ async fn the_certificate_is_verified_if_that_is_configured() {
         write("crt", key.cert.pem()),
         write("key", key.signing_key.serialize_pem()),
     );
-    let port = troop_tests::ports::free().port();
+    let port = troop_test_kit::ports::free().port();
     let tls_port = port.to_string();
     let arguments = [
         "--tls-port",
@@ -227,7 +228,7 @@ async fn the_certificate_is_verified_if_that_is_configured() {
         "--tls-auth-clients",
         "no",
     ];
-    let _redis = TestServer::start(&arguments);
+    let _redis = Redis::start(&arguments);
     let tls = |verify| json!({"ssl": true, "ssl_verify": verify, "server_name": "redis.test"});
     // Redis opens its TLS port after the other one.
     assert_eq!(until_answered(&client(port, tls(false))).await, 1);

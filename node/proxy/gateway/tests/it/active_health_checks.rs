@@ -51,11 +51,7 @@ async fn until_up(harness: &TestGateway, upstream: uuid::Uuid, port: u16, expect
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backend_with_failing_checks_goes_down_and_comes_back() {
-    let (harness, a, b) = (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    );
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
     let targets = [a.address.to_string(), b.address.to_string()];
     let upstream = harness
         .upstream(&targets, active(json!({"http_path": "/hc"})))
@@ -75,7 +71,7 @@ async fn a_backend_with_failing_checks_goes_down_and_comes_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_check_path_applies_at_once() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let targets = [a.address.to_string()];
     let upstream = harness
         .upstream(&targets, active(json!({"http_path": "/status/503"})))
@@ -97,7 +93,7 @@ async fn a_changed_check_path_applies_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_backend_is_detected_without_client_requests() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let dead = closed_port();
     let port = dead.parse::<SocketAddr>().expect("an address").port();
     let targets = [a.address.to_string(), dead];
@@ -112,7 +108,7 @@ async fn a_dead_backend_is_detected_without_client_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tcp_check_revives_a_refused_backend_but_not_an_overridden_one() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     // Bound but not listening: connections are refused.
     let closed = TcpSocket::new_v4().expect("a socket");
     closed.bind(any_port()).expect("a port");
@@ -130,7 +126,7 @@ async fn a_tcp_check_revives_a_refused_backend_but_not_an_overridden_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_timeout_marks_a_backend_unhealthy() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let targets = [a.address.to_string()];
     let upstream = harness
         .upstream(&targets, active(json!({"http_path": "/hang", "timeout": 0.2})))
@@ -142,7 +138,7 @@ async fn a_check_timeout_marks_a_backend_unhealthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tls_check_verifies_the_certificate_only_if_configured() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let tls = GatewayOptions {
         listeners: vec![ListenOptions::tls(any_port())],
         ..GatewayOptions::default()

@@ -41,11 +41,7 @@ pub fn counts(pairs: &[(&str, usize)]) -> BTreeMap<String, usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_distributed_by_weight() {
-    let (harness, a, b) = (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    );
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
     let upstream = harness.insert("upstreams", json!({"name": "u"})).await;
     let target = |origin: &Origin, weight: u32| json!({"upstream": {"id": upstream}, "target": origin.address.to_string(), "weight": weight});
     harness.insert("targets", target(&a, 100)).await;
@@ -71,7 +67,7 @@ async fn requests_are_distributed_by_weight() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_goes_to_another_target() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let upstream = harness.insert("upstreams", json!({"name": "u"})).await;
     for target in [a.address.to_string(), closed_port()] {
         harness
@@ -104,11 +100,7 @@ async fn an_upstream_without_targets_is_503() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upstream_takes_precedence_over_a_dns_name() {
-    let (harness, a, b) = (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    );
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
     let service = harness.service(&a, json!({"host": "localhost"})).await;
     harness.route("/x", Some(service), json!({})).await;
     assert_eq!(count_responses(&harness, "/x", 3).await, counts(&[("a", 3)]));

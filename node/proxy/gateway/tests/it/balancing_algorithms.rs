@@ -11,11 +11,7 @@ use std::collections::BTreeSet;
 
 async fn three(upstream: Value) -> (TestGateway, [Origin; 3], uuid::Uuid) {
     let harness = TestGateway::plain().await;
-    let origins = [
-        Origin::start("a").await,
-        Origin::start("b").await,
-        Origin::start("c").await,
-    ];
+    let origins = [Origin::start("a"), Origin::start("b"), Origin::start("c")];
     let targets: Vec<String> = origins.iter().map(|o| o.address.to_string()).collect();
     let upstream = harness.upstream(&targets, upstream).await;
     (harness, origins, upstream)

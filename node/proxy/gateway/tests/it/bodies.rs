@@ -15,7 +15,7 @@ use troop_gateway::GatewayOptions;
 
 async fn harness() -> (TestGateway, Origin) {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     (harness, origin)
 }
@@ -143,7 +143,7 @@ async fn a_request_body_above_the_limit_is_413() {
         ..options()
     };
     let harness = TestGateway::build(limited, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let declared = fetch(
         harness.address(),

@@ -78,7 +78,7 @@ async fn the_certificate_is_selected_by_sni() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_certificate_applies_to_new_connections() {
     let (harness, address) = harness(TlsOptions::default()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let (id, first) = certificate(&harness, "one", &["a.test", "*"]).await;
     let open = connect(address, "a.test", TlsClientOptions::default()).await;
@@ -168,7 +168,7 @@ async fn the_client_gets_the_key_type_it_can_verify() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_is_resumed_only_with_the_same_sni() {
     let (harness, address) = harness(TlsOptions::default()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let options = TlsClientOptions::default();
     assert!(!is_resumed(address, "a.test", &options).await);
@@ -182,7 +182,7 @@ async fn a_session_is_resumed_only_with_the_same_sni() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_is_resumed_only_while_its_certificate_is_served() {
     let (harness, address) = harness(TlsOptions::default()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let record = || {
         let pair = pair("a", &PKCS_ECDSA_P256_SHA256);
@@ -222,7 +222,7 @@ async fn without_tickets_no_session_is_resumed_in_either_version() {
             ..TlsOptions::default()
         };
         let (harness, address) = harness(tls).await;
-        let origin = Origin::start("a").await;
+        let origin = Origin::start("a");
         harness.route_to("/", &origin, json!({})).await;
         for options in [TlsClientOptions::default(), TlsClientOptions::older()] {
             assert!(!is_resumed(address, "a.test", &options).await);

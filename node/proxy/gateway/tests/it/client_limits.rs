@@ -3,7 +3,7 @@
 use crate::{
     harness::{TestGateway, any_port, options},
     origin::Origin,
-    raw_client::{RawClient, RawResponse, get, until},
+    raw_client::{RawClient, get, until},
     tls_client::{TlsClientOptions, connect},
 };
 use futures_util::future::join_all;
@@ -14,11 +14,12 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
 };
 use troop_gateway::{GatewayOptions, HeaderTokens, Limits, ListenOptions, RealIp, RealIpSource};
+use troop_test_kit::response::Response as RawResponse;
 
 async fn gateway_with(limits: Limits) -> (TestGateway, Origin) {
     let options = GatewayOptions { limits, ..options() };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     (harness, origin)
 }
@@ -183,7 +184,7 @@ async fn the_request_id_header_follows_the_settings() {
             ..options()
         };
         let harness = TestGateway::build(with_headers, Vec::new()).await;
-        let origin = Origin::start("a").await;
+        let origin = Origin::start("a");
         harness.route_to("/", &origin, json!({})).await;
         let response = get(harness.address(), "/x", "").await;
         assert_eq!(response.header("x-kong-request-id").is_some(), to_client);
@@ -212,7 +213,7 @@ fn proxy_protocol_options(trusted: &str) -> GatewayOptions {
 async fn the_client_address_is_taken_from_the_proxy_header() {
     let (harness, origin) = (
         TestGateway::build(proxy_protocol_options("127.0.0.0/8"), Vec::new()).await,
-        Origin::start("a").await,
+        Origin::start("a"),
     );
     harness.route_to("/", &origin, json!({})).await;
     let mut form = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c".to_vec();
@@ -242,7 +243,7 @@ async fn the_client_address_is_taken_from_the_proxy_header() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_proxy_header_closes_the_connection_and_an_untrusted_one_is_ignored() {
     let harness = TestGateway::build(proxy_protocol_options("10.0.0.0/8"), Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     for invalid in [
         REQUEST,
@@ -276,7 +277,7 @@ async fn the_client_address_header_is_configurable() {
         ..options()
     };
     let harness = TestGateway::build(with_real_ip, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let response = get(
         harness.address(),

@@ -79,7 +79,7 @@ impl Handler for ResponseHandler {
 /// Checks status, content type and body of the response with this plugin configuration.
 async fn check(config: Value, status: u16, content_type: Option<&str>, body: &str) {
     let harness = TestGateway::build(options(), vec![Arc::new(ResponsePlugin)]).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     harness
         .insert("plugins", json!({"name": "response", "config": config}))

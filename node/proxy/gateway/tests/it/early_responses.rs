@@ -3,10 +3,11 @@
 use crate::{
     harness::{TestGateway, options},
     origin::Origin,
-    raw_client::{RawClient, RawResponse},
+    raw_client::RawClient,
 };
 use serde_json::json;
 use troop_gateway::GatewayOptions;
+use troop_test_kit::response::Response as RawResponse;
 
 const LARGE: usize = 8 << 20;
 
@@ -16,7 +17,7 @@ async fn harness() -> (TestGateway, Origin) {
         ..options()
     };
     let harness = TestGateway::build(limited, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/a", &origin, json!({})).await;
     (harness, origin)
 }

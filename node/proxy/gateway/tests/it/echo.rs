@@ -2,10 +2,11 @@
 
 use crate::{
     harness::TestGateway,
-    raw_client::{RawResponse, fetch, get, until},
+    raw_client::{fetch, get, until},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use troop_test_kit::response::Response as RawResponse;
 
 const HOST: &str = "echo.troop.internal";
 

@@ -13,7 +13,7 @@ mod plugin;
 
 #[tokio::test]
 async fn the_example_plugin_rejects_writes_and_adds_a_header_to_reads() {
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let harness = TestGateway::build(options(), vec![Arc::new(plugin::Maintenance)]).await;
     harness.route_to("/", &origin, json!({})).await;
     let instance = harness.insert("plugins", json!({"name": "maintenance"})).await;

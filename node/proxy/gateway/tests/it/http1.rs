@@ -14,7 +14,7 @@ use tokio::{
 use troop_gateway::{GatewayOptions, Limits};
 
 async fn harness() -> (TestGateway, Origin) {
-    let (harness, origin) = (TestGateway::plain().await, Origin::start("a").await);
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
     harness.route_to("/", &origin, json!({})).await;
     (harness, origin)
 }
@@ -127,7 +127,7 @@ async fn pipelined_requests_with_bodies_are_answered_in_order() {
 /// What one request leaves behind does not change how the next one is read.
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_requests_are_read_alike_however_they_are_split() {
-    let (harness, origin) = (TestGateway::plain().await, Origin::start("a").await);
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
     harness.route_to("/x", &origin, json!({})).await;
     let requests = [
         ("GET /x HTTP/1.1\r\nHost: a\r\n\r\n", 200, ""),
@@ -230,7 +230,7 @@ async fn a_client_that_reads_nothing_is_disconnected() {
         ..Limits::default()
     };
     let harness = TestGateway::build(GatewayOptions { limits, ..options() }, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     // More than the kernel's buffers hold.

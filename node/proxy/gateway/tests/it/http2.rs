@@ -136,7 +136,7 @@ pub async fn harness(limits: Limits) -> (TestGateway, Origin) {
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({"retries": 0})).await;
     // Only what gets no response has to end soon: others may be late on a busy machine.
     let brief = json!({"read_timeout": 2000, "retries": 0});
@@ -286,7 +286,7 @@ async fn a_route_for_another_server_name_than_the_connections_is_answered_with_4
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     let only = json!({"protocols": ["https"], "snis": ["gw.test"]});
     harness.route("/x", Some(service), only).await;

@@ -3,7 +3,7 @@
 use crate::{
     harness::{TestGateway, options},
     origin::Origin,
-    raw_client::{RawClient, RawResponse, until},
+    raw_client::{RawClient, until},
 };
 use serde_json::json;
 use std::fmt::Write;
@@ -14,6 +14,7 @@ use tokio::{
     sync::oneshot,
 };
 use troop_gateway::{BodyFileOptions, GatewayOptions, Limits};
+use troop_test_kit::response::Response as RawResponse;
 
 const MIB: usize = 1 << 20;
 
@@ -33,7 +34,7 @@ fn buffering() -> (TempDir, GatewayOptions) {
 
 async fn gateway(options: GatewayOptions) -> (TestGateway, Origin) {
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     (harness, origin)
 }

@@ -174,7 +174,7 @@ async fn a_response_without_a_date_gets_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_post_is_forwarded_with_content_length_zero() {
-    let (harness, origin) = (grpc::harness().await, Origin::start("a").await);
+    let (harness, origin) = (grpc::harness().await, Origin::start("a"));
     harness.route_to("/", &origin, json!({})).await;
     let client = Http2Client::connect(harness.address()).await;
     for (method, length) in [

@@ -18,43 +18,35 @@
 //! | `/ws` | switches protocols and echoes bytes |
 
 use std::{
-    net::SocketAddr,
+    io::{self, Result, Write as _},
+    net::{SocketAddr, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
     },
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-};
+use troop_test_kit::{listener::Listener, received::Requests};
 
 #[derive(Clone)]
 pub struct Origin {
     pub address: SocketAddr,
     hits: Arc<AtomicUsize>,
-    connections: Arc<AtomicUsize>,
+    listener: Listener,
     forced_status: Arc<AtomicU16>,
 }
 
 impl Origin {
     /// `name` is in the first line of each echo.
-    pub async fn start(name: &'static str) -> Origin {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let origin = Origin {
-            address: listener.local_addr().expect("an address"),
-            hits: Arc::default(),
-            connections: Arc::default(),
-            forced_status: Arc::default(),
-        };
-        let own = origin.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                own.connections.fetch_add(1, SeqCst);
-                tokio::spawn(serve(own.clone(), name, stream));
-            }
-        });
-        origin
+    pub fn start(name: &'static str) -> Origin {
+        let (hits, forced_status): (Arc<AtomicUsize>, Arc<AtomicU16>) = Default::default();
+        let own = (Arc::clone(&hits), Arc::clone(&forced_status));
+        let listener = Listener::start(move |stream, _| serve(name, stream, &own.0, &own.1));
+        Origin {
+            address: listener.address(),
+            hits,
+            listener,
+            forced_status,
+        }
     }
 
     /// Responds with this status to every path; 0 ends this.
@@ -67,59 +59,52 @@ impl Origin {
     }
 
     pub fn connections(&self) -> usize {
-        self.connections.load(SeqCst)
+        self.listener.connections()
     }
 }
 
-async fn serve(origin: Origin, name: &'static str, mut stream: TcpStream) -> Option<()> {
-    let mut inbox = Vec::new();
+fn serve(name: &str, mut stream: &TcpStream, hits: &AtomicUsize, forced_status: &AtomicU16) -> Result<()> {
+    let mut requests = Requests::new(stream);
     loop {
-        let head = read_head(&mut stream, &mut inbox).await?;
-        origin.hits.fetch_add(1, SeqCst);
-        let target = head.split(' ').nth(1)?.to_owned();
-        let path = target.split('?').next()?.to_owned();
-        if path.ends_with("/early") {
-            stream
-                .write_all(b"HTTP/1.1 413 Too Large\r\nContent-Length: 5\r\n\r\nearly")
-                .await
-                .ok()?;
+        let head = requests.read_head()?;
+        hits.fetch_add(1, SeqCst);
+        if head.path().ends_with("/early") {
+            stream.write_all(b"HTTP/1.1 413 Too Large\r\nContent-Length: 5\r\n\r\nearly")?;
         }
-        let (body, trailers) = read_body(&mut stream, &mut inbox, &head).await?;
-        let lines: Vec<&str> = head.lines().skip(1).filter(|l| !l.is_empty()).collect();
+        let request = requests.read_body(head)?;
+        let trailers = request.trailers.iter().map(|line| format!("trailer {line}\n"));
         let echo = format!(
-            "origin {name}\nmethod {}\ntarget {target}\n{}\nbody {}\n{trailers}",
-            head.split(' ').next()?,
-            lines.join("\n"),
-            String::from_utf8_lossy(&body),
+            "origin {name}\nmethod {}\ntarget {}\n{}\nbody {}\n{}",
+            request.method,
+            request.target,
+            request.header_lines().join("\n"),
+            request.text(),
+            trailers.collect::<String>(),
         );
-        let path = match origin.forced_status.load(SeqCst) {
-            0 => path,
+        let path = match forced_status.load(SeqCst) {
+            0 => request.path().to_owned(),
             status => format!("/status/{status}"),
         };
-        if !respond(&mut stream, &path, &echo).await? {
-            return None;
+        if !respond(stream, &path, &echo)? {
+            return Ok(());
         }
     }
 }
 
 /// Sends the response. `false` closes the connection.
-async fn respond(stream: &mut TcpStream, path: &str, echo: &str) -> Option<bool> {
+fn respond(mut stream: &TcpStream, path: &str, echo: &str) -> Result<bool> {
     let length = echo.len();
-    let response = match path.rsplit('/').next()? {
-        "drop" => return Some(false),
-        "early" => return Some(true),
-        "hang" => {
-            std::future::pending::<()>().await;
-            return None;
-        }
+    let response = match path.rsplit('/').next().unwrap_or_default() {
+        "drop" => return Ok(false),
+        "early" => return Ok(true),
+        "hang" => loop {
+            std::thread::park();
+        },
         "garbage" => "SSH-2.0-OpenSSH_9.2\r\n\r\n".to_owned(),
         "empty" => "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".to_owned(),
         "half" => {
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhello")
-                .await
-                .ok()?;
-            return Some(false);
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhello")?;
+            return Ok(false);
         }
         "chunks" => {
             let (a, b) = echo.split_at(length / 2);
@@ -136,11 +121,8 @@ async fn respond(stream: &mut TcpStream, path: &str, echo: &str) -> Option<bool>
         "many-trailers" => in_chunks(echo, &"X-Sum: 1\r\n".repeat(65)),
         "bad-trailers" => in_chunks(echo, "Bad Trailer\r\n"),
         "until-close" => {
-            stream
-                .write_all(format!("HTTP/1.1 200 OK\r\n\r\n{echo}").as_bytes())
-                .await
-                .ok()?;
-            return Some(false);
+            stream.write_all(format!("HTTP/1.1 200 OK\r\n\r\n{echo}").as_bytes())?;
+            return Ok(false);
         }
         "big" => {
             let body = "x".repeat(1 << 20);
@@ -151,10 +133,11 @@ async fn respond(stream: &mut TcpStream, path: &str, echo: &str) -> Option<bool>
             format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
         }
         "ws" => {
-            stream.write_all(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\nhi!").await.ok()?;
-            let (mut reader, mut writer) = stream.split();
-            tokio::io::copy(&mut reader, &mut writer).await.ok()?;
-            return Some(false);
+            stream.write_all(
+                b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\nhi!",
+            )?;
+            io::copy(&mut { stream }, &mut stream)?;
+            return Ok(false);
         }
         "hints" => format!(
             "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{echo}"
@@ -170,8 +153,8 @@ async fn respond(stream: &mut TcpStream, path: &str, echo: &str) -> Option<bool>
         }
         _ => format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{echo}"),
     };
-    stream.write_all(response.as_bytes()).await.ok()?;
-    Some(!path.ends_with("/stale") && !path.ends_with("/garbage"))
+    stream.write_all(response.as_bytes())?;
+    Ok(!path.ends_with("/stale") && !path.ends_with("/garbage"))
 }
 
 /// A chunked response with these trailers.
@@ -180,70 +163,4 @@ fn in_chunks(echo: &str, lines: &str) -> String {
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum, Host, Set-Cookie\r\n\r\n{:x}\r\n{echo}\r\n0\r\n{lines}\r\n",
         echo.len()
     )
-}
-
-async fn read_head(stream: &mut TcpStream, inbox: &mut Vec<u8>) -> Option<String> {
-    loop {
-        if let Some(at) = inbox.windows(4).position(|w| w == b"\r\n\r\n") {
-            let head = inbox.drain(..at + 4).collect();
-            return String::from_utf8(head).ok();
-        }
-        fill(stream, inbox).await?;
-    }
-}
-
-/// The body, and a line for each trailer.
-async fn read_body(stream: &mut TcpStream, inbox: &mut Vec<u8>, head: &str) -> Option<(Vec<u8>, String)> {
-    let head = head.to_ascii_lowercase();
-    if head.contains("transfer-encoding: chunked") {
-        return read_chunks(stream, inbox).await;
-    }
-    let length = head
-        .lines()
-        .find_map(|l| l.strip_prefix("content-length: "))
-        .map_or(0, |v| v.parse().unwrap_or(0));
-    Some((read_exactly(stream, inbox, length).await?, String::new()))
-}
-
-async fn read_chunks(stream: &mut TcpStream, inbox: &mut Vec<u8>) -> Option<(Vec<u8>, String)> {
-    let mut body = Vec::new();
-    loop {
-        let size = usize::from_str_radix(&read_line(stream, inbox).await?, 16).ok()?;
-        if size == 0 {
-            break;
-        }
-        body.extend(read_exactly(stream, inbox, size).await?);
-        read_line(stream, inbox).await?;
-    }
-    let mut trailers = String::new();
-    loop {
-        match read_line(stream, inbox).await? {
-            end if end.is_empty() => return Some((body, trailers)),
-            line => trailers += &format!("trailer {line}\n"),
-        }
-    }
-}
-
-async fn read_line(stream: &mut TcpStream, inbox: &mut Vec<u8>) -> Option<String> {
-    loop {
-        if let Some(at) = inbox.windows(2).position(|w| w == b"\r\n") {
-            let line: Vec<u8> = inbox.drain(..at + 2).collect();
-            return String::from_utf8(line[..at].to_vec()).ok();
-        }
-        fill(stream, inbox).await?;
-    }
-}
-
-async fn read_exactly(stream: &mut TcpStream, inbox: &mut Vec<u8>, length: usize) -> Option<Vec<u8>> {
-    while inbox.len() < length {
-        fill(stream, inbox).await?;
-    }
-    Some(inbox.drain(..length).collect())
-}
-
-async fn fill(stream: &mut TcpStream, inbox: &mut Vec<u8>) -> Option<()> {
-    let mut piece = [0; 16 * 1024];
-    let count = stream.read(&mut piece).await.ok().filter(|count| *count > 0)?;
-    inbox.extend_from_slice(&piece[..count]);
-    Some(())
 }

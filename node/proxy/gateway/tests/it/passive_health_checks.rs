@@ -18,11 +18,7 @@ fn passive() -> Value {
 }
 
 async fn two() -> (TestGateway, Origin, Origin) {
-    (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    )
+    (TestGateway::plain().await, Origin::start("a"), Origin::start("b"))
 }
 
 fn addresses(origins: &[&Origin]) -> Vec<String> {
@@ -71,7 +67,7 @@ async fn a_success_between_failures_keeps_a_backend_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_connection_marks_a_backend_unhealthy_and_is_retried() {
     let harness = TestGateway::plain().await;
-    let a = Origin::start("a").await;
+    let a = Origin::start("a");
     let targets = [a.address.to_string(), closed_port()];
     harness
         .upstream(&targets, json!({"healthchecks": passive()}))
@@ -131,7 +127,7 @@ async fn a_request_that_is_invalid_in_http2_is_no_failure_of_a_grpc_backend() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upstream_at_or_below_its_threshold_is_503() {
     let (harness, a, b) = two().await;
-    let c = Origin::start("c").await;
+    let c = Origin::start("c");
     let targets = addresses(&[&a, &b, &c]);
     let mut checks = passive();
     checks["threshold"] = json!(50);
@@ -190,7 +186,7 @@ async fn backend_health_survives_changes_of_the_upstream() {
         .upstream(&targets, json!({"healthchecks": passive()}))
         .await;
     harness.override_health(upstream, &targets[0], None, false).await;
-    let c = Origin::start("c").await;
+    let c = Origin::start("c");
     let newcomer = json!({"upstream": {"id": upstream}, "target": c.address.to_string()});
     harness.insert("targets", newcomer).await;
     harness

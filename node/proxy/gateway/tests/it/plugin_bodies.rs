@@ -26,7 +26,7 @@ fn reading(seen: &Seen) -> PhasedPlugin {
 
 async fn gateway_with(plugin: PhasedPlugin) -> (TestGateway, RawClient<tokio::net::TcpStream>) {
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let client = RawClient::connect(harness.address()).await;
     (harness, client)
@@ -103,7 +103,7 @@ async fn serving_http2(plugin: PhasedPlugin) -> (TestGateway, Http2Client) {
         ..options()
     };
     let (harness, _) = plugin.serve(options).await;
-    harness.route_to("/", &Origin::start("a").await, json!({})).await;
+    harness.route_to("/", &Origin::start("a"), json!({})).await;
     let client = Http2Client::connect(harness.address()).await;
     (harness, client)
 }

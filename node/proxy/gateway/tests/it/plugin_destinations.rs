@@ -22,7 +22,7 @@ fn plugin(change: impl Fn(&mut UpstreamEdits) + Send + Sync + 'static) -> Phased
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plugin_can_choose_the_host_and_port() {
-    let (a, b) = (Origin::start("a").await, Origin::start("b").await);
+    let (a, b) = (Origin::start("a"), Origin::start("b"));
     let port = b.address.port();
     for (host, expected) in [
         ("127.0.0.1", format!("127.0.0.1:{port}")),
@@ -51,7 +51,7 @@ async fn a_plugin_can_choose_an_upstream_that_exists() {
         Action::Continue
     };
     let (harness, _) = PhasedPlugin::default().access(choose).serve(options()).await;
-    let (a, b) = (Origin::start("a").await, Origin::start("b").await);
+    let (a, b) = (Origin::start("a"), Origin::start("b"));
     harness.upstream(&[b.address.to_string()], json!({})).await;
     harness.route_to("/y", &a, json!({})).await;
     let response = get(harness.address(), "/y", "").await;
@@ -67,7 +67,7 @@ async fn a_plugin_can_replace_forwarded_headers() {
         edits.forwarded.push((name, HeaderValue::from_static("https")));
     });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let response = get(harness.address(), "/x", "").await;
     assert_eq!(response.echoed("X-Forwarded-Proto: ").as_deref(), Some("https"));
@@ -86,7 +86,7 @@ async fn a_plugin_can_set_timeouts_and_retries() {
         edits.retries = Some(1);
     });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     assert_eq!(get(harness.address(), "/x/hang", "").await.status, 504);
     until("one retry", async || origin.hits() == 2).await;

@@ -53,7 +53,7 @@ async fn response_headers_that_are_set_early_reach_the_client_with_every_respons
         }
     });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     for (path, status, kind) in [
         ("/x", 200, "text/early"),
@@ -120,7 +120,7 @@ async fn header_filters_know_the_request_as_access_does() {
             Ok(())
         });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({"path": "/base"})).await;
     let route = harness
         .route("~/x/(?<name>[a-z]+)", Some(service), json!({}))
@@ -146,7 +146,7 @@ async fn header_filters_know_the_request_as_access_does() {
 async fn a_buffered_response_is_shown_whole_and_sent_with_its_length() {
     let plugin = PhasedPlugin::default().access(buffer).header_filter(show_body);
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     for path in ["/x/chunks", "/x/until-close", "/x/big", "/x"] {
         let response = get(harness.address(), path, "").await;
@@ -178,7 +178,7 @@ async fn a_response_that_is_too_large_for_plugins_passes_them_unread() {
         ..options()
     };
     let (harness, _) = plugin.serve(options).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let large = get(harness.address(), "/x/big", "").await;
     assert_eq!(
@@ -197,7 +197,7 @@ async fn a_response_that_is_too_large_for_plugins_passes_them_unread() {
 async fn a_websocket_is_never_buffered() {
     let plugin = PhasedPlugin::default().access(buffer).header_filter(show_body);
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let upgrade = "GET /x/ws HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     let response = fetch(harness.address(), upgrade).await;
@@ -230,7 +230,7 @@ async fn the_response_phase_can_replace_a_response_before_header_filters_see_it(
             Ok(())
         });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let response = get(harness.address(), "/x/big", "").await;
     assert_eq!(response.text(), r#"{"length":1048576}"#);
@@ -257,7 +257,7 @@ async fn a_header_filter_can_send_another_response() {
         Ok(())
     });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let replaced = get(harness.address(), "/x", "Accept: text/plain\r\n").await;
     assert_eq!((replaced.status, replaced.header("x-seen")), (451, Some("1")));
@@ -415,7 +415,7 @@ async fn log_records_do_not_show_arguments_that_a_plugin_hides() {
             seen.lock().expect("targets").push(target);
         });
     let (harness, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let echo = get(harness.address(), "/x", "").await.text();
     assert!(echo.contains("target /a?b=1&key=secret\n"), "{echo}");
@@ -452,7 +452,7 @@ async fn a_plugin_moves_the_spans_of_the_node_to_another_trace() {
         ..options()
     };
     let (harness, _) = plugin.serve(options).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let echo = get(harness.address(), "/x", "").await.text();
     assert!(echo.contains(&format!("00-{:032x}-", 0xabc)), "{echo}");

@@ -192,7 +192,7 @@ async fn start_with(options: GatewayOptions) -> PluginTest {
         })
     };
     let harness = TestGateway::build(options, vec![plugin("late", 1), plugin("early", 10)]).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     let route = harness.route("/x", Some(service), json!({})).await;
     PluginTest {

@@ -13,7 +13,7 @@ use troop_gateway::{AccessLog, GatewayOptions, ListenOptions};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_and_its_response_are_forwarded() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/foo", &origin, json!({})).await;
     let response = get(
         harness.address(),
@@ -65,7 +65,7 @@ async fn a_request_and_its_response_are_forwarded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_are_kept_alive_on_both_sides() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     for _ in 0..20 {
@@ -81,7 +81,7 @@ async fn connections_are_kept_alive_on_both_sides() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_requests_are_answered_in_order() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     let requests: String = (0..10)
@@ -100,7 +100,7 @@ async fn pipelined_requests_are_answered_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn response_headers_are_forwarded_except_hop_by_hop_ones() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let response = get(harness.address(), "/hop", "").await;
     assert_eq!(
@@ -123,7 +123,7 @@ async fn response_headers_are_forwarded_except_hop_by_hop_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_to_head_has_a_length_and_no_body() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/ok", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     client
@@ -139,7 +139,7 @@ async fn a_response_to_head_has_a_length_and_no_body() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_http_1_0_connection_is_closed_after_the_response() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/y", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     client.send(b"GET /y HTTP/1.0\r\n\r\n").await;
@@ -162,7 +162,7 @@ async fn an_http_1_0_connection_is_closed_after_the_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn preserve_host_and_strip_path_are_applied() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({"path": "/base"})).await;
     harness.route("/strip", Some(service), json!({})).await;
     harness
@@ -183,11 +183,7 @@ async fn preserve_host_and_strip_path_are_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_in_effect_when_its_revision_is_served() {
-    let (harness, a, b) = (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    );
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
     let service = harness.service(&a, json!({})).await;
     let route = harness.route("/x", Some(service), json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
@@ -219,7 +215,7 @@ async fn a_change_is_in_effect_when_its_revision_is_served() {
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_requests_to_an_https_route_get_426_or_a_redirect() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     harness
         .route("/upgrade", Some(service), json!({"protocols": ["https"]}))
@@ -250,7 +246,7 @@ async fn tls_works_with_the_default_certificate() {
         ..options()
     };
     let harness = TestGateway::build(tls, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     harness
         .route("/x", Some(service), json!({"protocols": ["https"]}))
@@ -323,7 +319,7 @@ impl rustls::client::danger::ServerCertVerifier for AnyCertificate {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_websocket_forwards_bytes_both_ways() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     let request = "GET /ws HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nearly";
@@ -355,7 +351,7 @@ async fn the_access_log_has_one_line_per_request() {
         ..options()
     };
     let harness = TestGateway::build(logging, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     get(harness.address(), "/x/y?q", "User-Agent: me\r\n").await;
     get(harness.address(), "/none", "").await;
@@ -387,7 +383,7 @@ async fn requests_without_a_response_and_refused_ones_are_in_the_access_log() {
         until("log lines", async || read().lines().count() >= count).await;
         read().lines().map(str::to_owned).collect::<Vec<_>>()
     };
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let mut impatient = RawClient::connect(harness.address()).await;
     impatient.send(b"GET /x/hang HTTP/1.1\r\nHost: a\r\n\r\n").await;

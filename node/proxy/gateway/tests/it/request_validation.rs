@@ -21,7 +21,7 @@ const HIDDEN: &str = "GET /hidden HTTP/1.1\r\nHost: a\r\n\r\n";
 /// Sends each request on its own connection.
 async fn check(lines: &[(&str, Expected)]) {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     let route = json!({"preserve_host": true, "strip_path": false});
     harness.route("/", Some(service), route).await;
@@ -245,7 +245,7 @@ async fn the_request_line_must_follow_the_grammar() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_request_line_gets_a_matching_status() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let (long_line, long_head) = ("x".repeat(40_000), "x".repeat(40_000));
     for (raw, status) in [
@@ -272,7 +272,7 @@ async fn an_invalid_request_line_gets_a_matching_status() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_version_1_x_is_served_as_1_1() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     let one = "POST /x HTTP/1.2\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello";

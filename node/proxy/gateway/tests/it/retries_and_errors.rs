@@ -22,7 +22,7 @@ const FAILED: &str = "An invalid response was received from the upstream server"
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_request_is_retried_as_often_as_configured() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/two", &origin, json!({"retries": 2})).await;
     harness.route_to("/none", &origin, json!({"retries": 0})).await;
     let response = get(harness.address(), "/two/drop", "").await;
@@ -57,7 +57,7 @@ async fn error_templates_apply_to_gateway_errors_and_not_to_upstream_responses()
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/p", &origin, json!({"retries": 0})).await;
     let nowhere = get(harness.address(), "/nowhere", "Accept: text/html\r\n").await;
     let id = nowhere.header("x-kong-request-id").expect("an id").to_owned();
@@ -84,7 +84,7 @@ async fn error_templates_apply_to_gateway_errors_and_not_to_upstream_responses()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooled_connection_that_was_closed_does_not_use_up_a_retry() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({"retries": 0})).await;
     for _ in 0..20 {
         assert_eq!(get(harness.address(), "/stale", "").await.status, 200);
@@ -95,7 +95,7 @@ async fn a_pooled_connection_that_was_closed_does_not_use_up_a_retry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_non_idempotent_request_never_uses_a_connection_that_is_being_closed() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({"retries": 0})).await;
     let mut client = RawClient::connect(harness.address()).await;
     for at in 0..300 {
@@ -110,7 +110,7 @@ async fn a_non_idempotent_request_never_uses_a_connection_that_is_being_closed()
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_pooled_connection_does_not_mark_a_backend_unhealthy() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let checks = json!({"healthchecks": {"passive": {"unhealthy": {"tcp_failures": 1}}}});
     let upstream = harness.upstream(&[origin.address.to_string()], checks).await;
     let mut client = RawClient::connect(harness.address()).await;
@@ -209,7 +209,7 @@ async fn a_connection_that_a_service_authenticated_belongs_to_one_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_sends_the_request_body_again() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({"retries": 1})).await;
     let put = "PUT /drop HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello";
     assert_eq!(fetch(harness.address(), put).await.status, 502);
@@ -220,7 +220,7 @@ async fn a_retry_sends_the_request_body_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_backend_is_504() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness
         .route_to("/", &origin, json!({"retries": 1, "read_timeout": 100}))
         .await;
@@ -236,7 +236,7 @@ async fn a_silent_backend_is_504() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_connection_or_invalid_http_is_502() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let nobody = harness
         .insert("services", json!({"host": "127.0.0.1", "port": 1}))
@@ -250,7 +250,7 @@ async fn a_refused_connection_or_invalid_http_is_502() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_response_body_closes_the_client_connection() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     client.send(b"GET /half HTTP/1.1\r\nHost: a\r\n\r\n").await;
@@ -294,7 +294,7 @@ async fn invalid_requests_get_the_gateways_error_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_response_keeps_the_order_of_pipelined_requests() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     client
@@ -321,7 +321,7 @@ async fn slow_clients_time_out() {
     };
     let hasty = GatewayOptions { limits, ..options() };
     let harness = TestGateway::build(hasty, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut silent = RawClient::connect(harness.address()).await;
     let mut slow_head = RawClient::connect(harness.address()).await;
@@ -339,7 +339,7 @@ async fn slow_clients_time_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_record_is_skipped_and_counted() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let id = uuid::Uuid::from_u128(77);
     let put = troop_store::Op::Put {
         key: troop_store::Key::record("routes", id.as_bytes()),

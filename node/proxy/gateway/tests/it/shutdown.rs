@@ -71,7 +71,7 @@ async fn an_idle_connection_can_send_a_last_request_when_the_gateway_drains() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_after_the_shutdown_deadline_are_cut_and_counted() {
     let harness = TestGateway::plain().await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut busy = RawClient::connect(harness.address()).await;
     busy.send(b"GET /hang HTTP/1.1\r\nHost: a\r\n\r\n").await;
@@ -108,7 +108,7 @@ async fn several_workers_share_the_port_and_the_configuration() {
         ..options()
     };
     let harness = TestGateway::build(four, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({})).await;
     let mut clients = Vec::new();
     for _ in 0..16 {

@@ -45,7 +45,7 @@ async fn harness(limits: Limits) -> TestGateway {
 
 /// The status for a chunked body of which these parts follow, each after a pause, until there is a response.
 async fn paused_upload(limits: Limits, parts: &[&[u8]]) -> u16 {
-    let (harness, origin) = (harness(limits).await, Origin::start("a").await);
+    let (harness, origin) = (harness(limits).await, Origin::start("a"));
     harness.route_to("/", &origin, json!({})).await;
     let mut client = RawClient::connect(harness.address()).await;
     client
@@ -171,7 +171,7 @@ async fn send(upload: &mut SendStream<Bytes>, mut bytes_left: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_uploads_do_not_block_other_streams() {
-    let (harness, origin) = (harness(Limits::default()).await, Origin::start("a").await);
+    let (harness, origin) = (harness(Limits::default()).await, Origin::start("a"));
     harness.route_to("/", &origin, json!({})).await;
     let unresponsive = unresponsive().await;
     let service = json!({"host": unresponsive.ip().to_string(), "port": unresponsive.port(), "retries": 0});

@@ -5,15 +5,16 @@ use crate::{
     harness::TestGateway,
     http2::{Http2Client, Http2Response},
     origin::Origin,
-    raw_client::{RawClient, RawResponse, fetch, get},
+    raw_client::{RawClient, fetch, get},
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use serde_json::json;
+use troop_test_kit::response::Response as RawResponse;
 
 /// A gateway for HTTP/1.1 and HTTP/2 clients with an HTTP/1.1 origin at `/` (at `/unbuffered` without
 /// buffering) and an HTTP/2 server at `/call`.
 async fn harness() -> (TestGateway, Origin) {
-    let (harness, origin) = (grpc::harness().await, Origin::start("a").await);
+    let (harness, origin) = (grpc::harness().await, Origin::start("a"));
     let service = harness.service(&origin, json!({})).await;
     harness.route("/", Some(service), json!({})).await;
     let unbuffered = json!({"request_buffering": false});

@@ -46,7 +46,7 @@ async fn the_steps_of_a_tried_request_are_told_in_their_order() {
         .header_filter(|_, _| Ok(()))
         .body_filter(|_| ());
     let (gateway, _) = plugin.serve(options()).await;
-    let origin = Origin::start("the body").await;
+    let origin = Origin::start("the body");
     let route = gateway.route_to("/x", &origin, json!({"name": "shop"})).await;
     let tried = try_request(&gateway, "http://a.test/x")
         .await
@@ -84,7 +84,7 @@ async fn the_plugin_that_responds_is_named_and_other_requests_are_not_recorded()
         Reply::empty(418).into()
     });
     let (gateway, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     gateway.route_to("/x", &origin, json!({})).await;
     let tried = try_request(&gateway, "https://a.test/x")
         .await
@@ -111,7 +111,7 @@ async fn a_long_body_is_cut_and_a_plugin_that_panics_ends_only_its_request() {
         Action::Continue
     });
     let (gateway, _) = plugin.serve(options()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     gateway.route_to("/x", &origin, json!({})).await;
     let panicked = try_request(&gateway, "http://a.test/x/panic").await;
     assert_eq!(panicked.map(drop), Err(TrialError::GivenUp));

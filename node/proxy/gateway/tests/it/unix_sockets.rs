@@ -43,7 +43,7 @@ async fn unix_socket_clients_have_no_address_and_the_file_is_removed() {
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let path = home.path().join("proxy.sock");
     assert_eq!(mode(&path), 0o666);
@@ -75,7 +75,7 @@ async fn a_trusted_unix_socket_can_set_the_client_address() {
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     assert_eq!(mode(&home.path().join("proxy.sock")), 0o600);
     let mut client = connect(&home).await;
@@ -103,7 +103,7 @@ async fn a_proxy_header_works_over_a_unix_socket() {
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
     let mut client = connect(&home).await;
     client.send(b"PROXY TCP4 8.8.8.8 ").await;
@@ -126,7 +126,7 @@ async fn tcp_proxying_works_over_a_unix_socket() {
         ..options()
     };
     let harness = TestGateway::build(options, Vec::new()).await;
-    let origin = Origin::start("a").await;
+    let origin = Origin::start("a");
     let service = harness.service(&origin, json!({"protocol": "tcp"})).await;
     // In routes by address, clients without an address count as 0.0.0.0.
     let route = json!({

@@ -40,11 +40,7 @@ async fn expect_bytes(client: &mut RawClient<TcpStream>, expected: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_websocket_counts_as_a_connection_of_its_target() {
-    let (harness, a, b) = (
-        TestGateway::plain().await,
-        Origin::start("a").await,
-        Origin::start("b").await,
-    );
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
     let targets = [a.address.to_string(), b.address.to_string()];
     harness
         .upstream(&targets, json!({"algorithm": "least-connections"}))
@@ -98,7 +94,7 @@ async fn a_websocket_is_logged_at_its_end_with_its_bytes() {
     let path = folder.path().join("access.log");
     let (harness, origin) = (
         TestGateway::build(logging(&path), Vec::new()).await,
-        Origin::start("a").await,
+        Origin::start("a"),
     );
     harness.route_to("/x", &origin, json!({})).await;
     let mut socket = open(&harness).await;
@@ -120,7 +116,7 @@ async fn a_websocket_cut_off_at_shutdown_is_logged() {
     let path = folder.path().join("access.log");
     let (harness, origin) = (
         TestGateway::build(logging(&path), Vec::new()).await,
-        Origin::start("a").await,
+        Origin::start("a"),
     );
     harness.route_to("/x", &origin, json!({})).await;
     let _socket = open(&harness).await;
@@ -135,7 +131,7 @@ async fn a_websocket_over_http2_is_logged_at_its_end() {
     let path = folder.path().join("access.log");
     let (harness, origin) = (
         TestGateway::build(logging(&path), Vec::new()).await,
-        Origin::start("a").await,
+        Origin::start("a"),
     );
     harness.route_to("/x", &origin, json!({})).await;
     let client = Http2Client::connect(harness.address()).await;

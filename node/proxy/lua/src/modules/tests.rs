@@ -40,14 +40,16 @@ fn vm() -> Lua {
     lua
 }
 
-fn run(name: &str, source: &str) {
+/// `own_ports` are added to those of the usual servers.
+fn run(name: &str, source: &str, own_ports: &[(&'static str, u16)]) {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
     LocalSet::new().block_on(&runtime, async {
         let lua = vm();
-        let ports = servers::start().await;
+        let mut ports = servers::start().await;
+        ports.extend(own_ports.iter().copied());
         lua.globals().set("ports", ports).expect("a global");
         let tests: Table = lua
             .load(source)
@@ -76,7 +78,7 @@ macro_rules! tests {
     ($($fact:ident: $file:literal)*) => {
         $(#[test]
         fn $fact() {
-            run($file, include_str!(concat!("tests/", $file)));
+            run($file, include_str!(concat!("tests/", $file)), &[]);
         })*
     };
 }
@@ -94,10 +96,20 @@ tests! {
     patterns_follow_pcre: "regex.lua"
     penlight_and_other_libraries_are_there: "libraries.lua"
     queues_deliver_batches_and_try_again: "queue.lua"
-    redis_understands_commands_and_pipelines: "redis.lua"
     shared_dictionaries_hold_values_for_all_workers: "shared.lua"
     sockets_read_write_and_are_reused: "sockets.lua"
     tokens_are_signed_and_verified: "jwt.lua"
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn redis_understands_commands_and_pipelines() {
+    let redis = troop_test_kit::redis::Redis::start(&["--requirepass", "secret"]);
+    run(
+        "redis.lua",
+        include_str!("tests/redis.lua"),
+        &[("redis", redis.port)],
+    );
 }
 
 #[test]

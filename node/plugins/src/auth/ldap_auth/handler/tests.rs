@@ -55,7 +55,7 @@ impl TestDirectory {
             "{}",
             String::from_utf8_lossy(&filled.stderr)
         );
-        let [port, tls_port] = [(); 2].map(|()| troop_tests::ports::free().port());
+        let [port, tls_port] = [(); 2].map(|()| troop_test_kit::ports::free().port());
         let addresses = format!("ldap://127.0.0.1:{port}/ ldaps://127.0.0.1:{tls_port}/");
         let child = Command::new("slapd")
             .args(["-d", "0", "-f", &path("conf"), "-h", &addresses])

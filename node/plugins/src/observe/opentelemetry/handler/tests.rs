@@ -1,13 +1,11 @@
 //! Headers for the service, and what the collectors get.
 
 use super::super::OpenTelemetry;
-use crate::{
-    test_exchange::{TestExchange, configured, consumer},
-    test_server::{TestServer, response},
-};
+use crate::test_exchange::{TestExchange, configured, consumer};
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Attempt, Identity, NoScripts, Response, Scripts, Shared, Source};
+use troop_test_kit::http_server::{HttpServer, response};
 
 const TRACE: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 
@@ -47,8 +45,8 @@ async fn formats_are_extracted_cleared_and_injected_as_configured() {
 
 #[tokio::test]
 async fn collectors_get_spans_and_log_records_of_a_sampled_request() {
-    let mut collector = TestServer::start(|_| response(200, "")).await;
-    let url = |path: &str| format!("http://{}{path}", collector.address);
+    let mut collector = HttpServer::start(|_| response(200, ""));
+    let url = |path: &str| format!("http://{}{path}", collector.address());
     let config = json!({
         "traces_endpoint": url("/v1/traces"), "logs_endpoint": url("/v1/logs"), "headers": {"x-key": "k"},
         "resource_attributes": {"deployment": "blue"}, "http_response_header_for_traceid": "x-trace",

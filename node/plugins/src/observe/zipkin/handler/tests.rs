@@ -1,12 +1,10 @@
 //! Headers for the service, and what the collector gets.
 
 use super::super::Zipkin;
-use crate::{
-    test_exchange::{TestExchange, configured, consumer},
-    test_server::{TestServer, response},
-};
+use crate::test_exchange::{TestExchange, configured, consumer};
 use serde_json::{Value, json};
 use troop_plugin_api::{Attempt, Identity, Response, Shared, Source};
+use troop_test_kit::http_server::{HttpServer, response};
 
 const TRACE: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 
@@ -49,8 +47,8 @@ async fn a_trace_is_passed_on_in_the_format_in_which_it_came() {
 
 #[tokio::test]
 async fn the_collector_gets_the_request_the_proxying_and_each_attempt() {
-    let mut collector = TestServer::start(|_| response(202, "")).await;
-    let endpoint = format!("http://{}/api/v2/spans", collector.address);
+    let mut collector = HttpServer::start(|_| response(202, ""));
+    let endpoint = format!("http://{}/api/v2/spans", collector.address());
     let config = json!({
         "http_endpoint": endpoint, "sample_ratio": 0, "static_tags": [{"name": "a", "value": "b"}],
         "http_response_header_for_traceid": "x-trace",
@@ -138,8 +136,8 @@ async fn the_collector_gets_the_request_the_proxying_and_each_attempt() {
 
 #[tokio::test]
 async fn durations_can_be_tags() {
-    let mut collector = TestServer::start(|_| response(202, "")).await;
-    let endpoint = format!("http://{}/", collector.address);
+    let mut collector = HttpServer::start(|_| response(202, ""));
+    let endpoint = format!("http://{}/", collector.address());
     let config = json!({"http_endpoint": endpoint, "sample_ratio": 1, "phase_duration_flavor": "tags", "http_span_name": "method_path"});
     exchange(vec![]).run(&*configured(&Zipkin::default(), config));
     let spans = collector.next().await.json();

@@ -1,7 +1,6 @@
 //! An authority that issues certificates after it has asked all nodes for the proof.
 
 use super::Acme;
-use crate::test_server::{Received, TestServer, response};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -10,9 +9,13 @@ use rcgen::{BasicConstraints, CertificateParams, CertificateSigningRequestParams
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use troop_plugin_api::Plugin as _;
+use troop_test_kit::{
+    http_server::{HttpServer, response},
+    received::Received,
+};
 
 pub(super) struct TestAuthority {
-    server: TestServer,
+    server: HttpServer,
     accounts: Arc<Mutex<Accounts>>,
     orders: Arc<Mutex<Vec<Order>>>,
 }
@@ -54,14 +57,14 @@ impl TestAuthority {
             orders: Arc::clone(&orders),
         };
         TestAuthority {
-            server: TestServer::start(move |request| authority.respond(request)).await,
+            server: HttpServer::start(move |request| authority.respond(request)),
             accounts,
             orders,
         }
     }
 
     pub fn directory(&self) -> String {
-        format!("http://{}/directory", self.server.address)
+        format!("http://{}/directory", self.server.address())
     }
 
     pub fn orders(&self) -> usize {

@@ -1,23 +1,24 @@
 //! Calls to a function on `localhost`.
 
 use super::super::AwsLambda;
-use crate::{
-    test_exchange::{TestExchange, TestResult, configured},
-    test_server::{Received, TestServer, response},
-};
+use crate::test_exchange::{TestExchange, TestResult, configured};
 use bytes::Bytes;
 use http::Response;
 use serde_json::{Value, json};
+use troop_test_kit::{
+    http_server::{HttpServer, response},
+    received::Received,
+};
 
 async fn called(
     config: Value,
     exchange: TestExchange,
     result: fn() -> Response<Bytes>,
 ) -> (Received, TestResult) {
-    let mut server = TestServer::start(move |_| result()).await;
+    let mut server = HttpServer::start(move |_| result());
     let mut all = json!({
         "aws_key": "AKID", "aws_secret": "secret", "aws_region": "eu-west-1", "function_name": "f:1",
-        "host": "127.0.0.1", "port": server.address.port(), "disable_https": true,
+        "host": "127.0.0.1", "port": server.address().port(), "disable_https": true,
     });
     let object = all.as_object_mut().expect("an object");
     object.extend(config.as_object().cloned().expect("an object"));
@@ -161,17 +162,16 @@ async fn a_call_that_aws_refuses_is_an_error_with_its_reason() {
 
 #[tokio::test]
 async fn a_role_is_assumed_through_the_proxy() {
-    let mut proxy = TestServer::start(|request: &Received| {
+    let mut proxy = HttpServer::start(|request: &Received| {
         let role =
             "<AccessKeyId>K</AccessKeyId><SecretAccessKey>S</SecretAccessKey><SessionToken>T</SessionToken>";
         let asks_for_role = request.target.starts_with("http://sts.test/");
         response(200, if asks_for_role { role } else { "{}" })
-    })
-    .await;
+    });
     let config = json!({
         "aws_key": "AKID", "aws_secret": "secret", "aws_region": "eu-west-1", "function_name": "f",
         "host": "lambda.test", "port": 80, "disable_https": true, "aws_assume_role_arn": "arn:aws:iam::1:role/r",
-        "aws_sts_endpoint_url": "http://sts.test", "proxy_url": format!("http://{}", proxy.address),
+        "aws_sts_endpoint_url": "http://sts.test", "proxy_url": format!("http://{}", proxy.address()),
     });
     let result = exchange().run_waiting(&*configured(&AwsLambda, config)).await;
     assert_eq!(result.refused(), Some((200, "{}".to_owned())));

@@ -1,8 +1,11 @@
 //! Each source, played by a server.
 
 use super::*;
-use crate::test_server::{Received, TestServer, response};
 use std::collections::HashMap;
+use troop_test_kit::{
+    http_server::{HttpServer, response},
+    received::Received,
+};
 
 const JSON: &str =
     r#"{"AccessKeyId":"K","SecretAccessKey":"S","Token":"T","Expiration":"2099-01-01T00:00:00Z"}"#;
@@ -57,7 +60,7 @@ async fn a_profile_of_the_credentials_file_is_used() {
 
 #[tokio::test]
 async fn a_metadata_service_that_demands_a_token_gets_one() {
-    let server = TestServer::start(|request: &Received| {
+    let server = HttpServer::start(|request: &Received| {
         let has_token = request.header("x-aws-ec2-metadata-token") == Some("token");
         match (&*request.method, &*request.target) {
             ("PUT", "/latest/api/token") => response(200, "token"),
@@ -66,7 +69,7 @@ async fn a_metadata_service_that_demands_a_token_gets_one() {
             _ => response(200, JSON),
         }
     });
-    let endpoint = format!("http://{}", server.await.address);
+    let endpoint = format!("http://{}", server.address());
     let variables = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", endpoint)];
     check(&sources(&variables, false).find().await.expect("credentials"));
 }
@@ -74,7 +77,7 @@ async fn a_metadata_service_that_demands_a_token_gets_one() {
 #[tokio::test]
 async fn the_metadata_service_is_asked_for_the_role_and_then_for_its_credentials() {
     for uses_tokens in [false, true] {
-        let server = TestServer::start(move |request: &Received| {
+        let server = HttpServer::start(move |request: &Received| {
             let has_token = request.header("x-aws-ec2-metadata-token") == Some("token");
             match (&*request.method, &*request.target) {
                 ("PUT", "/latest/api/token") => response(200, "token"),
@@ -84,7 +87,7 @@ async fn the_metadata_service_is_asked_for_the_role_and_then_for_its_credentials
                 _ => response(404, ""),
             }
         });
-        let endpoint = format!("http://{}", server.await.address);
+        let endpoint = format!("http://{}", server.address());
         let variables = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", endpoint)];
         let found = sources(&variables, uses_tokens)
             .find()
@@ -97,11 +100,11 @@ async fn the_metadata_service_is_asked_for_the_role_and_then_for_its_credentials
 
 #[tokio::test]
 async fn the_container_agent_gets_its_token() {
-    let mut server = TestServer::start(|_| response(200, JSON)).await;
+    let mut server = HttpServer::start(|_| response(200, JSON));
     let variables = [
         (
             "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-            format!("http://{}/creds", server.address),
+            format!("http://{}/creds", server.address()),
         ),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "agent".to_owned()),
     ];
@@ -111,11 +114,11 @@ async fn the_container_agent_gets_its_token() {
 
 #[tokio::test]
 async fn a_role_is_assumed_with_a_signed_request() {
-    let mut server = TestServer::start(|_| response(200, XML)).await;
+    let mut server = HttpServer::start(|_| response(200, XML));
     let role = Role {
         arn: "arn:aws:iam::1:role/r".to_owned(),
         session_name: "kong".to_owned(),
-        endpoint: Some(format!("http://{}", server.address)),
+        endpoint: Some(format!("http://{}", server.address())),
     };
     let own = Credentials::new("OWN", "own secret", None, None, "test");
     check(
@@ -139,10 +142,10 @@ async fn a_role_is_assumed_with_a_signed_request() {
 
 #[tokio::test]
 async fn errors_name_the_source_and_no_secret() {
-    let server = TestServer::start(|_| response(200, r#"{"SecretAccessKey":"very secret"}"#)).await;
+    let server = HttpServer::start(|_| response(200, r#"{"SecretAccessKey":"very secret"}"#));
     let variables = [(
         "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        format!("http://{}/", server.address),
+        format!("http://{}/", server.address()),
     )];
     let error = sources(&variables, false).find().await.expect_err("no key");
     let text = format!("{error} {error:?}");

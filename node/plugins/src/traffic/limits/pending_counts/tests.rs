@@ -2,11 +2,12 @@
 
 use super::*;
 use crate::{
-    shared::redis_client::{RedisClients, RedisServer, test_server::TestServer},
+    shared::redis_client::{RedisClients, RedisServer},
     test_exchange::TestTasks,
 };
 use serde_json::json;
 use tokio::time::Instant;
+use troop_test_kit::redis::Redis;
 
 fn count(by: u64) -> PendingCount {
     let key = Key {
@@ -27,7 +28,7 @@ fn client(port: u16, timeout_ms: u64, tasks: &Arc<dyn BackgroundTasks>) -> Arc<R
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_piece_whose_reply_was_late_is_counted_once() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let tasks = Arc::new(TestTasks::default()) as Arc<dyn BackgroundTasks>;
     let client = client(redis.port, 300, &tasks);
     let counts = PendingCounts::start(&tasks, &client, "p:", Duration::from_millis(10), None);
@@ -58,7 +59,7 @@ async fn a_piece_whose_reply_was_late_is_counted_once() {
 #[ignore = "needs Redis"]
 async fn a_server_that_keeps_keys_apart_gets_each_count_once() {
     let directory = tempfile::tempdir().expect("a directory");
-    let redis = TestServer::start_cluster(directory.path());
+    let redis = Redis::start_cluster(directory.path());
     let tasks = Arc::new(TestTasks::default()) as Arc<dyn BackgroundTasks>;
     let client = client(redis.port, 10_000, &tasks);
     let counts = PendingCounts::start(&tasks, &client, "p:", Duration::from_millis(10), None);

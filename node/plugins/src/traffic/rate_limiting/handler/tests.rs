@@ -1,7 +1,6 @@
 //! Limits per period, rate limit headers and refusals.
 
 use crate::{
-    shared::redis_client::test_server::TestServer,
     test_exchange::{TestExchange, TestResult, configured, consumer},
     traffic::rate_limiting::RateLimiting,
 };
@@ -11,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_plugin_api::{Handler, Identity};
+use troop_test_kit::redis::Redis;
 
 /// Tests use yearly limits, so that no window ends during a test, except on New Year's Eve.
 fn limiter(config: Value) -> Arc<dyn Handler> {
@@ -160,7 +160,7 @@ async fn check_waiting(limiter: &dyn Handler, passes: bool, remaining: Option<&s
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn nodes_with_the_same_redis_server_have_one_limit() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let nodes = [node(redis.port, json!({})), node(redis.port, json!({}))];
     check_waiting(&*nodes[0], true, Some("1")).await;
     check_waiting(&*nodes[1], true, Some("0")).await;
@@ -189,7 +189,7 @@ async fn nodes_with_the_same_redis_server_have_one_limit() {
 #[ignore = "needs Redis"]
 async fn a_redis_server_that_keeps_keys_apart_counts_several_periods() {
     let directory = tempfile::tempdir().expect("a directory");
-    let redis = TestServer::start_cluster(directory.path());
+    let redis = Redis::start_cluster(directory.path());
     let limiter = node(redis.port, json!({"month": 1, "year": 5}));
     for passes in [true, false, false] {
         check_waiting(&*limiter, passes, Some("0")).await;
@@ -205,7 +205,7 @@ async fn a_redis_server_that_keeps_keys_apart_counts_several_periods() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_request_waits_for_nothing_if_counters_are_exchanged() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let changes = json!({"year": 1_000, "sync_rate": 0.05});
     let nodes = [node(redis.port, changes.clone()), node(redis.port, changes)];
     for _ in 0..10 {

@@ -2,7 +2,6 @@
 
 use crate::{
     ClusterCounters, CounterSender,
-    shared::redis_client::test_server::TestServer,
     test_exchange::{TestExchange, TestResult, configured},
     traffic::response_ratelimiting::ResponseRateLimiting,
 };
@@ -12,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_plugin_api::Handler;
+use troop_test_kit::redis::Redis;
 
 fn limiter(changes: Value) -> Arc<dyn Handler> {
     let mut config = json!({"limits": {"v": {"year": 2}, "w": {"year": 9}}, "limit_by": "ip"});
@@ -67,7 +67,7 @@ fn costs_reported_by_the_upstream_are_counted_after_the_request() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn the_costs_of_all_nodes_are_counted_in_redis() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let server = json!({"host": "127.0.0.1", "port": redis.port, "timeout": 10_000});
     let config = json!({"policy": "redis", "redis": server});
     let nodes = [limiter(config.clone()), limiter(config)];

@@ -1,42 +1,34 @@
-//! Servers for the tests of modules: HTTP with and without TLS, a small part of Redis, and echoes.
+//! Servers for the tests of modules: HTTP with and without TLS, and echoes.
 
-mod redis;
-
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use rustls::{ServerConfig, crypto::aws_lc_rs};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned, server::NoClientAuth};
 use std::{
     collections::HashMap,
+    io::{self, Error, Read, Write},
     sync::{Arc, LazyLock},
     time::Duration,
 };
-use tokio::{
-    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
-    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
+use tokio::net::{TcpSocket, UdpSocket};
+use troop_test_kit::{
+    listener::Listener,
+    received::{Received, Requests},
+    tls_files::TlsFiles,
 };
-use tokio_rustls::TlsAcceptor;
 
 /// Starts all servers on ports of their own and returns these by name.
 pub(super) async fn start() -> HashMap<&'static str, u16> {
     // Before a script verifies a server.
     LazyLock::force(&TLS);
-    let mut ports = HashMap::new();
-    ports.insert(
-        "http",
-        listen(|stream, id| async move { serve_http(stream, id).await }).await,
-    );
-    let tls = |stream, id| async move {
-        if let Ok(stream) = TlsAcceptor::from(Arc::clone(&TLS)).accept(stream).await {
-            serve_http(stream, id).await;
-        }
-    };
-    ports.insert("https", listen(tls).await);
-    ports.insert("redis", listen(|stream, _| redis::serve(stream)).await);
-    let echo = |mut stream: TcpStream, _| async move {
-        let (mut reader, mut writer) = stream.split();
-        _ = tokio::io::copy(&mut reader, &mut writer).await;
-    };
-    ports.insert("echo", listen(echo).await);
+    let http = Listener::start(|stream, number| serve_http(stream, number));
+    let https = Listener::start(|stream, number| {
+        let session = ServerConnection::new(Arc::clone(&TLS)).map_err(Error::other)?;
+        let mut stream = StreamOwned::new(session, stream);
+        serve_http(&mut stream, number)?;
+        stream.conn.send_close_notify();
+        stream.flush()
+    });
+    let echo = Listener::start(|mut stream, _| io::copy(&mut { stream }, &mut stream).map(drop));
+    let listeners = [("http", http), ("https", https), ("echo", echo)];
+    let mut ports = HashMap::from(listeners.map(|(name, listener)| (name, listener.address().port())));
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     ports.insert("udp", socket.local_addr().expect("an address").port());
     tokio::spawn(async move {
@@ -53,112 +45,32 @@ pub(super) async fn start() -> HashMap<&'static str, u16> {
     ports
 }
 
-/// Serves each connection with its serial number.
-async fn listen<F, Served>(serve: F) -> u16
-where
-    F: Fn(TcpStream, usize) -> Served + Send + 'static,
-    Served: Future<Output = ()> + Send + 'static,
-{
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let port = listener.local_addr().expect("an address").port();
-    tokio::spawn(async move {
-        let mut id = 0;
-        while let Ok((stream, _)) = listener.accept().await {
-            id += 1;
-            tokio::spawn(serve(stream, id));
-        }
-    });
-    port
-}
-
 /// A certificate for `localhost`. Its authority is trusted by scripts of this process.
 static TLS: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
-    let authority_key = KeyPair::generate().expect("a key");
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let root = authority.self_signed(&authority_key).expect("a certificate");
-    troop_client::trust_authorities(root.pem().as_bytes());
-    let key = KeyPair::generate().expect("a key");
-    let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
-    let issuer = Issuer::new(authority, authority_key);
-    let certificate = params.signed_by(&key, &issuer).expect("a certificate");
-    let chain: Vec<CertificateDer<'static>> = vec![certificate.der().clone()];
-    let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("versions")
-        .with_no_client_auth()
-        .with_single_cert(chain, key);
-    Arc::new(config.expect("a configuration"))
+    let files = TlsFiles::make();
+    files.add("server", "localhost");
+    troop_client::trust_authorities(files.read("authorities.pem").as_bytes());
+    files.server_config("server", Arc::new(NoClientAuth))
 });
 
-struct Request {
-    line: String,
-    headers: Vec<String>,
-    body: Vec<u8>,
-}
-
-async fn serve_http<S: AsyncRead + AsyncWrite + Unpin>(stream: S, connection: usize) {
-    let mut stream = BufReader::new(stream);
-    while let Some(request) = read_request(&mut stream).await {
-        let path = request.line.split(' ').nth(1).unwrap_or_default().to_owned();
-        let response = respond(&request, &path, connection).await;
-        if stream.write_all(&response).await.is_err() || stream.flush().await.is_err() || path == "/close" {
-            _ = stream.shutdown().await;
-            return;
-        }
-    }
-}
-
-async fn read_request<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut BufReader<S>) -> Option<Request> {
-    let mut lines = Vec::new();
+fn serve_http(stream: impl Read + Write, connection: usize) -> io::Result<()> {
+    let mut requests = Requests::new(stream);
     loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line).await.ok()? == 0 {
-            return None;
+        let head = requests.read_head()?;
+        if head.header("Expect").is_some() {
+            requests.stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
         }
-        match line.trim_end() {
-            "" => break,
-            line => lines.push(line.to_owned()),
+        let request = requests.read_body(head)?;
+        requests.stream.write_all(&respond(&request, connection))?;
+        requests.stream.flush()?;
+        if request.target == "/close" {
+            return Ok(());
         }
     }
-    let line = lines.remove(0);
-    let header = |name: &str| {
-        let found = lines
-            .iter()
-            .find(|line| line.to_ascii_lowercase().starts_with(name));
-        found.map(|line| line[name.len()..].trim().to_owned())
-    };
-    if header("expect:").is_some() {
-        stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").await.ok()?;
-        stream.flush().await.ok()?;
-    }
-    let mut body = Vec::new();
-    if header("transfer-encoding:").as_deref() == Some("chunked") {
-        loop {
-            let mut size = String::new();
-            stream.read_line(&mut size).await.ok()?;
-            let size = usize::from_str_radix(size.trim(), 16).ok()?;
-            let mut chunk = vec![0; size + 2];
-            stream.read_exact(&mut chunk).await.ok()?;
-            body.extend_from_slice(&chunk[..size]);
-            if size == 0 {
-                break;
-            }
-        }
-    } else if let Some(length) = header("content-length:") {
-        body.resize(length.parse().ok()?, 0);
-        stream.read_exact(&mut body).await.ok()?;
-    }
-    Some(Request {
-        line,
-        headers: lines,
-        body,
-    })
 }
 
-async fn respond(request: &Request, path: &str, connection: usize) -> Vec<u8> {
-    match path.split('?').next().unwrap_or_default() {
+fn respond(request: &Received, connection: usize) -> Vec<u8> {
+    match request.path() {
         "/chunked" => {
             let body = "4;x=y\r\nWiki\r\n6\r\npedia \r\n0\r\nX-Sum: 10\r\n\r\n";
             format!("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{body}").into()
@@ -170,19 +82,19 @@ async fn respond(request: &Request, path: &str, connection: usize) -> Vec<u8> {
             format!("HTTP/1.1 200 OK\r\n{cookies}\r\nContent-Length: 0\r\n\r\n").into()
         }
         "/redirect" => {
-            let location = path.split_once('?').unwrap_or_default().1;
+            let location = request.target.split_once('?').unwrap_or_default().1;
             format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n").into()
         }
         "/garbage" => "this is not HTTP\r\n\r\n".into(),
         "/slow" => {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            std::thread::sleep(Duration::from_millis(500));
             "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nslow".into()
         }
         _ => {
             let body = serde_json::json!({
-                "line": request.line,
-                "headers": request.headers,
-                "body": String::from_utf8_lossy(&request.body),
+                "line": format!("{} {} {}", request.method, request.target, request.version),
+                "headers": request.header_lines(),
+                "body": request.text(),
                 "connection": connection,
             })
             .to_string();

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     auth::{openid::test_provider::TestProvider, openid_connect::OpenIdConnect},
-    shared::redis_client::test_server::TestServer,
     test_exchange::{TestExchange, TestTasks},
 };
 use serde_json::{Value, json};
@@ -15,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_plugin_api::Handler;
+use troop_test_kit::redis::Redis;
 
 fn site(provider: &TestProvider, changes: Value, tasks: &TestTasks) -> Arc<dyn Handler> {
     let mut config = json!({
@@ -125,7 +125,7 @@ async fn a_session_in_the_store_ends_everywhere_with_the_logout() {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_session_in_redis_ends_everywhere_with_the_logout() {
-    let redis = TestServer::start(&[]);
+    let redis = Redis::start(&[]);
     let server = json!({"host": "127.0.0.1", "port": redis.port, "timeout": 10_000, "prefix": "s:"});
     let config = json!({"session_storage": "redis", "redis": server});
     check_stored(config, &TestTasks::default()).await;

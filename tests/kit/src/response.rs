@@ -9,6 +9,8 @@ pub struct Response {
     pub headers: Vec<(String, String)>,
     /// The body without transfer encoding.
     pub body: Vec<u8>,
+    /// One line per trailer.
+    pub trailers: Vec<String>,
 }
 
 impl Response {
@@ -32,6 +34,13 @@ impl Response {
 
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// The rest of the first line of the body that starts with `start`.
+    pub fn echoed(&self, start: &str) -> Option<String> {
+        let text = self.text();
+        text.lines()
+            .find_map(|line| line.strip_prefix(start).map(str::to_owned))
     }
 
     #[track_caller]

@@ -4,18 +4,19 @@
 //! It reads bodies with a length, chunked bodies and bodies that end with the connection. It has no TLS,
 //! redirects or retries.
 
-use crate::response::Response;
+use crate::{
+    message::{Blocking, Input, now},
+    response::Response,
+};
 use serde_json::Value;
 use std::{
-    io::{self, BufRead, BufReader, Error, ErrorKind, Read, Write},
+    io::{self, Write},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
 /// Longest single read or write. Longer than any wait that a test requests from a node.
 const IO_TIMEOUT: Duration = Duration::from_secs(600);
-const LINE_MAX_BYTES: u64 = 64 << 10;
-const BODY_MAX_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -101,7 +102,8 @@ pub fn send(address: SocketAddr, request: &Request) -> io::Result<Response> {
 #[derive(Debug)]
 pub struct Connection {
     address: SocketAddr,
-    reader: BufReader<TcpStream>,
+    stream: TcpStream,
+    buffer: Vec<u8>,
     heads: usize,
 }
 
@@ -113,7 +115,8 @@ impl Connection {
         stream.set_write_timeout(Some(IO_TIMEOUT))?;
         Ok(Connection {
             address,
-            reader: BufReader::new(stream),
+            stream,
+            buffer: Vec::new(),
             heads: 0,
         })
     }
@@ -137,119 +140,51 @@ impl Connection {
         self.write(&bytes)
     }
 
-    /// Reads the response to a request of this method.
+    /// Reads the response to a request of this method, after the interim ones.
     pub fn receive(&mut self, method: &str) -> io::Result<Response> {
         loop {
-            let mut response = self.head()?;
-            match response.status {
-                101 => return Ok(response),
-                100..=199 => continue,
-                204 | 304 => return Ok(response),
-                _ if method == "HEAD" => return Ok(response),
-                _ => {}
+            let response = self.response(method != "HEAD")?;
+            if response.status >= 200 || response.status == 101 {
+                return Ok(response);
             }
-            response.body = self.body_of(&response)?;
-            return Ok(response);
         }
     }
 
     /// Reads only the head of a response with an endless body. Continue with [`Connection::next_chunk`].
     pub fn receive_head(&mut self) -> io::Result<Response> {
-        self.head()
+        self.response(false)
     }
 
     /// The next chunk of a chunked body; `None` at the end.
     pub fn next_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let line = self.line()?;
-        let digits = line.split(';').next().unwrap_or_default();
-        let size = usize::from_str_radix(digits.trim(), 16).map_err(|_| strange(&line))?;
-        if size == 0 {
-            while !self.line()?.is_empty() {}
-            return Ok(None);
-        }
-        let chunk = self.read(size)?;
-        self.line()?;
-        Ok(Some(chunk))
+        now(self.input().chunk(&mut Vec::new()))
     }
 
     /// Sends raw bytes.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.reader.get_mut().write_all(bytes)
+        self.stream.write_all(bytes)
     }
 
     /// Reads exactly `count` raw bytes.
     pub fn read(&mut self, count: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; count];
-        self.reader.read_exact(&mut bytes)?;
-        Ok(bytes)
+        now(self.input().exactly(count))
     }
 
     /// Waits until the server sends something or closes the connection. `true` if it closed the connection.
     pub fn is_closed(&mut self) -> bool {
-        matches!(self.reader.fill_buf(), Ok([]) | Err(_))
+        self.buffer.is_empty() && now(self.input().fill()).is_err()
     }
 
-    fn head(&mut self) -> io::Result<Response> {
-        let status_line = self.line()?;
-        let status = status_line.split(' ').nth(1).and_then(|code| code.parse().ok());
-        let status = status.ok_or_else(|| strange(&status_line))?;
+    fn response(&mut self, has_body: bool) -> io::Result<Response> {
+        let response = now(self.input().response(has_body))?;
         self.heads += 1;
-        let mut headers = Vec::new();
-        loop {
-            let line = self.line()?;
-            if line.is_empty() {
-                break;
-            }
-            let (name, value) = line.split_once(':').ok_or_else(|| strange(&line))?;
-            headers.push((name.to_owned(), value.trim().to_owned()));
-        }
-        Ok(Response {
-            status,
-            headers,
-            body: Vec::new(),
-        })
+        Ok(response)
     }
 
-    fn body_of(&mut self, head: &Response) -> io::Result<Vec<u8>> {
-        if head
-            .header("Transfer-Encoding")
-            .is_some_and(|coding| coding.contains("chunked"))
-        {
-            return self.chunks();
+    fn input(&mut self) -> Input<'_, Blocking<'_, TcpStream>> {
+        Input {
+            stream: Blocking(&mut self.stream),
+            buffer: &mut self.buffer,
         }
-        if let Some(length) = head.header("Content-Length") {
-            return self.read(length.parse().map_err(|_| strange(length))?);
-        }
-        let mut body = Vec::new();
-        self.reader.by_ref().take(BODY_MAX_BYTES).read_to_end(&mut body)?;
-        Ok(body)
     }
-
-    fn chunks(&mut self) -> io::Result<Vec<u8>> {
-        let mut body = Vec::new();
-        while let Some(chunk) = self.next_chunk()? {
-            body.extend(chunk);
-        }
-        Ok(body)
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = Vec::new();
-        self.reader
-            .by_ref()
-            .take(LINE_MAX_BYTES)
-            .read_until(b'\n', &mut line)?;
-        if line.pop() != Some(b'\n') {
-            let error = Error::new(ErrorKind::UnexpectedEof, "the connection ended inside a head");
-            return Err(error);
-        }
-        if line.last() == Some(&b'\r') {
-            line.pop();
-        }
-        Ok(String::from_utf8_lossy(&line).into_owned())
-    }
-}
-
-fn strange(what: &str) -> Error {
-    Error::new(ErrorKind::InvalidData, format!("no HTTP: {what:?}"))
 }

@@ -11,7 +11,7 @@ use std::{
 /// Long enough for a machine that runs all tests at once.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 /// A check is often a request, and the node needs the processor too.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+pub const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Repeats `look` until it succeeds. After the deadline, returns the last error.
 pub fn try_within<T, E>(within: Duration, mut look: impl FnMut() -> Result<T, E>) -> Result<T, E> {

@@ -1,9 +1,16 @@
 //! Certificates of an authority of the test's own, as files.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rustls::{
+    ServerConfig,
+    crypto::aws_lc_rs::default_provider,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    server::danger::ClientCertVerifier,
+};
 use std::{
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 use tempfile::TempDir;
 
@@ -38,6 +45,21 @@ impl TlsFiles {
 
     pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).expect("a file")
+    }
+
+    pub fn certificate(&self, file: &str) -> CertificateDer<'static> {
+        CertificateDer::from_pem_file(self.path(&format!("{file}.pem"))).expect("a certificate")
+    }
+
+    /// For a server with the certificate that was added as `file`.
+    pub fn server_config(&self, file: &str, clients: Arc<dyn ClientCertVerifier>) -> Arc<ServerConfig> {
+        let key = PrivateKeyDer::from_pem_file(self.path(&format!("{file}.key"))).expect("a key");
+        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_client_cert_verifier(clients)
+            .with_single_cert(vec![self.certificate(file)], key);
+        Arc::new(config.expect("a certificate with its key"))
     }
 
     /// Makes `file.pem` and `file.key`: a certificate for a host name or an address.

@@ -11,17 +11,17 @@ use std::{
 /// Loading takes some milliseconds on an idle machine.
 const START_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) struct TestServer {
+pub struct Redis {
     child: Child,
     pub port: u16,
     arguments: Vec<String>,
 }
 
-impl TestServer {
+impl Redis {
     pub fn start(arguments: &[&str]) -> Self {
-        let port = troop_tests::ports::free().port();
+        let port = crate::ports::free().port();
         let arguments: Vec<_> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        TestServer {
+        Redis {
             child: launch(port, &arguments),
             port,
             arguments,
@@ -30,7 +30,7 @@ impl TestServer {
 
     /// A server that refuses commands with several keys, as clusters behind one address do.
     pub fn start_cluster(directory: &Path) -> Self {
-        let port = troop_tests::ports::free().port().to_string();
+        let port = crate::ports::free().port().to_string();
         let directory = directory.to_str().expect("text");
         let cluster = [
             "--cluster-enabled",
@@ -40,7 +40,7 @@ impl TestServer {
             "--dir",
             directory,
         ];
-        let server = TestServer::start(&cluster);
+        let server = Redis::start(&cluster);
         server.command(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
         let deadline = Instant::now() + START_MAX;
         while !server.command(&["CLUSTER", "INFO"]).contains("cluster_state:ok") {
@@ -88,13 +88,13 @@ impl TestServer {
     }
 }
 
-impl Drop for TestServer {
+impl Drop for Redis {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
-#[allow(clippy::zombie_processes, reason = "`TestServer` waits for it")]
+#[allow(clippy::zombie_processes, reason = "`Redis` waits for it")]
 fn launch(port: u16, arguments: &[String]) -> Child {
     let child = Command::new("redis-server")
         .args([

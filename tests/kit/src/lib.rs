@@ -1,0 +1,21 @@
+//! Servers and clients for the tests of all crates. They share no code with troop, not even an HTTP parser.
+//!
+//! * [`http_server`], [`origin`], [`redis`]: servers; [`listener`] and [`received`] are for those of one test
+//! * [`wire`] (blocking), [`raw_client`] (async), [`response`]: clients that send exactly what a test wrote
+//! * [`deadline`], [`ports`], [`tls_files`]: waiting, free ports, certificates
+//!
+//! Servers run on threads of their own, so blocking and async tests use the same. A test that needs another program
+//! is marked `#[ignore = "needs NAME"]`; `./ci test` provides the program and runs it.
+
+pub mod deadline;
+pub mod http_server;
+pub mod listener;
+mod message;
+pub mod origin;
+pub mod ports;
+pub mod raw_client;
+pub mod received;
+pub mod redis;
+pub mod response;
+pub mod tls_files;
+pub mod wire;
