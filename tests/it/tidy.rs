@@ -1,10 +1,24 @@
-//! Rules for the source tree: layers, manifests, names of files, tests named in the guarantees.
+//! Rules for the source tree: layers, manifests, names of files, length of functions, tests named in the guarantees.
 //!
 //! Files are read as plain text. The root manifest lists the members, each below the comment with the number
 //! of its layer.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+/// A longer function usually has several jobs.
+const FUNCTION_MAX_LINES: usize = 100;
+
+/// A function with no more statements than this is a table, and may have any length.
+const TABLE_MAX_STATEMENTS: usize = 10;
+
+/// Functions that are older than the limit. The list only gets shorter.
+const LONG_FUNCTIONS: [&str; 4] = [
+    "node/control/admin/tests/it/access_rules.rs: with_entities",
+    "node/control/cli/src/command/config.rs: run",
+    "node/proxy/gateway/src/proxy/forward.rs: forward",
+    "tests/it/stream_proxying.rs: stream_sessions_are_reported_by_plugins_metrics_and_access_log",
+];
 
 /// Generic names.
 const GENERIC_NAMES: [&str; 8] = [
@@ -170,6 +184,37 @@ fn pure_logic_does_not_read_the_clock() {
             .any(|call| text.contains(call));
         assert!(!reads, "{path} reads the clock; pass the time in");
     }
+}
+
+#[test]
+fn no_new_function_is_too_long() {
+    let mut found = Vec::new();
+    // The code in `proto` is generated.
+    for (path, text) in sources()
+        .iter()
+        .filter(|(path, _)| !path.starts_with("proto/src/"))
+    {
+        found.extend(long_functions(text).iter().map(|name| format!("{path}: {name}")));
+    }
+    found.sort();
+    assert_eq!(found, LONG_FUNCTIONS, "split a function by its jobs");
+}
+
+/// As rustfmt writes them, a function ends with a brace at the indentation of its first line.
+fn long_functions(text: &str) -> Vec<&str> {
+    let lines: Vec<&str> = text.lines().collect();
+    let indentation = |line: &str| line.len() - line.trim_start().len();
+    let long = lines.iter().enumerate().filter_map(|(at, first)| {
+        let (qualifiers, rest) = first.split_once("fn ")?;
+        let is_qualifier = |word: &str| word.starts_with("pub") || ["async", "const"].contains(&word);
+        let is_last = |line: &&str| indentation(line) == indentation(first) && line.ends_with(['}', ';']);
+        let length = lines[at..].iter().position(is_last)? + 1;
+        let statements = lines[at..at + length].iter().filter(|line| line.ends_with(';'));
+        let is_long = length > FUNCTION_MAX_LINES && statements.count() > TABLE_MAX_STATEMENTS;
+        let is_function = qualifiers.split_whitespace().all(is_qualifier);
+        rest.split(['(', '<']).next().filter(|_| is_function && is_long)
+    });
+    long.collect()
 }
 
 #[test]
