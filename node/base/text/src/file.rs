@@ -1,0 +1,67 @@
+//! Reads files up to a limit: a path may name a device that never ends.
+
+use crate::clean::{Syntax, from_bytes};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
+
+/// For files without a limit of their own. The largest of them, all authorities that a system trusts, has less than
+/// one megabyte.
+pub const FILE_MAX_BYTES: u64 = 32 << 20;
+
+/// The clean text of a file.
+///
+/// # Errors
+/// It cannot be opened, has more than [`FILE_MAX_BYTES`], or is [`NotText`](crate::NotText). No error has the path.
+pub fn read(path: impl AsRef<Path>, syntax: Syntax) -> io::Result<String> {
+    let bytes = read_bytes(File::open(path)?, FILE_MAX_BYTES)?;
+    Ok(from_bytes(&bytes, syntax)?.into_owned())
+}
+
+/// All of the input, never a part of it.
+///
+/// # Errors
+/// It cannot be read, or has more than `max_bytes` ([`io::ErrorKind::FileTooLarge`]).
+pub fn read_bytes(input: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let read = input.take(max_bytes + 1).read_to_end(&mut bytes);
+    let (kind, reason) = match read {
+        Ok(length) if length as u64 <= max_bytes => return Ok(bytes),
+        Ok(_) if max_bytes >= 1 << 20 && max_bytes.is_multiple_of(1 << 20) => (
+            io::ErrorKind::FileTooLarge,
+            format!("it is larger than {} MiB", max_bytes >> 20),
+        ),
+        Ok(_) => (
+            io::ErrorKind::FileTooLarge,
+            format!("it is longer than {max_bytes} bytes"),
+        ),
+        Err(error) if error.kind() == io::ErrorKind::IsADirectory => (
+            error.kind(),
+            "it is a directory; Docker makes one if the file to mount does not exist".to_owned(),
+        ),
+        Err(error) => return Err(error),
+    };
+    Err(io::Error::new(kind, reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn input_is_read_whole_or_not_at_all() {
+        assert_eq!(read_bytes(&b"abc"[..], 3).unwrap(), b"abc");
+        let refused = read_bytes(&b"abcd"[..], 3).unwrap_err();
+        assert_eq!(refused.to_string(), "it is longer than 3 bytes");
+        let refused = read_bytes(io::repeat(b'a'), 1 << 20).unwrap_err();
+        assert_eq!(refused.to_string(), "it is larger than 1 MiB");
+    }
+
+    #[test]
+    fn a_directory_is_explained() {
+        let refused = read(".", Syntax::Plain).unwrap_err().to_string();
+        assert!(refused.starts_with("it is a directory; Docker"), "{refused}");
+    }
+}
