@@ -58,7 +58,7 @@ impl Keys {
                 return Err(ChangeError::Unfinished);
             }
             (Change::On, None) | (Change::NewDataKey, Some(_)) => {
-                let operator = self.operator.first().ok_or(ChangeError::NoKey)?;
+                let operator = self.current(&ring).ok_or(ChangeError::NoKey)?;
                 let number = ring.data_keys().last_key_value().map_or(1, |(last, _)| last + 1);
                 next = self.wrapped(&ring);
                 next.keys.insert(number, operator.wrap(number, &random()));
@@ -132,7 +132,7 @@ impl Keys {
 
     /// The same data keys, encrypted with the first of this node's keys.
     fn wrapped(&self, ring: &KeyRing) -> StoredKeyRing {
-        let Some(operator) = self.operator.first() else {
+        let Some(operator) = self.current(ring) else {
             return ring.stored.clone();
         };
         let keys = ring.data_keys().iter();

@@ -121,9 +121,23 @@ impl Keys {
         Keys::new(texts.map(|text| OperatorKey::new(text.expose())).collect())
     }
 
+    /// Of all keys that this node can use. The first is that of the key for new data keys.
     pub fn fingerprints(&self) -> Vec<String> {
-        let keys = self.operator.iter();
+        let current = self.current(&self.last());
+        let is_other = |key: &&OperatorKey| current.map(OperatorKey::fingerprint) != Some(key.fingerprint());
+        let others = self
+            .operator
+            .iter()
+            .flat_map(OperatorKey::spellings)
+            .filter(is_other);
+        let keys = current.into_iter().chain(others);
         keys.map(|key| key.fingerprint().to_owned()).collect()
+    }
+
+    /// The key for new data keys. A cluster keeps the spelling that it has: nodes of an earlier release know no other.
+    pub(crate) fn current(&self, ring: &KeyRing) -> Option<&OperatorKey> {
+        let first = self.operator.first()?;
+        Some(first.spelling(&ring.stored.operator).unwrap_or(first))
     }
 
     /// Whether this node can read the values of a state.
@@ -189,7 +203,7 @@ impl KeyRing {
         let stored: StoredKeyRing =
             serde_json::from_slice(&row.value).map_err(|error| KeyError::Damaged(error.to_string()))?;
         let wanted = || stored.operator.clone();
-        let own = operator.iter().find(|key| key.fingerprint() == stored.operator);
+        let own = operator.iter().find_map(|key| key.spelling(&stored.operator));
         let own = match (own, operator.first()) {
             (Some(own), _) => Some(own),
             // Nothing is encrypted any more.

@@ -11,16 +11,39 @@ const FINGERPRINT_BYTES: usize = 6;
 pub struct OperatorKey {
     cipher: Cipher,
     fingerprint: String,
+    /// The keys that earlier releases made of the same text in a file with a byte order mark or other line ends.
+    others: Vec<OperatorKey>,
 }
 
 impl OperatorKey {
     /// `text` needs 256 random bits: it is not made slow to guess.
     pub fn new(text: &str) -> Self {
+        let spellings = troop_text::spellings(text);
+        let mut keys = spellings.iter().map(|text| OperatorKey::of_exactly(text));
+        let clean = keys.next().expect("invariant: every text has a clean form");
+        OperatorKey {
+            others: keys.collect(),
+            ..clean
+        }
+    }
+
+    fn of_exactly(text: &str) -> Self {
         let fingerprint = derive(text.as_bytes(), "troop operator key: fingerprint");
         OperatorKey {
             cipher: Cipher::new(&derive(text.as_bytes(), "troop operator key: data keys")),
             fingerprint: hex::encode(&fingerprint[..FINGERPRINT_BYTES]),
+            others: Vec::new(),
         }
+    }
+
+    /// This key, then those of other spellings of its text.
+    pub(crate) fn spellings(&self) -> impl Iterator<Item = &OperatorKey> {
+        std::iter::once(self).chain(&self.others)
+    }
+
+    /// The spelling with this fingerprint.
+    pub(crate) fn spelling(&self, fingerprint: &str) -> Option<&OperatorKey> {
+        self.spellings().find(|key| key.fingerprint == fingerprint)
     }
 
     pub fn fingerprint(&self) -> &str {

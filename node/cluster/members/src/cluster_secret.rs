@@ -28,6 +28,9 @@ pub struct ClusterSecret {
     reply_key: hmac::Key,
     token_id: TokenId,
     token_secret: Secret<[u8; SECRET_BYTES]>,
+    /// What other nodes make of the same text in a file with or without a byte order mark. All are accepted, but this
+    /// node asks with the text as it read it: an earlier release with the same file accepts no other.
+    others: Vec<ClusterSecret>,
 }
 
 /// What a node with the same secret says about itself.
@@ -41,6 +44,15 @@ pub struct Introduction {
 
 impl ClusterSecret {
     pub fn new(text: &str) -> Self {
+        let spellings = troop_text::spellings(text);
+        let others = spellings.iter().filter(|other| *other != text);
+        ClusterSecret {
+            others: others.map(|other| ClusterSecret::of_exactly(other)).collect(),
+            ..ClusterSecret::of_exactly(text)
+        }
+    }
+
+    fn of_exactly(text: &str) -> Self {
         let key = Salt::new(HKDF_SHA256, SALT).extract(text.as_bytes());
         let proof_key = |purpose| hmac::Key::new(hmac::HMAC_SHA256, &derive::<KEY_BYTES>(&key, purpose));
         ClusterSecret {
@@ -48,7 +60,12 @@ impl ClusterSecret {
             reply_key: proof_key(b"probe reply"),
             token_id: TokenId::new(derive(&key, b"token id")),
             token_secret: Secret::new(derive(&key, b"token secret")),
+            others: Vec::new(),
         }
+    }
+
+    fn spellings(&self) -> impl Iterator<Item = &ClusterSecret> {
+        std::iter::once(self).chain(&self.others)
     }
 
     /// The join token for the cluster with this authority. It has no row in the store.
@@ -58,7 +75,9 @@ impl ClusterSecret {
 
     /// Whether a join token was derived from this secret.
     pub fn made(&self, token: &JoinToken) -> bool {
-        token.id() == self.token_id && bool::from(token.secret().expose().ct_eq(self.token_secret.expose()))
+        self.spellings().any(|own| {
+            token.id() == own.token_id && bool::from(token.secret().expose().ct_eq(own.token_secret.expose()))
+        })
     }
 
     /// A request with a new nonce.
@@ -79,13 +98,14 @@ impl ClusterSecret {
         introduction: Introduction,
     ) -> Option<wire::Introduction> {
         let is_nonce = request.nonce.len() == NONCE_BYTES;
-        let is_proven = hmac::verify(&self.request_key, &request.nonce, &request.proof).is_ok();
-        (is_nonce && is_proven).then(|| {
+        let is_proven = |own: &&Self| hmac::verify(&own.request_key, &request.nonce, &request.proof).is_ok();
+        let own = self.spellings().find(is_proven)?;
+        is_nonce.then(|| {
             let authority = authority_bytes(&introduction);
             wire::Introduction {
                 process: introduction.process,
                 proof: proof(
-                    &self.reply_key,
+                    &own.reply_key,
                     &reply_parts(
                         &request.nonce,
                         &certificate,
@@ -187,6 +207,24 @@ mod tests {
             let request = caller.request();
             let reply = node.reply(&request, certificate, introduction).expect("a reply");
             assert_eq!(caller.check(&request, certificate, &reply), Some(introduction));
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_makes_no_other_secret() {
+        let marked = format!("\u{feff}{TEXT}");
+        let certificate = Fingerprint::of_certificate(b"node");
+        for (caller, node) in [
+            (ClusterSecret::new(TEXT), ClusterSecret::new(&marked)),
+            (ClusterSecret::new(&marked), ClusterSecret::new(TEXT)),
+            // With an earlier release that has the same file.
+            (ClusterSecret::of_exactly(&marked), ClusterSecret::new(&marked)),
+            (ClusterSecret::new(&marked), ClusterSecret::of_exactly(&marked)),
+        ] {
+            let request = caller.request();
+            let reply = node.reply(&request, certificate, member()).expect("a reply");
+            assert_eq!(caller.check(&request, certificate, &reply), Some(member()));
+            assert!(node.made(&caller.token(certificate)));
         }
     }
 
