@@ -1,8 +1,8 @@
 //! Reads the error templates that the settings name, before anything starts, so that an invalid template
 //! prevents the start.
 
-use anyhow::{Context, Result, bail};
-use std::{fs::File, io::Read, path::Path};
+use anyhow::{Context, Result};
+use std::{fs::File, path::Path};
 use troop_gateway::{self as gateway, ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate};
 use troop_settings::{self as settings, Settings};
 
@@ -44,16 +44,10 @@ pub fn read(settings: &Settings) -> Result<ErrorPages> {
 }
 
 fn template(path: &Path) -> Result<ErrorTemplate> {
-    let mut text = Vec::new();
-    // One more byte than allowed shows that the file is too long, and a device file is not read forever.
-    let most = ERROR_TEMPLATE_MAX_BYTES as u64 + 1;
     let file = File::open(path).context("the file cannot be opened")?;
-    let read = file.take(most).read_to_end(&mut text);
-    read.context("the file cannot be read")?;
-    let Ok(text) = String::from_utf8(text) else {
-        bail!("the file is not in UTF-8");
-    };
-    Ok(text.parse()?)
+    let bytes = troop_text::read_bytes(file, ERROR_TEMPLATE_MAX_BYTES as u64);
+    let bytes = bytes.context("the file cannot be read")?;
+    Ok(troop_text::from_bytes(&bytes, troop_text::Syntax::Plain)?.parse()?)
 }
 
 #[cfg(test)]
@@ -87,6 +81,7 @@ mod tests {
     #[test]
     fn only_valid_templates_are_accepted() {
         check(Some(b"<h1>%s</h1>"), Ok(()));
+        check(Some(b"\xff\xfe%\0s\0"), Ok(()));
         check(None, Err("cannot be opened"));
         check(Some(b"\xff%s"), Err("not in UTF-8"));
         check(Some(b"<td width=\"50%\">"), Err("line 1: a percent sign"));

@@ -9,6 +9,7 @@ use crate::error::{SettingError, SettingOrigin};
 pub struct ConfFile<'a> {
     /// As given by the user; for messages.
     pub path: &'a str,
+    /// As [`troop_text::read`] returns it.
     pub text: &'a str,
 }
 
@@ -31,7 +32,7 @@ pub(crate) fn parse(file: ConfFile<'_>, errors: &mut Vec<SettingError>) -> Vec<A
             line: index + 1,
         };
         let is_default = text.trim_end().ends_with(AS_PRINTED);
-        let text = without_comment(text.trim_start_matches('\u{feff}'));
+        let text = without_comment(text);
         let text = text.trim();
         if text.is_empty() {
             continue;

@@ -110,6 +110,8 @@ impl Inspector<'_> {
             }
             let read = self.sources.read_file.ok_or_else(|| unknown(&path, NOT_READ))?;
             let text = read(&path).map_err(|reason| unknown(&path, &reason))?;
+            let text = troop_text::clean(&text, troop_text::Syntax::Conf);
+            let text = text.map_err(|error| unknown(&path, &error.to_string()))?;
             let directives =
                 syntax::parse(&text).ok_or_else(|| unknown(&path, "it is not in the syntax of nginx"))?;
             self.check_all(block, &directives, depth + 1)

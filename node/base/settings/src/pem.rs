@@ -2,11 +2,12 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use troop_stdx::PemSource;
+use troop_text::Syntax;
 
 use crate::value::{Value, items};
 
 /// How every PEM text begins.
-const BEGIN: &str = "-----BEGIN ";
+pub(crate) const BEGIN: &str = "-----BEGIN ";
 
 impl Value for PemSource {
     const SYNTAX: &'static str = "path, or the PEM text itself (also in base64)";
@@ -16,11 +17,13 @@ impl Value for PemSource {
             return Err("is neither a path nor PEM text".to_owned());
         }
         if text.contains(BEGIN) {
-            return Ok(PemSource::Text(text.into()));
+            return Ok(PemSource::Text(troop_text::pem(text).into()));
         }
         let encoded: String = text.split_whitespace().collect();
         let decoded = STANDARD.decode(encoded).ok();
-        let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+        let decoded = decoded
+            .as_deref()
+            .and_then(|bytes| troop_text::from_bytes(bytes, Syntax::Pem).ok());
         Ok(match decoded.filter(|decoded| decoded.contains(BEGIN)) {
             Some(decoded) => PemSource::Text(decoded.into()),
             None => PemSource::File(text.into()),

@@ -4,14 +4,21 @@
 use crate::error::{SettingError, SettingOrigin};
 use crate::names;
 use crate::table::table;
+use troop_text::{NotText, Syntax, UNDECODABLE};
 
-/// Reads a file completely, or says why it cannot be read.
+/// Reads a file completely, as [`troop_text::decode`] returns it, or says why it cannot be read.
 pub type ReadFile = fn(&str) -> Result<String, String>;
 
 /// The names of the files in a directory, none if it does not exist, or why it cannot be read.
 pub type ListFiles = fn(&str) -> Result<Vec<String>, String>;
 
 const END: &str = "_FILE";
+
+/// Keys are derived from these. They stay as they were saved, for [`troop_text::spellings`].
+const KEY_TEXTS: [&str; 3] = ["cluster_secret", "encryption_key", "encryption_key_previous"];
+
+/// Its loader cleans it. The hash of the text tells a node whether it has changed.
+const DOCUMENT: &str = "declarative_config_string";
 
 /// A variable of the environment.
 #[derive(Debug)]
@@ -47,9 +54,16 @@ pub(crate) fn variables(
             if value.is_empty() && is_set(&format!("{variable}{END}")) {
                 continue;
             }
+            let setting = names::of_any_variable(variable).map(|index| table()[index].name);
+            let is_kept = setting.is_some_and(|name| name == DOCUMENT || KEY_TEXTS.contains(&name));
             found.push(Variable {
                 name: variable.clone(),
-                value: value.clone(),
+                value: if is_kept {
+                    value
+                } else {
+                    troop_text::without_bom(value)
+                }
+                .to_owned(),
                 written_as: variable.clone(),
             });
             continue;
@@ -75,8 +89,9 @@ pub(crate) fn variables(
             });
             continue;
         }
-        match read.map_or_else(|| Err("files are not read here".to_owned()), |read| read(value)) {
-            Ok(text) if text.trim().is_empty() && setting.is_sensitive() => {
+        let text = read.map_or_else(|| Err("files are not read here".to_owned()), |read| read(value));
+        match text.and_then(|text| value_of(setting.name, text).map_err(|error| error.to_string())) {
+            Ok(text) if troop_text::without_bom(&text).trim().is_empty() && setting.is_sensitive() => {
                 errors.push(empty(format!("the file {value}")));
             }
             Ok(text) => found.push(Variable {
@@ -93,4 +108,23 @@ pub(crate) fn variables(
     }
     found.sort_by(|left, right| left.name.cmp(&right.name));
     found
+}
+
+/// The value of a setting in the text of a file.
+fn value_of(setting: &str, text: String) -> Result<String, NotText> {
+    if setting == DOCUMENT {
+        return Ok(text);
+    }
+    if KEY_TEXTS.contains(&setting) {
+        return match text.find(UNDECODABLE) {
+            Some(at) => Err(NotText::undecodable(&text, at)),
+            None => Ok(text),
+        };
+    }
+    let syntax = if text.contains(crate::pem::BEGIN) {
+        Syntax::Pem
+    } else {
+        Syntax::Plain
+    };
+    Ok(troop_text::clean(&text, syntax)?.into_owned())
 }

@@ -137,7 +137,7 @@ impl TlsArgs {
     pub(crate) fn token(&self) -> io::Result<Option<Secret>> {
         let (path, text) = match (&self.token_file, &self.admin_token) {
             (Some(path), _) => {
-                let read = std::fs::read_to_string(path);
+                let read = troop_text::read(path, troop_text::Syntax::Plain);
                 let text = read.map_err(|error| unusable(path, &format!("cannot be read: {error}")))?;
                 (path.as_path(), text)
             }
@@ -146,7 +146,7 @@ impl TlsArgs {
             }
             (None, _) => return Ok(None),
         };
-        let text = text.trim();
+        let text = troop_text::without_bom(&text).trim();
         if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(unusable(path, "contains no Admin token"));
         }

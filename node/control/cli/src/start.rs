@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgMatches, Args, FromArgMatches, value_parser};
@@ -17,8 +17,6 @@ use crate::starter::Starter;
 
 /// Read when neither `--conf` nor `TROOP_CONF` names a file, and only if it exists.
 const DEFAULT_FILE: &str = "/etc/troop/troop.conf";
-/// Largest file for the value of a variable: it may be a declarative configuration. A device would never end.
-const VALUE_MAX_BYTES: u64 = 32 << 20;
 
 /// The settings that `-h` shows, each with a line for it: those of a first node and of a first cluster.
 const FIRST_DAY: [(&str, &str); 10] = [
@@ -107,27 +105,11 @@ pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().filter_map(variable).collect()
 }
 
-/// An error of reading a file, with the usual reason why a container has a directory instead.
-pub(crate) fn with_reason(error: io::Error) -> io::Error {
-    match error.kind() {
-        io::ErrorKind::IsADirectory => io::Error::new(
-            io::ErrorKind::IsADirectory,
-            "it is a directory; Docker makes one if the file to mount does not exist",
-        ),
-        _ => error,
-    }
-}
-
 /// Reads the value of a variable.
-pub(crate) fn read_value(path: &str) -> Result<String, String> {
-    let mut text = String::new();
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    let read = file.take(VALUE_MAX_BYTES + 1).read_to_string(&mut text);
-    match read {
-        Err(error) => Err(with_reason(error).to_string()),
-        Ok(_) if text.len() as u64 > VALUE_MAX_BYTES => Err("it is larger than 32 MiB".to_owned()),
-        Ok(_) => Ok(text),
-    }
+fn read_value(path: &str) -> Result<String, String> {
+    let bytes = File::open(path).and_then(|file| troop_text::read_bytes(file, troop_text::FILE_MAX_BYTES));
+    let bytes = bytes.map_err(|error| error.to_string())?;
+    Ok(troop_text::decode(&bytes).into_owned())
 }
 
 fn list_files(directory: &str) -> Result<Vec<String>, String> {
@@ -170,10 +152,10 @@ fn read_vault(
 }
 
 fn read(path: &Path) -> Result<(String, String), SettingsFailure> {
-    let text = std::fs::read_to_string(path);
+    let text = troop_text::read(path, troop_text::Syntax::Conf);
     let text = text.map_err(|source| SettingsFailure::Unreadable {
         path: path.to_owned(),
-        source: with_reason(source),
+        source,
     })?;
     Ok((path.display().to_string(), text))
 }

@@ -3,14 +3,12 @@
 //! `kong config parse` validates in the same way.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::PathBuf;
 
 use troop_declarative::{Document, Format, LoadError, Loader, limits};
 use troop_schema::{Registry, WriteContext};
 use troop_settings::{Secret, Settings};
-
-use crate::start::with_reason;
 
 /// Time of creation of records that are only validated; 0 is not a valid time.
 const PLACEHOLDER_MS: u64 = 1_000;
@@ -44,11 +42,9 @@ impl StartDocument {
             StartDocument::Text(text) => return Ok(text.expose().to_owned()),
             StartDocument::File(path) => path,
         };
-        let mut text = String::new();
-        // One byte more than the limit, so that the loader reports the excess.
-        let limit = limits::DOCUMENT_MAX_BYTES as u64 + 1;
-        let read = File::open(path)?.take(limit).read_to_string(&mut text);
-        read.map(|_| text).map_err(with_reason)
+        let bytes = troop_text::read_bytes(File::open(path)?, limits::DOCUMENT_MAX_BYTES as u64)?;
+        // The loader cleans it. Its hash tells whether the file has changed, also since an earlier release read it.
+        Ok(troop_text::decode(&bytes).into_owned())
     }
 
     /// Loads a text that [`StartDocument::read`] returned.

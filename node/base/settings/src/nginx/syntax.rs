@@ -33,7 +33,7 @@ type Text<'t> = Peekable<Chars<'t>>;
 
 /// `None` if a quote, a block or a directive has no end.
 pub(super) fn parse(text: &str) -> Option<Vec<Directive>> {
-    block(&mut text.trim_start_matches('\u{feff}').chars().peekable(), 0)
+    block(&mut text.chars().peekable(), 0)
 }
 
 fn block(text: &mut Text<'_>, depth: usize) -> Option<Vec<Directive>> {

@@ -10,12 +10,13 @@ use std::process::{Command, Stdio};
 use rustix::fs::{Access, access};
 use rustix::process::getuid;
 use troop_settings::{Database, Loaded, SettingOrigin, Settings, protection_in_template};
+use troop_text::Syntax;
 
 use super::arguments::Arguments;
 use super::error::KongError;
 use super::running::find;
 use crate::daemon::{Daemon, Started};
-use crate::start::{StartArgs, read_value, with_reason};
+use crate::start::StartArgs;
 use crate::starter::Starter;
 
 const DEFAULT_PREFIX: &str = "/usr/local/kong";
@@ -46,7 +47,7 @@ impl Instance {
             None => defaults.filter(|_| !is_named).find(|path| path.exists()),
         };
         let text = match &conf {
-            Some(path) => fs::read_to_string(path).map_err(|source| file_error(path, source))?,
+            Some(path) => troop_text::read(path, Syntax::Conf).map_err(|source| file_error(path, source))?,
             None => String::new(),
         };
         let setting = |name: &str| kong_setting(name, environment, &text);
@@ -219,7 +220,7 @@ pub(super) fn check_template(file: &str) -> Result<(), KongError> {
     if !Path::new(file).exists() {
         return Ok(());
     }
-    let text = read_value(file).map_err(refused)?;
+    let text = troop_text::read(file, Syntax::Conf).map_err(|error| refused(error.to_string()))?;
     protection_in_template(&text).map(refused).map_or(Ok(()), Err)
 }
 
@@ -245,6 +246,6 @@ pub(super) fn settings(conf: Option<&Path>, environment: &Environment) -> Result
 pub(super) fn file_error(path: &Path, source: std::io::Error) -> KongError {
     KongError::File {
         path: path.to_owned(),
-        source: with_reason(source),
+        source,
     }
 }
