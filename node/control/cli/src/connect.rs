@@ -159,7 +159,7 @@ impl TlsArgs {
             return Ok(client);
         };
         let unreadable = |_| unusable(key, "contains no private key in PEM format");
-        let private = PrivateKeyDer::from_pem_file(key).map_err(unreadable)?;
+        let private = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes()).map_err(unreadable)?;
         let own = CertifiedKey::from_der(certificates(certificate)?, private, &default_provider());
         let own = own.map_err(|error| {
             unusable(
@@ -184,11 +184,13 @@ impl TlsArgs {
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let unreadable = |error: &dyn fmt::Display| unusable(path, &format!("cannot be read: {error}"));
-    let found: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path)
-        .map_err(|error| unreadable(&error))?
-        .collect();
-    found.map_err(|error| unreadable(&error))
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read_pem(path)?.as_bytes()).collect();
+    found.map_err(|error| unusable(path, &format!("cannot be read: {error}")))
+}
+
+fn read_pem(path: &Path) -> io::Result<String> {
+    let text = troop_text::read(path, troop_text::Syntax::Pem);
+    text.map_err(|error| unusable(path, &format!("cannot be read: {error}")))
 }
 
 /// A file named on the command line cannot be used. No request was sent.

@@ -35,19 +35,17 @@ impl CertificateSource for ClientCertificate {
 
 fn certified_key(record: &Record) -> Result<CertifiedKey, &'static str> {
     let text = |field: &str| {
-        record
-            .get(field)
-            .and_then(|value| value.as_str())
-            .unwrap_or_default()
-            .as_bytes()
+        let text = record.get(field).and_then(|value| value.as_str());
+        troop_text::pem(text.unwrap_or_default())
     };
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(text("cert"))
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(text("cert").as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|_| "not a certificate in PEM")?;
     if chain.is_empty() {
         return Err("not a certificate in PEM");
     }
-    let key = PrivateKeyDer::from_pem_slice(text("key")).map_err(|_| "not a private key in PEM")?;
+    let key =
+        PrivateKeyDer::from_pem_slice(text("key").as_bytes()).map_err(|_| "not a private key in PEM")?;
     let key = default_provider().key_provider.load_private_key(key);
     Ok(CertifiedKey::new(chain, key.map_err(|_| "unknown type of key")?))
 }

@@ -3,22 +3,29 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read as _},
+    io,
     path::Path,
 };
+use troop_text::Syntax;
 
 /// Certificate authorities and `.proto` files have less than a megabyte.
 const SIZE_MAX_BYTES: u64 = 16 << 20;
 
+/// Reads certificate authorities.
+///
 /// # Errors
 /// The file cannot be read as text.
 pub(crate) fn read(path: &str) -> io::Result<String> {
-    check(Path::new(path))?;
-    let mut text = String::new();
+    read_as(Path::new(path), Syntax::Pem)
+}
+
+/// # Errors
+/// The file cannot be read as text.
+pub(crate) fn read_as(path: &Path, syntax: Syntax) -> io::Result<String> {
+    check(path)?;
     // Some files of the system have an end, but no length.
-    let file = File::open(path)?;
-    file.take(SIZE_MAX_BYTES).read_to_string(&mut text)?;
-    Ok(text)
+    let bytes = troop_text::read_bytes(File::open(path)?, SIZE_MAX_BYTES)?;
+    Ok(troop_text::from_bytes(&bytes, syntax)?.into_owned())
 }
 
 /// Looks before the file is opened: opening a pipe waits for its other end.

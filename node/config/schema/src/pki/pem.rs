@@ -22,8 +22,7 @@ pub(super) const PRIVATE_KEY: &[&str] = &["PRIVATE KEY", "RSA PRIVATE KEY", "EC 
 
 /// The PEM blocks with one of these labels, in order; at least one.
 pub(super) fn blocks(text: &str, labels: &[&str]) -> Result<Vec<Pem>, PkiError> {
-    // Editors on Windows write a byte order mark.
-    let text = text.trim_start_matches('\u{feff}');
+    let text = troop_text::pem(text);
     let all = Pem::iter_from_buffer(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut all = all.map_err(|_| PkiError::NotPem)?;
     if all.is_empty() {

@@ -123,7 +123,7 @@ pub(crate) fn certified_key(
     let chain = Certificate::all_der(certificate).map_err(|_| CertifiedKeyError::Certificate)?;
     let chain = chain.into_iter().map(CertificateDer::from).collect();
     // The error of the PEM parser quotes the text, so it is dropped.
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| unusable(key))?;
+    let key = PrivateKeyDer::from_pem_slice(troop_text::pem(key).as_bytes()).map_err(|_| unusable(key))?;
     let key = provider.key_provider.load_private_key(key);
     let certified = CertifiedKey::new(chain, key.map_err(|_| CertifiedKeyError::UnsupportedKey)?);
     match certified.keys_match() {

@@ -175,10 +175,12 @@ fn read_certified_key(files: &KeyFiles, provider: &CryptoProvider) -> Result<Cer
 fn read(source: &PemSource) -> Result<String, CertificateError> {
     match source {
         PemSource::Text(text) => Ok(text.as_ref().to_owned()),
-        PemSource::File(path) => std::fs::read_to_string(path).map_err(|source| CertificateError::Read {
-            path: path.clone(),
-            source,
-        }),
+        PemSource::File(path) => {
+            troop_text::read(path, troop_text::Syntax::Pem).map_err(|source| CertificateError::Read {
+                path: path.clone(),
+                source,
+            })
+        }
     }
 }
 
