@@ -11,7 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::{
     collections::HashMap,
-    env, fs,
+    env,
     sync::LazyLock,
     time::{Duration, SystemTime},
 };
@@ -116,7 +116,7 @@ impl Sources {
     fn in_file(&self) -> Option<Credentials> {
         let usual = || Some(format!("{}/.aws/credentials", self.variable("HOME")?));
         let file = self.variable("AWS_SHARED_CREDENTIALS_FILE").or_else(usual)?;
-        let document = fs::read_to_string(&file);
+        let document = troop_text::read(&file, troop_text::Syntax::Conf);
         let document =
             document.inspect_err(|error| tracing::debug!(%file, %error, "no AWS credentials file"));
         let profile = self.variable("AWS_PROFILE");
@@ -206,7 +206,8 @@ fn failed(from: &'static str, reason: impl ToString) -> AwsError {
 }
 
 fn read(file: &str, from: &'static str) -> Result<String, AwsError> {
-    let text = fs::read_to_string(file).map_err(|error| failed(from, format!("{file}: {error}")))?;
+    let text = troop_text::read(file, troop_text::Syntax::Plain)
+        .map_err(|error| failed(from, format!("{file}: {error}")))?;
     Ok(text.trim().to_owned())
 }
 

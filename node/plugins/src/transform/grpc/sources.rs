@@ -57,6 +57,23 @@ impl FileResolver for Annotations {
     }
 }
 
+/// The files below a directory.
+struct Directory(PathBuf);
+
+impl FileResolver for Directory {
+    fn resolve_path(&self, path: &Path) -> Option<String> {
+        IncludeFileResolver::new(self.0.clone()).resolve_path(path)
+    }
+
+    fn open_file(&self, name: &str) -> Result<File, Error> {
+        match named_file::read_as(&self.0.join(name), troop_text::Syntax::Proto) {
+            Ok(source) => File::from_source(name, &source),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::file_not_found(name)),
+            Err(error) => Err(Error::new(format!("{name}: {error}"))),
+        }
+    }
+}
+
 /// # Errors
 /// What is wrong with the file, or with one that it imports.
 pub(super) fn compile(path: &Path) -> Result<DescriptorPool, String> {
@@ -70,7 +87,7 @@ pub(super) fn compile(path: &Path) -> Result<DescriptorPool, String> {
     let mut resolver = ChainFileResolver::new();
     let directories = INCLUDED.iter().map(PathBuf::from);
     for directory in [directory.to_owned()].into_iter().chain(directories) {
-        resolver.add(IncludeFileResolver::new(directory));
+        resolver.add(Directory(directory));
     }
     resolver.add(GoogleFileResolver::new());
     resolver.add(Annotations);
@@ -79,5 +96,32 @@ pub(super) fn compile(path: &Path) -> Result<DescriptorPool, String> {
     match compiler.open_file(path) {
         Ok(compiler) => Ok(compiler.descriptor_pool()),
         Err(error) => Err(format!("{}: {error}", path.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn files_and_their_imports_are_read_as_they_were_saved() {
+        let directory = tempfile::tempdir().unwrap();
+        let (main, imported) = (directory.path().join("a.proto"), directory.path().join("b.proto"));
+        let text = "\u{feff}syntax = \"proto3\";\r\nimport \"b.proto\";\r\nmessage A { B b = 1; }\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(&main, utf16).unwrap();
+        fs::write(
+            &imported,
+            b"\xef\xbb\xbfsyntax = \"proto3\"; // J\xf6rg\rmessage B {}\r",
+        )
+        .unwrap();
+        assert!(compile(&main).unwrap().get_message_by_name("B").is_some());
+        fs::write(&imported, b"syntax = \"proto3\";\nmessage J\xf6rg {}").unwrap();
+        let refused = compile(&main).unwrap_err();
+        assert!(
+            refused.contains("b.proto: line 2, column 10: a character is not in UTF-8"),
+            "{refused}"
+        );
     }
 }
