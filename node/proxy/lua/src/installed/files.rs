@@ -106,7 +106,7 @@ pub(super) fn texts_in(directory: &Path) -> PluginFiles {
             } else if is_lua
                 && texts.len() < FILES_MAX
                 && about.len() <= FILE_MAX_BYTES
-                && let Ok(text) = fs::read_to_string(&path)
+                && let Ok(text) = troop_text::read(&path, troop_text::Syntax::Lua)
                 && let Ok(name) = path.strip_prefix(directory)
             {
                 texts.insert(name.to_string_lossy().into_owned(), text);

@@ -146,6 +146,6 @@ fn sources(lua: &Lua, handler: &str) -> Vec<String> {
     });
     let read = sources.filter_map(|file| fs::read(file.path()).ok());
     read.take(FILES_MAX)
-        .map(|text| String::from_utf8_lossy(&text).into_owned())
+        .map(|text| troop_text::decode(&text).into_owned())
         .collect()
 }

@@ -109,6 +109,20 @@ package.preload["string.buffer"] = function()
   return buffers
 end
 
+-- LuaJIT reads the bytes of a file, and understands a byte order mark of UTF-8 and all line ends, but not UTF-16.
+do
+  local load_bytes, load_text = loadfile, load
+  function loadfile(path, mode, environment)
+    local text, err = native.wide_source(path)
+    if text then
+      return load_text(text, "@" .. path, "t", environment)
+    elseif err then
+      return nil, path .. ": " .. err
+    end
+    return load_bytes(path, mode, environment)
+  end
+end
+
 -- Modules in files must be texts: bytecode can make the interpreter do anything.
 local package, search, load_file = package, package.searchpath, loadfile
 package.loaders[2] = function(name)

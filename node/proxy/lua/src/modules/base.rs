@@ -3,6 +3,7 @@
 //! and nothing ends or blocks the process.
 
 use mlua::{Error, Function, Lua, Result, Table, Value, debug::Debug};
+use std::{fs::File, io::Read, path::PathBuf};
 
 /// The error of a function that waits where a script must not: in `log`, for example, or in a function that
 /// `table.sort` calls.
@@ -24,9 +25,25 @@ pub(crate) fn load(lua: &Lua) -> Result<()> {
     )?;
     native.raw_set("getinfo", lua.create_function(getinfo)?)?;
     native.raw_set("traceback", lua.create_function(traceback)?)?;
+    native.raw_set("wide_source", lua.create_function(wide_source)?)?;
     lua.load(include_str!("base.lua"))
         .set_name("=base")
         .call::<()>(native)
+}
+
+/// The text of a file in UTF-16 or UTF-32, or why it has none. Neither for other files.
+fn wide_source(_: &Lua, path: PathBuf) -> Result<(Option<String>, Option<String>)> {
+    let mut start = [0; 4];
+    // Opening a pipe would wait for its other end.
+    let has_start =
+        path.is_file() && File::open(&path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok());
+    if !has_start || !troop_text::is_wide(&start) {
+        return Ok((None, None));
+    }
+    Ok(match troop_text::read(&path, troop_text::Syntax::Lua) {
+        Ok(text) => (Some(text), None),
+        Err(error) => (None, Some(error.to_string())),
+    })
 }
 
 /// The table in which `base.lua` counts coroutines that have resumed each other, as app data of the VM.

@@ -160,13 +160,9 @@ fn is_module(name: &str) -> bool {
 }
 
 fn text(path: &Path, file: impl Read) -> Result<String, String> {
-    let mut text = String::new();
-    let read = file.take(FILE_MAX_BYTES + 1).read_to_string(&mut text);
-    read.map_err(|error| format!("{}: {error}", path.display()))?;
-    if text.len() as u64 > FILE_MAX_BYTES {
-        return Err(format!("{} is larger than 1 MiB", path.display()));
-    }
-    Ok(text)
+    let read = troop_text::read_bytes(file, FILE_MAX_BYTES)
+        .and_then(|bytes| Ok(troop_text::from_bytes(&bytes, troop_text::Syntax::Lua)?.into_owned()));
+    read.map_err(|error| format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
