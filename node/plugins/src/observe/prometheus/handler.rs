@@ -78,7 +78,7 @@ impl Handler for Counter {
             .and_then(|identity| identity.consumer.username.as_ref());
         let consumer = username
             .filter(|_| self.per_consumer)
-            .and_then(|name| name.to_str().ok());
+            .and_then(|name| str::from_utf8(name.as_bytes()).ok());
         let entities = Entities {
             service: record.service.map(|service| service.id),
             route: record.route.map(|route| route.id),

@@ -124,7 +124,7 @@ impl ExchangeLog {
             .map(|exchange_trace| exchange_trace.trace.trace_text());
         logger.write(&AccessLine {
             remote: self.client,
-            user: username.and_then(|name| name.to_str().ok()),
+            user: username.and_then(|name| str::from_utf8(name.as_bytes()).ok()),
             at_ms: self.started_at_ms,
             method: self.request.method.as_str(),
             target: self.request.target_bytes(),
