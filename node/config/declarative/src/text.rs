@@ -3,6 +3,7 @@
 //!
 //! Nesting depth and the expansion of aliases are limited while parsing, before memory is allocated.
 
+mod events;
 mod json;
 pub(crate) mod positions;
 mod reading;

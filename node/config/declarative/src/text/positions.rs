@@ -63,6 +63,15 @@ mod tests {
     }
 
     #[test]
+    fn what_only_libyaml_reads_has_lines_too() {
+        check(
+            "a:\tx\nb:\n  c: 1\n",
+            Path::root().key("b").key("c"),
+            Some((3, 3)),
+        );
+    }
+
+    #[test]
     fn json_has_lines_too() {
         let text = "{\n  \"a\": [\n    {\"b\": 1}\n  ]\n}";
         check(text, Path::root().key("a").index(0).key("b"), Some((3, 6)));

@@ -5,6 +5,7 @@
 //! first document of a text is used; a second one causes a warning.
 
 use super::{
+    events::{Anchor, Event, Events, Libyaml, Scalar, Yaml12},
     reading::{ReadError, Reading, warn_twice},
     scalar,
 };
@@ -13,12 +14,8 @@ use crate::{
     limits::{DEPTH_MAX, NODE_BYTES, UNFOLDED_MAX_BYTES},
     path::{Path, PathSegment, Position},
 };
-use saphyr_parser::{Event, Parser, ScalarStyle, Span, StrInput, Tag};
 use serde_json::{Map, Value};
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
-};
+use std::collections::{HashMap, HashSet};
 
 /// The merge key.
 const MERGE: &str = "<<";
@@ -26,10 +23,27 @@ const MERGE: &str = "<<";
 /// Called with the path and position of each value.
 pub(super) type Observe<'o> = &'o mut dyn FnMut(&Path, Position);
 
-/// Parses the first document of a text.
+/// Parses the first document of a text: as YAML 1.2 or, if it is not, as libyaml does.
 pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadError> {
+    let (first, first_reason) = match read_events(&mut Yaml12::new(text), &mut *observe) {
+        Err(ReadError::Syntax { position, reason }) => (position, reason),
+        result => return result,
+    };
+    let (second, second_reason) = match read_events(&mut Libyaml::new(text), observe) {
+        Err(ReadError::Syntax { position, reason }) => (position, reason),
+        result => return result,
+    };
+    // What only one of them refuses is no error by itself. But libyaml notices an open quote only at the next one.
+    Err(if second.line > first.line {
+        syntax(second, &format!("{second_reason}; the cause may be at {first}"))
+    } else {
+        syntax(first, &first_reason)
+    })
+}
+
+fn read_events(events: &mut dyn Events, observe: Observe<'_>) -> Result<Reading, ReadError> {
     let mut reader = Reader {
-        parser: Parser::new_from_str(text),
+        events,
         anchors: HashMap::new(),
         path: Path::root(),
         is_anchored: false,
@@ -47,9 +61,9 @@ pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadErro
     })
 }
 
-struct Reader<'t, 'o> {
-    parser: Parser<'t, StrInput<'t>>,
-    anchors: HashMap<usize, Value>,
+struct Reader<'e, 'o> {
+    events: &'e mut dyn Events,
+    anchors: HashMap<Anchor, Value>,
     path: Path,
     /// Whether the value that is read is within an anchor.
     is_anchored: bool,
@@ -60,34 +74,25 @@ struct Reader<'t, 'o> {
     observe: Observe<'o>,
 }
 
-type YamlEvent<'t> = (Event<'t>, Position);
-
-impl<'t> Reader<'t, '_> {
-    fn next(&mut self) -> Result<YamlEvent<'t>, ReadError> {
-        match self.parser.next_event() {
-            Some(Ok((event, span))) => Ok((event, position(&span))),
-            Some(Err(error)) => Err(ReadError::Syntax {
-                position: from_marker(error.marker()),
-                reason: error.info().to_owned(),
-            }),
-            None => Ok((Event::StreamEnd, Position { line: 1, column: 1 })),
-        }
+impl Reader<'_, '_> {
+    fn next(&mut self) -> Result<(Event, Position), ReadError> {
+        self.events.next()
     }
 
     fn stream(&mut self) -> Result<Value, ReadError> {
         loop {
             match self.next()? {
                 (Event::StreamEnd, _) => return Ok(Value::Null),
-                (Event::DocumentStart(_), _) => break,
+                (Event::DocumentStart, _) => break,
                 _ => {}
             }
         }
         let first = self.next()?;
         let value = self.node(first)?;
         self.next()?; // the document's end
-        while let (Event::DocumentStart(_), position) = self.next()? {
+        while let (Event::DocumentStart, position) = self.next()? {
             // A last `---` may have nothing after it.
-            if matches!(self.next(), Ok((Event::Scalar(word, ..), _)) if word.is_empty()) {
+            if matches!(self.next(), Ok((Event::Scalar(scalar, _), _)) if scalar.word.is_empty()) {
                 self.next()?; // the document's end
                 continue;
             }
@@ -102,21 +107,25 @@ impl<'t> Reader<'t, '_> {
         Ok(value)
     }
 
-    fn node(&mut self, (event, position): YamlEvent<'t>) -> Result<Value, ReadError> {
+    fn node(&mut self, (event, position): (Event, Position)) -> Result<Value, ReadError> {
         if self.path.depth() > DEPTH_MAX {
             return Err(ReadError::TooDeep { position });
         }
         let is_within = self.is_anchored;
-        self.is_anchored |= matches!(event, Event::SequenceStart(1.., _) | Event::MappingStart(1.., _));
+        if let Event::SequenceStart(Some(anchor)) | Event::MappingStart(Some(anchor)) = &event {
+            self.is_anchored = true;
+            // An earlier one may have had its name.
+            self.anchors.remove(anchor);
+        }
         let (anchor, value) = match event {
-            Event::Alias(id) => return self.alias(id, position),
-            Event::Scalar(word, style, anchor, tag) => (anchor, scalar_value(&word, style, tag, position)?),
-            Event::SequenceStart(anchor, _) => (anchor, self.sequence()?),
-            Event::MappingStart(anchor, _) => (anchor, self.mapping()?),
+            Event::Alias(anchor) => return self.alias(&anchor, position),
+            Event::Scalar(scalar, anchor) => (anchor, scalar_value(scalar, position)?),
+            Event::SequenceStart(anchor) => (anchor, self.sequence()?),
+            Event::MappingStart(anchor) => (anchor, self.mapping()?),
             _ => return Err(syntax(position, "a value is missing")),
         };
         self.is_anchored = is_within;
-        if anchor > 0 {
+        if let Some(anchor) = anchor {
             // Its value is copied again with the anchor around it.
             if is_within {
                 self.anchored_bytes += weight_bytes(&value);
@@ -130,9 +139,14 @@ impl<'t> Reader<'t, '_> {
     }
 
     /// An anchor is known once its value is complete, so a value that contains itself is refused.
-    fn alias(&mut self, id: usize, position: Position) -> Result<Value, ReadError> {
-        let Some(value) = self.anchors.get(&id) else {
-            return Err(syntax(position, "an alias inside the value that it refers to"));
+    fn alias(&mut self, anchor: &Anchor, position: Position) -> Result<Value, ReadError> {
+        let Some(value) = self.anchors.get(anchor) else {
+            let reason = match anchor {
+                // Its parser has checked that there is one.
+                Anchor::Number(_) => "an alias inside the value that it refers to",
+                Anchor::Name(_) => "an alias without a complete anchor before it",
+            };
+            return Err(syntax(position, reason));
         };
         self.unfolded_bytes += weight_bytes(value);
         if self.unfolded_bytes > UNFOLDED_MAX_BYTES {
@@ -187,16 +201,16 @@ impl<'t> Reader<'t, '_> {
     }
 
     /// Keys are never converted: `on:` is the key `on`. Also returns whether it is the merge key.
-    fn key(&mut self, event: Event<'t>, position: Position) -> Result<(String, bool), ReadError> {
+    fn key(&mut self, event: Event, position: Position) -> Result<(String, bool), ReadError> {
         match event {
-            Event::Scalar(word, style, anchor, _) => {
-                if anchor > 0 {
+            Event::Scalar(Scalar { word, is_plain, .. }, anchor) => {
+                if let Some(anchor) = anchor {
                     self.anchors.insert(anchor, Value::from(&*word));
                 }
-                let merges = style == ScalarStyle::Plain && word == MERGE;
-                Ok((word.into_owned(), merges))
+                let merges = is_plain && word == MERGE;
+                Ok((word, merges))
             }
-            Event::Alias(id) => match self.alias(id, position)? {
+            Event::Alias(anchor) => match self.alias(&anchor, position)? {
                 Value::String(key) => Ok((key, false)),
                 _ => Err(syntax(position, "a key must be a scalar")),
             },
@@ -218,18 +232,10 @@ impl<'t> Reader<'t, '_> {
     }
 }
 
-fn scalar_value(
-    word: &str,
-    style: ScalarStyle,
-    tag: Option<Cow<'_, Tag>>,
-    position: Position,
-) -> Result<Value, ReadError> {
-    let tagged = tag
-        .filter(|tag| tag.is_yaml_core_schema())
-        .and_then(|tag| scalar::tagged(&tag.suffix, word));
-    match tagged {
+fn scalar_value(Scalar { word, is_plain, tag }: Scalar, position: Position) -> Result<Value, ReadError> {
+    match tag.and_then(|tag| scalar::tagged(&tag, &word)) {
         Some(value) => value.map_err(|reason| syntax(position, &reason)),
-        None if style == ScalarStyle::Plain => Ok(scalar::plain(word)),
+        None if is_plain => Ok(scalar::plain(&word)),
         None => Ok(Value::from(word)),
     }
 }
@@ -286,18 +292,6 @@ fn syntax(position: Position, reason: &str) -> ReadError {
     }
 }
 
-fn position(span: &Span) -> Position {
-    from_marker(&span.start)
-}
-
-/// The parser counts columns from zero.
-fn from_marker(marker: &saphyr_parser::Marker) -> Position {
-    Position {
-        line: marker.line(),
-        column: marker.col() + 1,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -328,6 +322,53 @@ mod tests {
             "a: |\n  x\n  y\nb: >-\n  x\n  y\n",
             json!({"a": "x\ny\n", "b": "x y"}),
         );
+    }
+
+    /// The values are those of PyYAML with libyaml 0.2.5.
+    #[test]
+    fn what_libyaml_reads_is_read() {
+        check("a:\n  b: [\n    1\n  ]\n", json!({"a": {"b": [1]}}));
+        check("a: {\nb: 1\n}\n", json!({"a": {"b": 1}}));
+        check("a:\n  b: \"x\n  y\"\n", json!({"a": {"b": "x y"}}));
+        check("a:\tx\n", json!({"a": "x"}));
+        check("a: [\"/a\"]# comment\n", json!({"a": ["/a"]}));
+        check(
+            "a:\tx\nb: &b {c: !!str 1}\nd: {<<: *b}\ne: &b on\nf: *b\ng: {vault://env/x}\n",
+            json!({"a": "x", "b": {"c": "1"}, "d": {"c": "1"}, "e": true, "f": true, "g": "{vault://env/x}"}),
+        );
+    }
+
+    #[test]
+    fn what_only_yaml_1_2_allows_is_read() {
+        check("a: 1\n\t# comment\n\t\n", json!({"a": 1}));
+        check("a: &x.y 1\nb: *x.y\n", json!({"a": 1, "b": 1}));
+        check("a: {b:}\n", json!({"a": {"b": null}}));
+    }
+
+    #[test]
+    fn the_last_line_needs_no_end() {
+        check("a: x\nb: |\n  y", json!({"a": "x", "b": "y\n"}));
+        check("a:\tx\nb: |\n  y", json!({"a": "x", "b": "y\n"}));
+        assert!(reading("a:\tx\nb: \"\\").is_err());
+    }
+
+    #[test]
+    fn an_error_behind_what_only_libyaml_reads_has_its_own_line() {
+        for rest in ["b: c: d", "b: *none", "b: &b [*b]", "b: [!tag, c]"] {
+            let refused = reading(&format!("a:\tx\nz: 1\n{rest}\n"))
+                .unwrap_err()
+                .to_string();
+            assert!(refused.starts_with("line 3, "), "{rest}: {refused}");
+        }
+    }
+
+    #[test]
+    fn limits_hold_for_what_only_libyaml_reads() {
+        let deep = format!("a:\tx\nb: {}", "[".repeat(100_000));
+        assert!(matches!(reading(&deep), Err(ReadError::TooDeep { .. })));
+        let mut text = format!("a:\tx\nb: &b {}\n", "x".repeat(1 << 20));
+        text += &format!("c: [{}]\n", "*b, ".repeat(40));
+        assert!(matches!(reading(&text), Err(ReadError::TooMuch { .. })));
     }
 
     #[test]
