@@ -12,6 +12,7 @@ pub(crate) mod write;
 mod yaml;
 
 use crate::limits::DOCUMENT_MAX_BYTES;
+use troop_text::{NotText, Syntax, UNDECODABLE};
 
 pub use reading::ReadError;
 pub(crate) use reading::{Reading, is_about_dropped_content};
@@ -26,7 +27,7 @@ pub enum Format {
     Either,
 }
 
-/// Parses a text.
+/// Parses a text, as [`troop_text::decode`] returns it.
 ///
 /// # Errors
 /// Why it cannot be parsed. Kong: where both formats were tried, in the words of YAML's parser.
@@ -34,10 +35,15 @@ pub(crate) fn read(text: &str, format: Format) -> Result<Reading, ReadError> {
     if text.len() > DOCUMENT_MAX_BYTES {
         return Err(ReadError::TooLong { bytes: text.len() });
     }
+    let text = &*troop_text::clean(text, Syntax::Yaml)?;
+    let json = || match text.find(UNDECODABLE) {
+        Some(at) => Err(NotText::undecodable(text, at).into()),
+        None => json::read(text),
+    };
     match format {
-        Format::Json => json::read(text),
+        Format::Json => json(),
         Format::Yaml => yaml::read(text, &mut |_, _| {}),
-        Format::Either => json::read(text).or_else(|_| yaml::read(text, &mut |_, _| {})),
+        Format::Either => json().or_else(|_| yaml::read(text, &mut |_, _| {})),
     }
 }
 
@@ -62,6 +68,43 @@ mod tests {
         check("{a: [1, {b: }],}", json!({"a": [1, {"b": null}]}), &[]);
         check("", Value::Null, &[]);
         check(r#"{"a": "\ud83d\ude00 \/"}"#, json!({"a": "😀 /"}), &[]);
+    }
+
+    #[test]
+    fn a_text_is_read_as_it_was_saved() {
+        check("\u{feff}a: 1\rb: |\r  x\r", json!({"a": 1, "b": "x\n"}), &[]);
+        check("\u{feff}{\"a\": \"\\ud83d\\ude00\"}", json!({"a": "😀"}), &[]);
+        check(
+            &troop_text::decode(b"# J\xf6rg\na: 1 # \xf6\n"),
+            json!({"a": 1}),
+            &[],
+        );
+    }
+
+    #[test]
+    fn a_lost_character_in_a_value_is_an_error() {
+        for (bytes, start) in [
+            (
+                &b"# \xf6\na: J\xf6rg # \xf6"[..],
+                "line 2, column 5: a character is not in UTF-8",
+            ),
+            (
+                b"a: |\n  x\n  # \xf6\n",
+                "line 3, column 5: a character is not in UTF-8",
+            ),
+            (
+                b"a:\tx\n\xf6: 1\n",
+                "line 2, column 1: a character is not in UTF-8",
+            ),
+            (
+                b"{\"a\": \"\xf6\"}",
+                "line 1, column 8: a character is not in UTF-8",
+            ),
+            (b"a:\n- 1\n-\0 \x002\0", "line 3, column 2: a NUL byte"),
+        ] {
+            let refused = read(&troop_text::decode(bytes), Format::Either).unwrap_err();
+            assert!(refused.to_string().starts_with(start), "{refused}");
+        }
     }
 
     #[test]

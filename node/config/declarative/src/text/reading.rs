@@ -29,6 +29,18 @@ pub enum ReadError {
     NotAnObject,
 }
 
+impl From<troop_text::NotText> for ReadError {
+    fn from(error: troop_text::NotText) -> Self {
+        ReadError::Syntax {
+            position: Position {
+                line: error.line,
+                column: error.column,
+            },
+            reason: error.reason.to_owned(),
+        }
+    }
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Reading {
     pub(crate) value: Value,

@@ -16,6 +16,7 @@ use crate::{
 };
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
+use troop_text::{NotText, UNDECODABLE};
 
 /// The merge key.
 const MERGE: &str = "<<";
@@ -25,11 +26,12 @@ pub(super) type Observe<'o> = &'o mut dyn FnMut(&Path, Position);
 
 /// Parses the first document of a text: as YAML 1.2 or, if it is not, as libyaml does.
 pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadError> {
-    let (first, first_reason) = match read_events(&mut Yaml12::new(text), &mut *observe) {
+    let damaged = Some(text).filter(|text| text.contains(UNDECODABLE));
+    let (first, first_reason) = match read_events(&mut Yaml12::new(text), damaged, &mut *observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
-    let (second, second_reason) = match read_events(&mut Libyaml::new(text), observe) {
+    let (second, second_reason) = match read_events(&mut Libyaml::new(text), damaged, observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
@@ -41,9 +43,14 @@ pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadErro
     })
 }
 
-fn read_events(events: &mut dyn Events, observe: Observe<'_>) -> Result<Reading, ReadError> {
+fn read_events(
+    events: &mut dyn Events,
+    damaged: Option<&str>,
+    observe: Observe<'_>,
+) -> Result<Reading, ReadError> {
     let mut reader = Reader {
         events,
+        damaged,
         anchors: HashMap::new(),
         path: Path::root(),
         is_anchored: false,
@@ -63,6 +70,8 @@ fn read_events(events: &mut dyn Events, observe: Observe<'_>) -> Result<Reading,
 
 struct Reader<'e, 'o> {
     events: &'e mut dyn Events,
+    /// The text, if it has lost characters. In comments they do no harm.
+    damaged: Option<&'e str>,
     anchors: HashMap<Anchor, Value>,
     path: Path,
     /// Whether the value that is read is within an anchor.
@@ -76,7 +85,16 @@ struct Reader<'e, 'o> {
 
 impl Reader<'_, '_> {
     fn next(&mut self) -> Result<(Event, Position), ReadError> {
-        self.events.next()
+        let (event, position) = self.events.next()?;
+        if let (Some(text), Event::Scalar(scalar, _)) = (self.damaged, &event)
+            && scalar.word.contains(UNDECODABLE)
+        {
+            let lines_before = text.split_inclusive('\n').take(position.line - 1);
+            let start: usize = lines_before.map(str::len).sum();
+            let at = start + text[start..].find(UNDECODABLE).unwrap_or_default();
+            return Err(NotText::undecodable(text, at).into());
+        }
+        Ok((event, position))
     }
 
     fn stream(&mut self) -> Result<Value, ReadError> {

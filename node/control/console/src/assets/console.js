@@ -197,11 +197,22 @@
     }, 150);
   });
 
+  // As the node reads files. U+FDD0 tells it which characters were lost; it accepts that in comments only.
+  function decoded(buffer = new ArrayBuffer(0)) {
+    const mark = new Uint8Array(buffer).subarray(0, 2).join();
+    const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[mark] ?? "utf-8";
+    try {
+      return new TextDecoder(encoding, { fatal: true }).decode(buffer);
+    } catch {
+      return new TextDecoder(encoding).decode(buffer).replaceAll("\ufffd", "\ufdd0");
+    }
+  }
+
   // A chosen file is put into the text field, so that it can be read and changed before it is sent.
   for (const file of document.querySelectorAll("input[data-into]")) {
     file.parentElement.hidden = false;
     file.addEventListener("change", async () => {
-      document.getElementById(file.dataset.into).value = await file.files[0]?.text() ?? "";
+      document.getElementById(file.dataset.into).value = decoded(await file.files[0]?.arrayBuffer());
     });
   }
 

@@ -138,19 +138,18 @@ fn is_stdin(path: &Path) -> bool {
 /// `left` is what is left of the limit. The excess is refused here: a text that was cut off could pass the loader once
 /// its variables are filled in.
 fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
-    let mut text = String::new();
-    let limit = left as u64 + 1;
-    if is_stdin(path) {
-        io::stdin().lock().take(limit).read_to_string(&mut text)?;
-    } else {
-        fs::File::open(path)?.take(limit).read_to_string(&mut text)?;
-    }
-    if text.len() > left {
-        let limit = limits::DOCUMENT_MAX_BYTES;
-        return Err(io::Error::other(format!(
-            "the files have more than {limit} bytes, which is the limit"
-        )));
-    }
+    let input: Box<dyn Read> = match is_stdin(path) {
+        true => Box::new(io::stdin().lock()),
+        false => Box::new(fs::File::open(path)?),
+    };
+    let bytes = troop_text::read_bytes(input, left as u64).map_err(|error| match error.kind() {
+        io::ErrorKind::FileTooLarge => io::Error::other(format!(
+            "the files have more than {} bytes, which is the limit",
+            limits::DOCUMENT_MAX_BYTES
+        )),
+        _ => error,
+    })?;
+    let text = troop_text::from_bytes(&bytes, troop_text::Syntax::Yaml)?.into_owned();
     if text.trim().is_empty() {
         return Err(io::Error::other(
             "the file is empty; one without entities has the line `_format_version: \"3.0\"`",
