@@ -11,7 +11,7 @@ use crate::{
     path::Path,
 };
 use serde_json::Value;
-use troop_schema::{Entity, FieldErrors, Record};
+use troop_schema::{Entity, FieldErrors, Record, Registry};
 
 /// The only workspace there is.
 const WORKSPACE: &str = "default";
@@ -130,6 +130,33 @@ impl DeckOptions {
                     own.push(tag.as_str().into());
                 }
             }
+        }
+    }
+}
+
+/// decK lets a single field of a service override its `url`; Kong lets the `url` win. So files for Kong have single
+/// fields that are never valid, such as `protocol: ws` in that of Supabase. Removes those, with a warning.
+///
+/// `unknown` are names of variables that stand for their values.
+pub(crate) fn leave_to_url(
+    (registry, entity): (&Registry, &Entity),
+    (record, path): (&mut Record, &Path),
+    unknown: &[String],
+    warnings: &mut Vec<Diagnostic>,
+) {
+    if entity.name() != "services" || !record.get("url").is_some_and(Value::is_string) {
+        return;
+    }
+    for name in ["protocol", "host", "port", "path"] {
+        let (Some(field), Some(value)) = (entity.field(name), record.get(name)) else {
+            continue;
+        };
+        let text = value.as_str().unwrap_or_default();
+        let is_unknown = unknown.iter().any(|variable| text.contains(variable.as_str()));
+        if !value.is_null() && !is_unknown && registry.validate_value(field, value).is_err() {
+            record.remove(name);
+            let text = "is not valid, so what the url says is used, as in Kong";
+            diagnostic::add(warnings, WARNINGS_MAX, &path.key(name), None, text);
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use crate::{
     deck::{self, DeckOptions, Dialect},
+    diagnostic::Diagnostic,
     header,
     identity::{self, Parent},
     path::Path,
@@ -62,6 +63,9 @@ pub(crate) struct Unpacker<'r, 'd, 's> {
     pub(crate) dialect: Dialect,
     pub(crate) deck_options: &'d DeckOptions,
     pub(crate) context: &'d mut WriteContext<'s>,
+    /// Names of variables that stand for their values.
+    pub(crate) unknown: &'d [String],
+    pub(crate) warnings: &'d mut Vec<Diagnostic>,
 }
 
 impl<'r> Unpacker<'r, '_, '_> {
@@ -111,6 +115,12 @@ impl<'r> Unpacker<'r, '_, '_> {
         let mut errors = FieldErrors::new();
         header::remove_comments(&mut given, &mut errors);
         if self.dialect == Dialect::Deck {
+            deck::leave_to_url(
+                (self.registry, entity),
+                (&mut given, &path),
+                self.unknown,
+                self.warnings,
+            );
             self.translate(entity, &mut given, &mut errors);
         }
         if let Some(parent) = parent {

@@ -195,6 +195,8 @@ impl<'r> Loader<'r> {
             dialect: self.dialect,
             deck_options: &deck_options,
             context: &mut *context,
+            unknown: self.unknown,
+            warnings: &mut warnings,
         };
         let collections = unpacker.document(document, &mut errors);
         let mut load_errors = LoadErrors::default();

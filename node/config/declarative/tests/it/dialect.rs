@@ -120,3 +120,21 @@ fn a_deck_file_may_have_members_for_anchors() {
     assert_eq!(service["retries"], 1);
     assert!(load_text(&text, Dialect::Kong).is_err());
 }
+
+#[test]
+fn the_url_is_used_where_a_single_field_is_not_valid() {
+    let text = "_format_version: '2.1'\nservices:\n- name: s\n  url: http://realtime:4000/socket\n  protocol: ws\n  port: 81\n";
+    let document = load_text(text, Dialect::Deck).unwrap();
+    let service = one(document.records(), "services", "name", "s");
+    assert_eq!(
+        (&service["protocol"], &service["port"]),
+        (&json!("http"), &json!(81))
+    );
+    let warnings: Vec<_> = document.warnings().iter().map(ToString::to_string).collect();
+    assert_eq!(
+        warnings,
+        ["services[0].protocol: is not valid, so what the url says is used, as in Kong (line 5, column 3)"]
+    );
+    let without_url = text.replace("url: http://realtime:4000/socket", "host: realtime");
+    assert!(load_text(&without_url, Dialect::Deck).is_err());
+}
