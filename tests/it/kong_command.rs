@@ -225,8 +225,8 @@ fn config_parse_accepts_what_a_start_accepts() {
         (("KONG_ROUTER_FLAVOR", "traditional"), expression, 1),
         (("KONG_PLUGINS", "bundled"), plugin, 0),
         (("KONG_PLUGINS", "key-auth"), plugin, 1),
-        // Only decK knows this.
-        (("KONG_PLUGINS", "bundled"), "_info: {select_tags: [a]}\n", 1),
+        (("KONG_PLUGINS", "bundled"), "_info: {select_tags: [a]}\n", 0),
+        (("KONG_PLUGINS", "bundled"), "_info: {select_tags: a}\n", 1),
     ] {
         let kong = Kong::new();
         let file = kong.path("kong.yml");

@@ -34,6 +34,23 @@ pub enum Dialect {
     Kong,
     /// Kong's members and those of decK.
     Deck,
+    /// decK's for a document with one of its header members, otherwise Kong's. For a text whose placeholders nobody
+    /// has replaced.
+    Detected,
+}
+
+impl Dialect {
+    /// Kong's or decK's.
+    pub(crate) fn of(self, document: &Value) -> Dialect {
+        let has = |member: &&str| document.get(*member).is_some();
+        match self {
+            Dialect::Detected if [INFO, SHARED_CONFIGS, "_workspace", "_konnect"].iter().any(has) => {
+                Dialect::Deck
+            }
+            Dialect::Detected => Dialect::Kong,
+            dialect => dialect,
+        }
+    }
 }
 
 /// Options in decK's header members.

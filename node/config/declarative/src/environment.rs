@@ -66,6 +66,17 @@ pub fn fill_known(
     Ok((text, missing))
 }
 
+/// Where the first placeholder is, not counting lines that are comments.
+pub(crate) fn first_placeholder(text: &str) -> Option<Position> {
+    let mut lines = (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| !line.trim_start().starts_with('#'));
+    lines.find_map(|(line, text)| {
+        let column = position(text, text.find(OPEN)?).column;
+        Some(Position { line, column })
+    })
+}
+
 fn replace(
     text: &str,
     lookup: &dyn Fn(&str) -> Option<String>,

@@ -6,6 +6,7 @@ use crate::{
     constraints,
     deck::{self, DeckOptions, Dialect},
     diagnostic::Diagnostic,
+    environment,
     header::{self, Header},
     item::{List, Unpacker},
     load_errors::{LoadError, LoadErrors},
@@ -150,6 +151,9 @@ impl<'r> Loader<'r> {
         context: &mut WriteContext<'_>,
     ) -> Result<Document, LoadError> {
         let reading = text::read(text, format)?;
+        if self.dialect == Dialect::Detected && self.dialect.of(&reading.value) == Dialect::Deck {
+            refuse_placeholders(text)?;
+        }
         let mut loaded = self.load(reading.value, reading.warnings, context);
         match &mut loaded {
             Ok(document) => positions::add_positions(&mut document.warnings, text),
@@ -175,24 +179,25 @@ impl<'r> Loader<'r> {
         mut warnings: Vec<Diagnostic>,
         context: &mut WriteContext<'_>,
     ) -> Result<Document, LoadError> {
+        let dialect = self.dialect.of(&value);
         let mut document = as_record(value)?;
         let mut errors = FieldErrors::new();
-        let mut header = header::take(&mut document, self.dialect, &mut errors);
+        let mut header = header::take(&mut document, dialect, &mut errors);
         if !header.is_current {
             migrate::old_paths(&mut document);
-            if self.dialect == Dialect::Deck {
+            if dialect == Dialect::Deck {
                 migrate::old_plugins(&mut document);
             }
         }
-        let mut deck_options = match self.dialect {
-            Dialect::Kong => DeckOptions::default(),
+        let mut deck_options = match dialect {
+            Dialect::Kong | Dialect::Detected => DeckOptions::default(),
             Dialect::Deck => deck::take(&mut document, &mut errors, &mut warnings),
         };
         deck_options.select(self.select_tags);
         header.transform &= !deck_options.keeps_hashes;
         let mut unpacker = Unpacker {
             registry: self.registry,
-            dialect: self.dialect,
+            dialect,
             deck_options: &deck_options,
             context: &mut *context,
             unknown: self.unknown,
@@ -245,6 +250,19 @@ impl<'r> Loader<'r> {
         }
         validated
     }
+}
+
+/// decK would replace them. Left as it is, `${{ env "DECK_KEY" }}` would be a key that everybody knows.
+fn refuse_placeholders(text: &str) -> Result<(), ReadError> {
+    let text = troop_text::clean(text, troop_text::Syntax::Yaml)?;
+    let Some(position) = environment::first_placeholder(&text) else {
+        return Ok(());
+    };
+    let reason = "only `troop config` replaces ${{ … }}; apply the file with it, or write a vault reference";
+    Err(ReadError::Syntax {
+        position,
+        reason: reason.to_owned(),
+    })
 }
 
 /// Kong: an empty list is an empty table.

@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
-use troop_declarative::{Change, ChangeSet, Document, Format, LoadError, Loader, Records, diff};
+use troop_declarative::{Change, ChangeSet, Dialect, Document, Format, LoadError, Loader, Records, diff};
 use troop_schema::{Registry, WriteContext};
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, Op, ReadView, Revision, Store, ViewError, read};
@@ -29,6 +29,8 @@ const FINGERPRINTS: Uuid = Uuid::from_u128(0x7a1d_2f4e_91c3_4b0a_8e55_60c2_d4b7_
 #[derive(Debug)]
 pub enum Source {
     Text(String),
+    /// The text in the settings of a node, which may be in decK's dialect.
+    Settings(String),
     Values(Value),
 }
 
@@ -36,7 +38,7 @@ impl Source {
     /// 32 hexadecimal digits that identify the document.
     pub fn fingerprint(&self) -> String {
         let id = match self {
-            Source::Text(text) => Uuid::new_v5(&FINGERPRINTS, text.as_bytes()),
+            Source::Text(text) | Source::Settings(text) => Uuid::new_v5(&FINGERPRINTS, text.as_bytes()),
             Source::Values(value) => Uuid::new_v5(&FINGERPRINTS, value.to_string().as_bytes()),
         };
         id.simple().to_string()
@@ -46,6 +48,11 @@ impl Source {
         let loader = Loader::new(registry);
         match self {
             Source::Text(text) => loader.load_text(text, Format::Either, context),
+            Source::Settings(text) => {
+                loader
+                    .dialect(Dialect::Detected)
+                    .load_text(text, Format::Either, context)
+            }
             Source::Values(value) => loader.load_value(value.clone(), context),
         }
     }
@@ -119,7 +126,7 @@ impl DocumentWriter {
             actor: self.actor.to_owned(),
             comment: None,
         };
-        let written = writer.write_document(Source::Text(text), &author, self.only_first);
+        let written = writer.write_document(Source::Settings(text), &author, self.only_first);
         Ok(match written.await? {
             Err(NotFirst { same_text }) => DocumentResult::NotFirst { same_text },
             Ok(Loaded::Refused(error)) => DocumentResult::Invalid(error),

@@ -1,12 +1,12 @@
 //! The declarative configuration that a node reads at its start: a file or a text in the settings. It is in Kong's
-//! format, without decK's extensions, and is validated for the plugins and the router flavor in the settings.
+//! or decK's format, without placeholders, and is validated for the plugins and the router flavor in the settings.
 //! `kong config parse` validates in the same way.
 
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
-use troop_declarative::{Document, Format, LoadError, Loader, limits};
+use troop_declarative::{Dialect, Document, Format, LoadError, Loader, limits};
 use troop_schema::{Registry, WriteContext};
 use troop_settings::{Secret, Settings};
 
@@ -59,6 +59,8 @@ impl StartDocument {
             next.to_be_bytes()
         };
         let mut context = WriteContext::new(PLACEHOLDER_MS, &mut ids);
-        Loader::new(registry).load_text(text, Format::Either, &mut context)
+        Loader::new(registry)
+            .dialect(Dialect::Detected)
+            .load_text(text, Format::Either, &mut context)
     }
 }

@@ -138,3 +138,28 @@ fn the_url_is_used_where_a_single_field_is_not_valid() {
     let without_url = text.replace("url: http://realtime:4000/socket", "host: realtime");
     assert!(load_text(&without_url, Dialect::Deck).is_err());
 }
+
+#[test]
+fn the_dialect_is_detected_by_the_header() {
+    let port = |header: &str| {
+        let text = format!(
+            "_format_version: '3.0'\n{header}services:\n- {{name: s, url: 'http://h:81', port: 82}}\n"
+        );
+        let document = load_text(&text, Dialect::Detected).unwrap();
+        one(document.records(), "services", "name", "s")["port"].clone()
+    };
+    assert_eq!(port(""), 81);
+    assert_eq!(port("_info: {select_tags: [a]}\n"), 82);
+    assert_eq!(port("_workspace: default\n"), 82);
+}
+
+#[test]
+fn a_placeholder_that_nobody_replaced_is_no_value() {
+    let text =
+        "_format_version: '3.0'\n_info: {}\n# ${{ a }}\nconsumers:\n- username: ${{ env `DECK_NAME` }}\n";
+    let refused = load_text(text, Dialect::Detected).unwrap_err().report();
+    assert!(
+        refused.starts_with("line 5, column 13: only `troop config` replaces"),
+        "{refused}"
+    );
+}
