@@ -86,6 +86,10 @@ impl Export {
             .collect()
     }
 
+    pub fn to_json(&self) -> String {
+        write::to_json(&self.to_value())
+    }
+
     pub fn to_yaml(&self) -> String {
         let mut out = String::new();
         for (name, value) in &self.members {

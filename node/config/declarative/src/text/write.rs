@@ -1,10 +1,16 @@
 //! Writes values as YAML, in block style with two spaces and one value per line.
 //!
-//! A string is written without quotes only if it reads back as the same string. `"no"`, `"1.10"` and `"# x"`
-//! are quoted as in JSON, whose escapes YAML shares. Line breaks that only YAML knows are escaped too.
+//! A string is written without quotes only if all readers take it for the same string: Kong and PyYAML with YAML 1.1,
+//! decK with a mixture, others with YAML 1.2. The rest is quoted as in JSON, whose escapes YAML shares.
 
-use super::scalar;
-use serde_json::Value;
+use serde_json::{Number, Value};
+use troop_text::UNDECODABLE;
+
+/// Booleans and null for some reader, in some letter case.
+const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+
+/// A longer key needs a `?` before it.
+const SIMPLE_KEY_MAX_BYTES: usize = 1_000;
 
 /// A member of the top-level mapping.
 pub(crate) fn member(out: &mut String, key: &str, value: &Value) {
@@ -34,7 +40,14 @@ pub fn to_yaml(value: &Value) -> String {
 }
 
 fn entry(out: &mut String, key: &str, value: &Value, depth: usize) {
-    out.push_str(&text(key));
+    let key = text(key);
+    if key.len() > SIMPLE_KEY_MAX_BYTES {
+        out.push_str("? ");
+        out.push_str(&key);
+        line(out, depth);
+    } else {
+        out.push_str(&key);
+    }
     out.push(':');
     match value {
         Value::Object(map) if !map.is_empty() => {
@@ -88,12 +101,24 @@ fn line(out: &mut String, depth: usize) {
 fn inline(value: &Value) -> String {
     match value {
         Value::String(word) => text(word),
+        Value::Number(value) => number(value),
         other => other.to_string(),
     }
 }
 
+/// In YAML 1.1, a number with an exponent needs a point, and a sign in the exponent.
+fn number(value: &Number) -> String {
+    let text = value.to_string();
+    let Some((digits, exponent)) = text.split_once('e') else {
+        return text;
+    };
+    let point = if digits.contains('.') { "" } else { ".0" };
+    let sign = if exponent.starts_with(['+', '-']) { "" } else { "+" };
+    format!("{digits}{point}e{sign}{exponent}")
+}
+
 fn text(word: &str) -> String {
-    if is_safe(word) && matches!(scalar::plain(word), Value::String(_)) {
+    if is_safe(word) && is_string_for_all(word) {
         word.to_owned()
     } else {
         quoted(word)
@@ -109,8 +134,32 @@ fn is_safe(word: &str) -> bool {
         && letters.all(|c| c.is_alphanumeric() || "/_.-+@~*".contains(c))
 }
 
+/// Readers differ in what they take for a number or a date (`0o17`, `12e3456`, `_1`, `2024-1-1`), but none of these
+/// begins with a letter or has as many dots or hyphens as an IP address or a UUID.
+fn is_string_for_all(word: &str) -> bool {
+    match word.trim_start_matches('_').chars().next() {
+        Some(first) if first.is_ascii_digit() => {
+            word.matches('.').count() >= 2 || word.matches('-').count() >= 3
+        }
+        Some(first) if first.is_alphabetic() || first == '/' => {
+            !KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(word))
+        }
+        _ => false,
+    }
+}
+
 fn quoted(word: &str) -> String {
-    troop_stdx::escaped(&Value::from(word).to_string()).into_owned()
+    literal(&troop_stdx::escaped(&Value::from(word).to_string()))
+}
+
+/// Any value as a JSON document, for readers that take it for YAML and replace placeholders in it.
+pub(crate) fn to_json(value: &Value) -> String {
+    literal(&troop_stdx::escaped_lines(&format!("{value:#}\n")))
+}
+
+/// The same JSON, without what has a meaning before it is parsed: decK's placeholders, and the mark of a lost character.
+fn literal(json: &str) -> String {
+    json.replace("${{", "\\u0024{{").replace(UNDECODABLE, "\\ufdd0")
 }
 
 #[cfg(test)]
@@ -144,6 +193,61 @@ mod tests {
             assert!(text.ends_with('\n') && !text.starts_with('\n'), "{text}");
             assert_eq!(read(&text, Format::Yaml).unwrap().value, value, "{text}");
         }
+    }
+
+    #[test]
+    fn what_any_reader_converts_is_quoted() {
+        for word in [
+            "y",
+            "N",
+            "oFF",
+            "0o17",
+            "0O17",
+            "0X1F",
+            "0b-1",
+            "2024-01-01",
+            "2024-1-1",
+            "12e3456",
+            "0x1.8p1",
+            "_1",
+            "_-1.5",
+            "0x_",
+            ".inf",
+            ".NaN",
+            "...",
+        ] {
+            assert_eq!(text(word), format!("\"{word}\""));
+        }
+        for word in [
+            "yet",
+            "Jörg",
+            "_format_version",
+            "/a",
+            "10.0.0.1",
+            "00000001-1111-4111-8111-111111111111",
+        ] {
+            assert_eq!(text(word), word);
+        }
+        assert_eq!(
+            to_yaml(&json!([1e-7, 1.5e300, 0.5])),
+            "- 1.0e-7\n- 1.5e+300\n- 0.5\n"
+        );
+    }
+
+    #[test]
+    fn a_value_is_never_taken_for_a_placeholder() {
+        let value = json!({"${{ key }}": ["${{ price }}", "\\${{ env `DECK_X` }}", "\u{fdd0}"]});
+        for written in [to_yaml(&value), to_json(&value)] {
+            let filled = crate::environment::fill(&written, &|_| None).unwrap();
+            assert_eq!(read(&filled, Format::Either).unwrap().value, value, "{written}");
+        }
+    }
+
+    #[test]
+    fn long_keys_read_back() {
+        let key = "k".repeat(2_000);
+        let value = json!({&key: [{&key: {&key: 1}, "z": 2}]});
+        assert_eq!(read(&to_yaml(&value), Format::Yaml).unwrap().value, value);
     }
 
     #[test]

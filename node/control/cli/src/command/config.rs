@@ -18,7 +18,6 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use troop_declarative::{Document, Export, LoadedFiles, Outside};
 use troop_schema::{Flavor, MASK};
-use troop_stdx::escaped_lines;
 
 use self::apply::{ApplyMode, Difference, apply, show};
 use self::file::Texts;
@@ -164,7 +163,7 @@ pub(super) fn run(
             });
             let text = match format {
                 TextFormat::Yaml => export.to_yaml(),
-                TextFormat::Json => escaped_lines(&format!("{:#}\n", export.to_value())).into_owned(),
+                TextFormat::Json => export.to_json(),
             };
             write_text(&text, file.as_deref(), output)?;
             Ok(exit::OK)
