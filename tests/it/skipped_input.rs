@@ -145,7 +145,7 @@ fn an_entry_that_cannot_be_read_is_an_error() {
 fn a_file_over_the_limit_is_refused_also_if_its_variables_make_it_shorter() {
     let files = Files::with(&[]);
     let start = "_format_version: '3.0'\n_comment: a${{ env \"DECK_EMPTY\" }}\n";
-    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(33);
+    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(257);
     files.write(
         "a.yml",
         &format!("{start}{padding}services: [{{host: a.test}}]\n"),

@@ -1,15 +1,16 @@
 //! Limits of documents. They guard against the wrong file, an endless one, or one whose aliases expand to
 //! billions of values.
 
-/// The longest text. A hundred thousand routes with their services take about 20 MiB.
-pub const DOCUMENT_MAX_BYTES: usize = 32 * 1024 * 1024;
+/// The longest text. An export has every field of every record: a service with a route and a plugin takes 1.2 KiB, so
+/// this is the export of 200,000 of each. `troop config diff` needs 1 GB of memory for 28,000 of each.
+pub const DOCUMENT_MAX_BYTES: usize = 256 * 1024 * 1024;
 
 /// The deepest nesting. The deepest that any schema asks for is about ten.
 pub const DEPTH_MAX: usize = 64;
 
 /// What all aliases of one text may expand to, and what all its anchors within others may hold, in bytes of text and
 /// [`NODE_BYTES`] for each value.
-pub const UNFOLDED_MAX_BYTES: usize = DOCUMENT_MAX_BYTES;
+pub const UNFOLDED_MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// Approximate cost of a value besides its text.
 pub const NODE_BYTES: usize = 64;

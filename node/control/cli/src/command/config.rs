@@ -37,6 +37,8 @@ const VALID_SO_FAR: &str = "valid, as far as can be seen without the missing var
 /// Warning of `export`, whose file may be meant as a backup.
 const MASKED: &str = "the role of this token does not see secrets: the file has ****** in their place, and no cluster accepts these as secrets";
 
+const TOO_LARGE: &str = "the export is larger than `troop config apply` reads; export parts with --select-tag, or save a snapshot";
+
 /// Mode of an exported file.
 const FILE_MODE: u32 = 0o600;
 
@@ -165,6 +167,9 @@ pub(super) fn run(
                 TextFormat::Yaml => export.to_yaml(),
                 TextFormat::Json => export.to_json(),
             };
+            if text.len() > troop_declarative::limits::DOCUMENT_MAX_BYTES {
+                warn(&[TOO_LARGE], errors)?;
+            }
             write_text(&text, file.as_deref(), output)?;
             Ok(exit::OK)
         }
