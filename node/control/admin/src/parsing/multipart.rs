@@ -30,12 +30,31 @@ pub fn parse(
 
 fn named_value(field: &Field<'_>) -> Result<(String, Value), ApiError> {
     let name = utf8(&field.name, "the name of a field")?;
-    let text = utf8(field.content, &name)?;
+    let text = match text_of(&name, field.content) {
+        Ok(text) => text,
+        Err(error) if field.content.contains(&b'\n') => {
+            return Err(ApiError::bad(format!("{name}: {error}")));
+        }
+        // A single line needs no position: the error is that of other forms.
+        Err(_) => utf8(field.content, &name)?,
+    };
     let is_json = field
         .content_type
         .is_some_and(|value| value.starts_with(b"application/json"));
     let json = is_json.then(|| serde_json::from_str(&text).ok()).flatten();
     Ok((name, json.unwrap_or(Value::String(text))))
+}
+
+/// A part is often a file: `curl -F config=@kong.yml`.
+fn text_of(name: &str, content: &[u8]) -> Result<String, troop_text::NotText> {
+    let syntax = match str::from_utf8(content) {
+        Ok(text) => return Ok(troop_text::without_bom(text).to_owned()),
+        // Its loader cleans it.
+        Err(_) if name == "config" => return Ok(troop_text::decode(content).into_owned()),
+        Err(_) if name.ends_with(".lua") => troop_text::Syntax::Lua,
+        Err(_) => troop_text::Syntax::Plain,
+    };
+    Ok(troop_text::from_bytes(content, syntax)?.into_owned())
 }
 
 #[cfg(test)]

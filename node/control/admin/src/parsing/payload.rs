@@ -62,6 +62,7 @@ impl Payload {
         match kind(content_type, body.is_empty())? {
             Kind::Json => json(body).map(Payload::Json),
             Kind::Form => {
+                let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
                 let pairs = query::parse_pairs(body, options.args_max)?;
                 let record = form::nest(pairs.into_iter().map(form::value_of), options.arg_depth_max)?;
                 Ok(Payload::Form(record))
@@ -71,7 +72,8 @@ impl Payload {
                     multipart::parse(content_type.unwrap_or_default(), body, options.args_max, binary)?;
                 Ok(Payload::Form(form::nest(fields, options.arg_depth_max)?))
             }
-            Kind::Yaml => Ok(Payload::Text(query::utf8(body, "the body")?)),
+            // Its loader cleans it.
+            Kind::Yaml => Ok(Payload::Text(troop_text::decode(body).into_owned())),
         }
     }
 
@@ -163,7 +165,9 @@ fn kind(content_type: Option<&str>, is_empty: bool) -> Result<Kind, ApiError> {
 ///
 /// Kong: `[]` and `{}` are the same empty table, and a list has members `1`, `2`, …
 fn json(body: &Bytes) -> Result<Record, ApiError> {
-    match serde_json::from_slice(body) {
+    let text = troop_text::from_bytes(body, troop_text::Syntax::Plain);
+    let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
+    match serde_json::from_str(&text) {
         Ok(Value::Object(record)) => Ok(record),
         Ok(Value::Array(elements)) => {
             let numbered = elements.into_iter().zip(1..);
@@ -199,22 +203,14 @@ mod tests {
     #[test]
     fn json_becomes_a_record_or_is_refused() {
         check_json(r#"{"a":1,"a":2}"#, Some(json!({"a": 2})));
+        check_json("\u{feff}{}", Some(json!({})));
         check_json("[]", Some(json!({})));
         check_json("[5]", Some(json!({"1": 5})));
         check_json(
             r#"{"n":1e20,"m":99999999999999999999999}"#,
             Some(json!({"n": 1e20, "m": 1e23})),
         );
-        for broken in [
-            "",
-            "{",
-            "null",
-            "5",
-            "\"x\"",
-            "{\"a\":}",
-            "{} trailing",
-            "\u{feff}{}",
-        ] {
+        for broken in ["", "{", "null", "5", "\"x\"", "{\"a\":}", "{} trailing"] {
             check_json(broken, None);
         }
         check_json(&format!("{}1{}", "[".repeat(500), "]".repeat(500)), None);
