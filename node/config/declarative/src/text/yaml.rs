@@ -35,12 +35,34 @@ pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadErro
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
-    // What only one of them refuses is no error by itself. But libyaml notices an open quote only at the next one.
-    Err(if second.line > first.line {
-        syntax(second, &format!("{second_reason}; the cause may be at {first}"))
+    // What only one of them refuses is no error by itself.
+    let (position, reason) = if (second.line, second.column) <= (first.line, first.column) {
+        (first, first_reason)
+    } else if first_reason.contains("quoted") {
+        // libyaml notices an open quote only at the next one.
+        (
+            second,
+            format!("{second_reason}; a quote near line {} may be open", first.line),
+        )
     } else {
-        syntax(first, &first_reason)
+        (second, second_reason)
+    };
+    Err(match no_break_space(text).filter(|line| *line <= position.line) {
+        Some(line) => syntax(
+            position,
+            &format!("{reason}; line {line} has a no-break space (U+00A0) instead of a space"),
+        ),
+        None => syntax(position, &reason),
     })
+}
+
+/// The first line with a no-break space where YAML needs a space. Text that is copied from web pages has them.
+fn no_break_space(text: &str) -> Option<usize> {
+    let has_one = |line: &str| {
+        let line = line.trim_start_matches([' ', '-']);
+        !line.starts_with('#') && (line.starts_with('\u{a0}') || line.contains(":\u{a0}"))
+    };
+    text.lines().position(has_one).map(|at| at + 1)
 }
 
 fn read_events(
@@ -377,6 +399,17 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             assert!(refused.starts_with("line 3, "), "{rest}: {refused}");
+        }
+    }
+
+    #[test]
+    fn errors_name_causes_that_are_hard_to_see() {
+        for (text, cause) in [
+            ("a: 1\nb:\u{a0}2\nc: 3\n", "line 2 has a no-break space"),
+            ("a:\n  b: \"x\n  c: 1\n  d: \"y\"\n", "a quote near line"),
+        ] {
+            let refused = reading(text).unwrap_err().to_string();
+            assert!(refused.contains(cause), "{refused}");
         }
     }
 
