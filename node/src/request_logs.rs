@@ -5,7 +5,7 @@ use crate::authority_files::AuthorityFiles;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use troop_client::trust_authorities;
-use troop_gateway::{Destination, Endpoint, Exporter};
+use troop_export::{Destination, Endpoint, Exporter};
 use troop_plugin_api::Node;
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{AccessLog, Settings};
@@ -51,7 +51,13 @@ impl RequestLogs {
     /// Starts the exporter of spans, which runs until the node stops.
     pub fn exporter(&self, node: &Node, tasks: &TaskSet, shutdown: &Shutdown) -> Option<Arc<Exporter>> {
         let destination = self.collector.clone()?;
-        Some(Exporter::start(destination, node, tasks, shutdown.clone()))
+        Some(Exporter::start(
+            destination,
+            &node.id,
+            &node.hostname,
+            tasks,
+            shutdown.clone(),
+        ))
     }
 }
 

@@ -8,7 +8,8 @@ use crate::{
 use anyhow::Result;
 use std::sync::Arc;
 use tokio::sync::watch;
-use troop_gateway::{ErrorPages, Exporter, Gateway};
+use troop_export::Exporter;
+use troop_gateway::{ErrorPages, Gateway};
 use troop_store::Revision;
 use troop_telemetry::trace::Spans;
 

@@ -3,7 +3,7 @@
 mod sink;
 
 use crate::observe::{
-    log_queue::{LogPlugin, QueueOptions, old_queue_fields, queue_field},
+    log_queue::{LogPlugin, old_queue_fields, queue_field, queue_options},
     statsd_format::needs_sample_rate,
 };
 use serde_json::{Value, json};
@@ -13,14 +13,7 @@ use troop_schema::{Field, Masking, PluginSchema, Shape, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let sink = sink::Agent::configure;
-    LogPlugin::new(
-        "datadog",
-        10,
-        |_| schema(),
-        QueueOptions::configure,
-        sink,
-        scripts,
-    )
+    LogPlugin::new("datadog", 10, |_| schema(), queue_options, sink, scripts)
 }
 
 fn default_metrics() -> Value {

@@ -2,7 +2,7 @@
 
 mod sink;
 
-use crate::observe::log_queue::{LogPlugin, QueueOptions, fields_field, old_queue_fields, queue_field};
+use crate::observe::log_queue::{LogPlugin, fields_field, old_queue_fields, queue_field, queue_options};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_schema::{Field, PluginSchema, typedef};
@@ -12,7 +12,7 @@ pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
         "http-log",
         12,
         schema,
-        QueueOptions::configure,
+        queue_options,
         sink::Collector::configure,
         scripts,
     )

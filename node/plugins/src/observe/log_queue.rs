@@ -4,7 +4,6 @@
 //! records into batches and retries if the collector fails.
 //! If the queue is full, new records are dropped and counted; requests are never delayed.
 
-mod batch_sender;
 pub(crate) mod connection;
 mod custom;
 pub(crate) mod datagrams;
@@ -14,10 +13,10 @@ pub(crate) mod lines;
 mod queue;
 mod records;
 
-pub(crate) use batch_sender::{BoundedQueue, Delivery, DroppedRecords, Queued, SendError};
 pub(crate) use custom::{CustomFields, fields_field};
-pub(crate) use queue::{QueueOptions, batch_max, old_queue_fields, queue_field, queue_field_with};
+pub(crate) use queue::{batch_max, old_queue_fields, queue_field, queue_field_with, queue_options};
 pub(crate) use records::Sink;
+pub(crate) use troop_export::{BoundedQueue, Delivery, DroppedRecords, QueueOptions, Queued, SendError};
 
 use entry::Entry;
 use records::Records;
@@ -98,6 +97,18 @@ impl<S: Sink> Plugin for LogPlugin<S> {
     }
 }
 
+/// Creates a queue and starts its sender, which ends when the queue is closed and empty.
+pub(crate) fn start_queue<D: Delivery>(
+    tasks: &Arc<dyn BackgroundTasks>,
+    options: QueueOptions,
+    delivery: D,
+    dropped_records: &Arc<DroppedRecords>,
+) -> BoundedQueue<D::Entry> {
+    let (queue, sending) = BoundedQueue::new(tasks.closing(), options, delivery, dropped_records);
+    tasks.spawn("send log records", sending);
+    queue
+}
+
 /// The handler of a log plugin. It puts records into the queue.
 pub(crate) struct LogQueue {
     queue: BoundedQueue<Entry>,
@@ -115,7 +126,7 @@ impl LogQueue {
     ) -> Self {
         let records = Records::new(sink, background_tasks);
         LogQueue {
-            queue: BoundedQueue::start(background_tasks, options, records, dropped_records),
+            queue: start_queue(background_tasks, options, records, dropped_records),
             custom,
         }
     }

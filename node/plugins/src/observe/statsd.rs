@@ -4,7 +4,7 @@ mod metrics;
 mod sink;
 
 use crate::observe::{
-    log_queue::{LogPlugin, QueueOptions, old_queue_fields, queue_field},
+    log_queue::{LogPlugin, old_queue_fields, queue_field, queue_options},
     statsd_format::needs_sample_rate,
 };
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use troop_schema::{Field, PluginSchema, Shape, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let sink = sink::Server::configure;
-    LogPlugin::new("statsd", 11, |_| schema(), QueueOptions::configure, sink, scripts)
+    LogPlugin::new("statsd", 11, |_| schema(), queue_options, sink, scripts)
 }
 
 const CONSUMER_IDENTIFIERS: [&str; 3] = ["consumer_id", "custom_id", "username"];

@@ -72,11 +72,6 @@ pub use crate::{
         access_log::{Reopen, loggers::AccessLogError},
         metrics::CounterSnapshot,
         response_times::ResponseTimes,
-        span_export::{
-            Exporter,
-            collector::{Destination, DestinationError},
-            endpoint::{Endpoint, EndpointError},
-        },
     },
     options::{
         AccessLog, DnsOptions, DnsRecord, GatewayOptions, HeaderTokens, KeepaliveOptions, KeyFiles,

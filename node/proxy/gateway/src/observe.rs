@@ -4,4 +4,3 @@ pub(crate) mod access_log;
 mod counter;
 pub(crate) mod metrics;
 pub(crate) mod response_times;
-pub(crate) mod span_export;

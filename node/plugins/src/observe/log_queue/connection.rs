@@ -1,7 +1,6 @@
 //! Connections to log collectors.
 //! Kong: the collector's certificate is not verified; the connection is encrypted but not authenticated.
 
-use super::batch_sender::SendError;
 use futures_util::FutureExt;
 use std::{
     future::poll_fn,
@@ -11,6 +10,7 @@ use std::{
 };
 use tokio::{io::ReadBuf, task::yield_now, time::timeout};
 use troop_client::{ServerStream, ServerTls};
+use troop_export::SendError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {

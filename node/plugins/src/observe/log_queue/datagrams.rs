@@ -1,11 +1,11 @@
 //! Sends UDP datagrams. Lost datagrams are not detected.
 
-use super::batch_sender::SendError;
 use crate::shared::config::{Config, wrong};
 use bytes::Bytes;
 use std::{io, time::Duration};
 use tokio::time::timeout;
 use troop_client::{resolve, udp_socket};
+use troop_export::SendError;
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 

@@ -2,9 +2,10 @@
 //! It is built when the request ends. Route, service and consumer are only references then;
 //! [`Entry::complete`] inserts them later, in the background task.
 
-use super::{batch_sender::Queued, custom};
+use super::custom;
 use crate::shared::form::query_object;
 use serde_json::{Map, Value, json};
+use troop_export::Queued;
 use troop_plugin_api::{Attempt, ClientTls, Edits, Head, LogField, LogRecord, SessionRecord, Source};
 use uuid::Uuid;
 

@@ -1,7 +1,6 @@
 //! Sends batches to an HTTP endpoint over a connection that is kept open.
 //! Any status below 300 counts as success. Certificates are not verified, see `connection.rs`.
 
-use super::batch_sender::SendError;
 use crate::shared::{
     base64_engines::BASE64,
     config::{Config, wrong},
@@ -11,7 +10,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
 use std::time::Duration;
-use troop_client::{HttpClient, HttpError, Trust};
+use troop_client::{HttpClient, Trust};
+use troop_export::{Destination, SendError};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 
@@ -78,13 +78,15 @@ impl HttpEndpoint {
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.url.clone();
         *request.headers_mut() = self.headers.clone();
-        match self.client.status_of_repeatable(request).await {
-            Ok(status) if status.as_u16() < 300 => Ok(()),
-            Ok(status) => Err(SendError::Status(status.as_u16())),
-            Err(HttpError::Timeout(_)) => Err(SendError::Timeout),
-            Err(HttpError::Connect(error)) => Err(error.into()),
-            Err(error) => Err(SendError::Protocol(error.to_string())),
+        match self.client.status_of_repeatable(request).await?.as_u16() {
+            ..300 => Ok(()),
+            status => Err(SendError::Status(status)),
         }
+    }
+
+    /// For OTLP.
+    pub fn into_collector(self) -> Destination {
+        Destination::over_http(self.url, self.headers, self.client)
     }
 }
 

@@ -1,13 +1,11 @@
 //! Sends lines over a TCP connection that is kept open while it is used.
 
-use super::{
-    batch_sender::SendError,
-    connection::{Destination, connect, is_closed},
-};
+use super::connection::{Destination, connect, is_closed};
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::{io::AsyncWriteExt as _, time::timeout};
 use troop_client::ServerStream;
+use troop_export::SendError;
 
 pub(crate) struct Lines {
     destination: Destination,

@@ -2,9 +2,9 @@
 
 use crate::shared::config::{Config, wrong};
 use std::time::Duration;
+use troop_export::QueueOptions;
 use troop_plugin_api::Misconfigured;
 use troop_schema::{Field, Record};
-use uuid::Uuid;
 
 /// Kong: the highest value of `max_batch_size` and `max_entries`.
 const ENTRIES_LIMIT: u32 = 1_000_000;
@@ -139,80 +139,33 @@ fn queue_of(config: &Record) -> Result<Config<'_>, Misconfigured> {
     queue.map(Config).ok_or_else(|| wrong("queue", "missing"))
 }
 
-/// Used if `max_bytes` is not set: 64 MiB hold some thirty thousand records.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
-
-#[derive(Clone, Debug)]
-pub(crate) struct QueueOptions {
-    /// Id of the plugin's record, for log messages.
-    pub instance: Uuid,
-    pub entries_max: usize,
-    pub bytes_max: usize,
-    pub batch_max: usize,
-    /// How long an incomplete batch waits for more records.
-    pub max_delay: Duration,
-    /// After this time a batch is dropped. `None` disables retries.
-    pub retry_time: Option<Duration>,
-    pub retry_delay_first: Duration,
-    pub retry_delay_max: Duration,
-}
-
-impl QueueOptions {
-    /// For plugins without a `queue` record. Kong: each record is sent separately, without retries.
-    pub fn single() -> Self {
-        QueueOptions {
-            instance: Uuid::nil(),
-            entries_max: 10_000,
-            bytes_max: BYTES_MAX,
-            batch_max: 1,
-            max_delay: Duration::ZERO,
-            retry_time: None,
-            retry_delay_first: Duration::from_millis(10),
-            retry_delay_max: Duration::from_secs(60),
-        }
-    }
-
-    /// Like [`QueueOptions::single`], but all waiting records are sent together, up to `batch_max`.
-    pub fn bundled(batch_max: usize) -> Self {
-        QueueOptions {
-            batch_max,
-            ..QueueOptions::single()
-        }
-    }
-
-    pub fn of(self, instance: Uuid) -> Self {
-        QueueOptions { instance, ..self }
-    }
-
-    pub fn configure(plugin: &Record) -> Result<Self, Misconfigured> {
-        let config = queue_of(plugin)?;
-        let seconds = |field: &str, default: f64| {
-            let seconds = config.number(field).unwrap_or(default);
-            Duration::try_from_secs_f64(seconds).map_err(|_| wrong("queue", "a time is out of range"))
-        };
-        let retry_time = match config.number("max_retry_time") {
-            Some(time) if time <= 0.0 => None,
-            _ => Some(seconds("max_retry_time", 60.0)?),
-        };
-        Ok(QueueOptions {
-            instance: Uuid::nil(),
-            entries_max: config.integer("max_entries")?,
-            bytes_max: match config.number("max_bytes") {
-                Some(_) => config.integer("max_bytes")?,
-                None => BYTES_MAX,
-            },
-            batch_max: batch_max(plugin)?,
-            max_delay: match old_value(plugin, &OLD_DELAYS) {
-                Some(delay_s) => {
-                    Duration::from_secs_f64(delay_s.clamp(0.0, f64::from(COALESCING_DELAY_LIMIT_S)))
-                }
-                None => seconds("max_coalescing_delay", 1.0)?,
-            },
-            retry_time,
-            retry_delay_first: seconds("initial_retry_delay", 0.01)?,
-            retry_delay_max: seconds("max_retry_delay", 60.0)?,
-        })
-    }
+/// Reads `queue`, and its former fields.
+pub(crate) fn queue_options(plugin: &Record) -> Result<QueueOptions, Misconfigured> {
+    let config = queue_of(plugin)?;
+    let seconds = |field: &str, default: f64| {
+        let seconds = config.number(field).unwrap_or(default);
+        Duration::try_from_secs_f64(seconds).map_err(|_| wrong("queue", "a time is out of range"))
+    };
+    let retry_time = match config.number("max_retry_time") {
+        Some(time) if time <= 0.0 => None,
+        _ => Some(seconds("max_retry_time", 60.0)?),
+    };
+    Ok(QueueOptions {
+        entries_max: config.integer("max_entries")?,
+        bytes_max: match config.number("max_bytes") {
+            Some(_) => config.integer("max_bytes")?,
+            None => QueueOptions::single().bytes_max,
+        },
+        batch_max: batch_max(plugin)?,
+        max_delay: match old_value(plugin, &OLD_DELAYS) {
+            Some(delay_s) => Duration::from_secs_f64(delay_s.clamp(0.0, f64::from(COALESCING_DELAY_LIMIT_S))),
+            None => seconds("max_coalescing_delay", 1.0)?,
+        },
+        retry_time,
+        retry_delay_first: seconds("initial_retry_delay", 0.01)?,
+        retry_delay_max: seconds("max_retry_delay", 60.0)?,
+        ..QueueOptions::single()
+    })
 }
 
 #[cfg(test)]
@@ -226,7 +179,7 @@ mod tests {
             json!({"queue": {"max_batch_size": 5, "max_coalescing_delay": 7, "max_entries": 10}});
         let members = config.as_object_mut().expect("an object");
         members.extend(old.as_object().cloned().expect("an object"));
-        let options = QueueOptions::configure(members).expect("options");
+        let options = queue_options(members).expect("options");
         let found = (options.batch_max, options.max_delay);
         assert_eq!(found, (batch_max, Duration::from_secs(delay_s)), "{old}");
     }

@@ -1,15 +1,13 @@
 //! Completes log records with the route, service and consumer that they refer to, and hands them to the sink of
 //! the plugin.
 
-use super::{
-    batch_sender::{Delivery, SendError},
-    entry::{Entry, Reference, entity_json},
-};
+use super::entry::{Entry, Reference, entity_json};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use serde_json::{Map, Value};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
+use troop_export::{Delivery, SendError};
 use troop_plugin_api::BackgroundTasks;
 use uuid::Uuid;
 

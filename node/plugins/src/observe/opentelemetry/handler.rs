@@ -1,9 +1,9 @@
 //! Spans of a request and of each attempt to reach a target, with the attributes that Kong gives them.
 
-use super::export::{Collector, LogSink, SPAN_FIELD, Spans};
+use super::export::{LogSink, SPAN_FIELD, collector};
 use crate::{
     observe::{
-        log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, QueueOptions},
+        log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, queue_options, start_queue},
         trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
     },
     shared::config::{Config, wrong},
@@ -14,6 +14,7 @@ use std::{
     borrow::Cow,
     sync::{Arc, OnceLock},
 };
+use troop_export::Spans;
 use troop_plugin_api::{
     AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, PluginError,
     Response, Scripts, Setup, Shared,
@@ -52,10 +53,10 @@ impl Tracer {
         let (config, tasks) = (Config(setup.config), setup.background_tasks);
         let header = config.text("http_response_header_for_traceid");
         let header = header.map(HeaderName::try_from).transpose();
-        let options = QueueOptions::configure(setup.config)?.of(setup.id);
+        let options = queue_options(setup.config)?.of(setup.id);
         let node_id = Arc::new(OnceLock::new());
-        let traces = Collector::configure(setup.config, "traces_endpoint", &node_id)?;
-        let logs = Collector::configure(setup.config, "logs_endpoint", &node_id)?;
+        let traces = collector(setup.config, "traces_endpoint", &node_id)?;
+        let logs = collector(setup.config, "logs_endpoint", &node_id)?;
         let custom = CustomFields::configure("opentelemetry", setup, scripts);
         Ok(Tracer {
             propagation: Propagation::configure(setup.config)?,
@@ -67,8 +68,7 @@ impl Tracer {
             response_header: header
                 .map_err(|_| wrong("http_response_header_for_traceid", "not a header name"))?,
             node_id,
-            spans: traces
-                .map(|collector| BoundedQueue::start(tasks, options.clone(), collector, dropped_records)),
+            spans: traces.map(|collector| start_queue(tasks, options.clone(), collector, dropped_records)),
             logs: logs.map(|collector| {
                 LogQueue::start(tasks, options, LogSink(collector), custom, dropped_records)
             }),

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     observe::{
-        log_queue::{BoundedQueue, DroppedRecords, QueueOptions},
+        log_queue::{BoundedQueue, DroppedRecords, queue_options, start_queue},
         trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
     },
     shared::config::{Config, wrong},
@@ -78,7 +78,7 @@ impl Tracer {
             Some(url) => Some(Collector::configure(url, setup.config)?),
             None => None,
         };
-        let options = QueueOptions::configure(setup.config)?.of(setup.id);
+        let options = queue_options(setup.config)?.of(setup.id);
         Ok(Tracer {
             propagation: Propagation::configure(setup.config)?,
             new_traces: NewTraces {
@@ -95,9 +95,8 @@ impl Tracer {
             uses_tags: config.text("phase_duration_flavor") == Some("tags"),
             local_service: text("local_service_name").unwrap_or_else(|| "kong".to_owned()),
             default_service: text("default_service_name"),
-            queue: collector.map(|collector| {
-                BoundedQueue::start(setup.background_tasks, options, collector, dropped_records)
-            }),
+            queue: collector
+                .map(|collector| start_queue(setup.background_tasks, options, collector, dropped_records)),
         })
     }
 

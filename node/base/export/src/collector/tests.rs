@@ -75,11 +75,11 @@ impl FakeCollector {
         fake
     }
 
-    fn collector(&self, scheme: &str, authorities: Option<&str>) -> Collector {
+    fn collector(&self, scheme: &str, authorities: Option<&str>) -> Destination {
         let url = format!("{scheme}://localhost:{}", self.address.port());
         let authorities = authorities.map(str::as_bytes);
         let destination = Destination::new(url.parse().expect("an endpoint"), authorities);
-        Collector::new(destination.expect("a destination"))
+        destination.expect("a destination")
     }
 }
 
@@ -135,7 +135,7 @@ async fn batches_share_one_connection_over_http_and_grpc() {
         ("grpcs", true, true, "0"),
     ] {
         let fake = FakeCollector::start(tls, grpc, outcome).await;
-        let mut collector = fake.collector(scheme, tls.then_some(&*fake.pem));
+        let collector = fake.collector(scheme, tls.then_some(&*fake.pem));
         for batch in ["one", "three"] {
             collector.send(batch.into()).await.expect(scheme);
         }
@@ -155,12 +155,12 @@ async fn batches_share_one_connection_over_http_and_grpc() {
 #[tokio::test]
 async fn an_error_response_means_the_batch_was_not_delivered() {
     for (scheme, grpc, outcome, error) in [
-        ("http", false, "503", "collector answered 503 Service Unavailable"),
-        ("grpc", true, "14", "collector answered with gRPC status 14"),
+        ("http", false, "503", "refused with status 503"),
+        ("grpc", true, "14", "refused with gRPC status 14"),
     ] {
         let fake = FakeCollector::start(false, grpc, outcome).await;
         let sent = fake.collector(scheme, None).send("x".into()).await;
-        assert_eq!(sent, Err(error.to_owned()));
+        assert_eq!(sent.map_err(|error| error.to_string()), Err(error.to_owned()));
     }
 }
 
@@ -172,7 +172,7 @@ async fn a_collector_with_an_untrusted_certificate_gets_no_spans() {
     );
     for authorities in [None, Some(&*other.pem)] {
         let sent = fake.collector("grpcs", authorities).send("x".into()).await;
-        let error = sent.expect_err("no PEM certificate");
+        let error = sent.expect_err("no PEM certificate").to_string();
         assert!(error.contains("certificate"), "{error}");
     }
     assert!(fake.got.lock().expect("a list").is_empty());
@@ -187,7 +187,7 @@ async fn replaced_authorities_apply_to_the_next_connection() {
     let url = format!("grpcs://localhost:{}", fake.address.port());
     let destination = Destination::new(url.parse().expect("an endpoint"), Some(other.pem.as_bytes()));
     let destination = destination.expect("a destination");
-    let mut collector = Collector::new(destination.clone());
+    let collector = destination.clone();
     let refused = collector.send("x".into()).await;
     refused.expect_err("a certificate of another authority");
     destination.trust(fake.pem.as_bytes()).expect("an authority");

@@ -7,6 +7,8 @@ use http::Uri;
 use std::str::FromStr;
 use thiserror::Error;
 
+const GRPC_PORT: u16 = 4317;
+
 /// The path of the gRPC export method.
 const GRPC_TARGET: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
@@ -23,7 +25,7 @@ pub enum EndpointError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OtlpProtocol {
+pub(crate) enum OtlpProtocol {
     Http,
     Grpc,
 }
@@ -31,12 +33,9 @@ pub(super) enum OtlpProtocol {
 /// The parsed URL of a collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    pub(super) protocol: OtlpProtocol,
-    pub(super) tls: bool,
-    pub(super) authority: String,
-    pub(super) host: String,
-    pub(super) port: u16,
-    pub(super) target: String,
+    pub(crate) protocol: OtlpProtocol,
+    /// With the scheme `http` or `https`, also for gRPC.
+    pub(crate) url: Uri,
 }
 
 impl FromStr for Endpoint {
@@ -45,11 +44,11 @@ impl FromStr for Endpoint {
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let uri: Uri = text.parse().map_err(|_| EndpointError::NoUrl)?;
         let authority = uri.authority().ok_or(EndpointError::NoUrl)?;
-        let (protocol, tls, usual_port) = match uri.scheme_str() {
-            Some("http") => (OtlpProtocol::Http, false, 80),
-            Some("https") => (OtlpProtocol::Http, true, 443),
-            Some("grpc") => (OtlpProtocol::Grpc, false, 4317),
-            Some("grpcs") => (OtlpProtocol::Grpc, true, 4317),
+        let (protocol, tls) = match uri.scheme_str() {
+            Some("http") => (OtlpProtocol::Http, false),
+            Some("https") => (OtlpProtocol::Http, true),
+            Some("grpc") => (OtlpProtocol::Grpc, false),
+            Some("grpcs") => (OtlpProtocol::Grpc, true),
             _ => return Err(EndpointError::NoUrl),
         };
         if authority.as_str().contains('@') {
@@ -61,20 +60,14 @@ impl FromStr for Endpoint {
             OtlpProtocol::Grpc if matches!(path, "" | "/") => GRPC_TARGET,
             OtlpProtocol::Grpc => return Err(EndpointError::Path),
         };
-        Ok(Endpoint {
-            protocol,
-            tls,
-            authority: authority.to_string(),
-            host: authority.host().trim_matches(['[', ']']).to_owned(),
-            port: authority.port_u16().unwrap_or(usual_port),
-            target: target.to_owned(),
-        })
-    }
-}
-
-impl Endpoint {
-    pub fn is_tls(&self) -> bool {
-        self.tls
+        let scheme = if tls { "https" } else { "http" };
+        let url = match (protocol, authority.port()) {
+            // Its default is not that of the scheme.
+            (OtlpProtocol::Grpc, None) => format!("{scheme}://{}:{GRPC_PORT}{target}", authority.host()),
+            _ => format!("{scheme}://{authority}{target}"),
+        };
+        let url = url.parse().map_err(|_| EndpointError::NoUrl)?;
+        Ok(Endpoint { protocol, url })
     }
 }
 
@@ -83,31 +76,34 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(text: &str, expected: Result<(OtlpProtocol, bool, &str, u16, &str), EndpointError>) {
-        let endpoint = text.parse::<Endpoint>();
-        let found = endpoint
-            .as_ref()
-            .map(|e| (e.protocol, e.tls, e.host.as_str(), e.port, e.target.as_str()));
-        assert_eq!(found, expected.as_ref().map(|parts| *parts), "{text}");
+    fn check(text: &str, expected: Result<(OtlpProtocol, &str), EndpointError>) {
+        let found = text
+            .parse()
+            .map(|Endpoint { protocol, url }| (protocol, url.to_string()));
+        assert_eq!(
+            found,
+            expected.map(|(protocol, url)| (protocol, url.to_owned())),
+            "{text}"
+        );
     }
 
     #[test]
     fn the_scheme_of_the_url_selects_the_otlp_protocol() {
         use OtlpProtocol::{Grpc, Http};
-        let url = "http://127.0.0.1:4318/v1/traces";
-        check(url, Ok((Http, false, "127.0.0.1", 4318, "/v1/traces")));
-        check(
+        for url in [
+            "http://127.0.0.1:4318/v1/traces",
             "https://collector/a?b",
-            Ok((Http, true, "collector", 443, "/a?b")),
-        );
-        check("http://[::1]:1", Ok((Http, false, "::1", 1, "/")));
+            "http://[::1]:1/",
+        ] {
+            check(url, Ok((Http, url)));
+        }
         check(
-            "grpc://collector",
-            Ok((Grpc, false, "collector", 4317, GRPC_TARGET)),
+            "grpc://[::1]",
+            Ok((Grpc, &format!("http://[::1]:4317{GRPC_TARGET}"))),
         );
         check(
             "grpcs://c.test:443/",
-            Ok((Grpc, true, "c.test", 443, GRPC_TARGET)),
+            Ok((Grpc, &format!("https://c.test:443{GRPC_TARGET}"))),
         );
         check("grpc://collector/v1/traces", Err(EndpointError::Path));
         check("https://a:b@collector/", Err(EndpointError::Credentials));

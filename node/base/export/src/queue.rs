@@ -1,7 +1,10 @@
-//! The background task of a queue: collects entries into batches, sends them and retries.
+//! A queue with limits, and its background task, which collects entries into batches, sends them and retries.
+//! If the queue is full, new entries are dropped and counted.
 
-use super::queue::QueueOptions;
-use futures_util::future::BoxFuture;
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use std::{
     mem,
     sync::{
@@ -15,9 +18,10 @@ use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout_at},
 };
-use troop_plugin_api::BackgroundTasks;
+use troop_client::HttpError;
 use troop_stdx::Backoff;
 use troop_telemetry::{Exposition, metric::LOG_ENTRIES_LOST_TOTAL};
+use uuid::Uuid;
 
 /// How often the log tells of lost entries. A collector that refuses each of them must not fill the disk.
 const LOSS_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,9 +29,59 @@ const LOSS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a closed queue without retries keeps sending while nothing is accepted: the default of `max_retry_time`.
 const LAST_RETRY_TIME: Duration = Duration::from_secs(60);
 
+#[derive(Clone, Debug)]
+pub struct QueueOptions {
+    /// What the entries are, for log messages.
+    pub what: &'static str,
+    /// Id of the plugin's record, for log messages.
+    pub instance: Uuid,
+    pub entries_max: usize,
+    pub bytes_max: usize,
+    pub batch_max: usize,
+    /// How long an incomplete batch waits for more entries.
+    pub max_delay: Duration,
+    /// After this time a batch is dropped. `None` disables retries.
+    pub retry_time: Option<Duration>,
+    /// A batch is also dropped after so many attempts.
+    pub attempts_max: u32,
+    pub retry_delay_first: Duration,
+    pub retry_delay_max: Duration,
+}
+
+impl QueueOptions {
+    /// Kong: each entry is sent separately, without retries.
+    pub fn single() -> Self {
+        QueueOptions {
+            what: "log entries",
+            instance: Uuid::nil(),
+            entries_max: 10_000,
+            // Some thirty thousand log entries.
+            bytes_max: 64 * 1024 * 1024,
+            batch_max: 1,
+            max_delay: Duration::ZERO,
+            retry_time: None,
+            attempts_max: u32::MAX,
+            retry_delay_first: Duration::from_millis(10),
+            retry_delay_max: Duration::from_secs(60),
+        }
+    }
+
+    /// Like [`QueueOptions::single`], but all waiting entries are sent together, up to `batch_max`.
+    pub fn bundled(batch_max: usize) -> Self {
+        QueueOptions {
+            batch_max,
+            ..QueueOptions::single()
+        }
+    }
+
+    pub fn of(self, instance: Uuid) -> Self {
+        QueueOptions { instance, ..self }
+    }
+}
+
 /// Why a batch was not accepted. Never contains log data.
 #[derive(Debug, Error)]
-pub(crate) enum SendError {
+pub enum SendError {
     #[error("{0}")]
     Io(#[from] std::io::Error),
     #[error("timeout")]
@@ -40,14 +94,24 @@ pub(crate) enum SendError {
     Protocol(String),
 }
 
+impl From<HttpError> for SendError {
+    fn from(error: HttpError) -> Self {
+        match error {
+            HttpError::Timeout(_) => SendError::Timeout,
+            HttpError::Connect(error) => error.into(),
+            error => SendError::Protocol(error.to_string()),
+        }
+    }
+}
+
 /// What waits in a queue.
-pub(crate) trait Queued: Send + 'static {
+pub trait Queued: Send + 'static {
     /// Approximate memory use.
     fn size_bytes(&self) -> usize;
 }
 
 /// Turns entries into batches and sends them.
-pub(crate) trait Delivery: Send + 'static {
+pub trait Delivery: Send + 'static {
     type Entry: Queued;
     /// A batch as it is sent.
     type Batch: Send + Sync;
@@ -64,11 +128,13 @@ pub(crate) trait Delivery: Send + 'static {
 
 /// Lost entries of all instances of a plugin.
 #[derive(Debug, Default)]
-pub(crate) struct DroppedRecords {
+pub struct DroppedRecords {
     /// The queue was full.
-    pub(super) dropped: AtomicU64,
+    pub dropped: AtomicU64,
     /// The collector did not accept them in time.
-    pub(super) undelivered: AtomicU64,
+    pub undelivered: AtomicU64,
+    /// For comparison: entries that were not lost.
+    pub delivered: AtomicU64,
 }
 
 impl DroppedRecords {
@@ -102,7 +168,7 @@ impl Losses {
 }
 
 /// The sending end of a queue. Entries beyond its limits are dropped and counted.
-pub(crate) struct BoundedQueue<T> {
+pub struct BoundedQueue<T> {
     entries: mpsc::Sender<T>,
     waiting: Arc<AtomicUsize>,
     /// Entries that did not fit in.
@@ -112,13 +178,14 @@ pub(crate) struct BoundedQueue<T> {
 }
 
 impl<T: Queued> BoundedQueue<T> {
-    /// Creates a queue and starts its background task, which ends when the queue is closed and empty.
-    pub fn start(
-        background_tasks: &Arc<dyn BackgroundTasks>,
+    /// Returns also the work of its background task, which ends when the queue is closed and empty. It is closed when
+    /// it is dropped, and when `closing` resolves.
+    pub fn new(
+        closing: BoxFuture<'static, ()>,
         options: QueueOptions,
         delivery: impl Delivery<Entry = T>,
         dropped_records: &Arc<DroppedRecords>,
-    ) -> Self {
+    ) -> (Self, BoxFuture<'static, ()>) {
         let (entries, inbox) = mpsc::channel(options.entries_max);
         let (waiting, surplus) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
         let max_bytes = options.bytes_max;
@@ -128,20 +195,20 @@ impl<T: Queued> BoundedQueue<T> {
             surplus: Arc::clone(&surplus),
             options,
             delivery,
-            background_tasks: Arc::clone(background_tasks),
+            closing: closing.shared(),
             dropped_records: Arc::clone(dropped_records),
             dropped: Losses::default(),
             undelivered: Losses::default(),
             failing_since: None,
         };
-        background_tasks.spawn("send log records", Box::pin(batch_sender.work()));
-        BoundedQueue {
+        let queue = BoundedQueue {
             entries,
             waiting,
             surplus,
             max_bytes,
             dropped_records: Arc::clone(dropped_records),
-        }
+        };
+        (queue, batch_sender.work().boxed())
     }
 
     pub fn push(&self, entry: T) {
@@ -161,7 +228,7 @@ struct BatchSender<D: Delivery> {
     surplus: Arc<AtomicU64>,
     options: QueueOptions,
     delivery: D,
-    background_tasks: Arc<dyn BackgroundTasks>,
+    closing: Shared<BoxFuture<'static, ()>>,
     dropped_records: Arc<DroppedRecords>,
     dropped: Losses,
     undelivered: Losses,
@@ -190,8 +257,8 @@ impl<D: Delivery> BatchSender<D> {
             }
         }
         if given_up > 0 {
-            let (plugin, instance) = (self.delivery.name(), self.options.instance);
-            tracing::error!(entries = given_up, plugin, %instance, "log entries dropped: they cannot be delivered, and their plugin was changed or removed, or the node stops");
+            let (plugin, QueueOptions { instance, what, .. }) = (self.delivery.name(), &self.options);
+            tracing::error!(entries = given_up, plugin, %instance, "{what} dropped: they cannot be delivered, and their plugin was changed or removed, or the node stops");
         }
     }
 
@@ -205,14 +272,14 @@ impl<D: Delivery> BatchSender<D> {
     fn tell_of_surplus(&mut self) {
         let surplus = self.surplus.swap(0, Relaxed);
         if let Some(entries) = self.dropped.add(surplus, Instant::now()) {
-            let (plugin, instance) = (self.delivery.name(), self.options.instance);
-            tracing::warn!(entries, plugin, %instance, "log entries dropped: the queue was full");
+            let (plugin, QueueOptions { instance, what, .. }) = (self.delivery.name(), &self.options);
+            tracing::warn!(entries, plugin, %instance, "{what} dropped: the queue was full");
         }
     }
 
     /// Collects the next batch until it is full or its delay has passed. `false` when the queue has ended.
     async fn gather(&mut self, entries: &mut Vec<D::Entry>) -> bool {
-        let closing = self.background_tasks.closing();
+        let closing = self.closing.clone();
         tokio::select! {
             first = self.inbox.recv() => match first {
                 Some(first) => entries.push(first),
@@ -234,7 +301,7 @@ impl<D: Delivery> BatchSender<D> {
                 Err(_) if self.options.max_delay.is_zero() || self.inbox.is_closed() => None,
                 Err(_) => tokio::select! {
                     next = timeout_at(deadline, self.inbox.recv()) => next.ok().flatten(),
-                    () = self.background_tasks.closing() => None,
+                    () = self.closing.clone() => None,
                 },
             };
             match next {
@@ -248,10 +315,11 @@ impl<D: Delivery> BatchSender<D> {
     async fn deliver(&mut self, batch: &D::Batch, entries: u64) {
         let started = Instant::now();
         let mut backoff = Backoff::new(self.options.retry_delay_first, self.options.retry_delay_max);
-        loop {
+        for attempt in 1.. {
             let delivered = self.delivery.deliver(batch).await;
             let Err(error) = delivered else {
                 self.failing_since = None;
+                self.dropped_records.delivered.fetch_add(entries, Relaxed);
                 return;
             };
             if self.inbox.is_closed() && self.failing_since.is_none() {
@@ -261,15 +329,15 @@ impl<D: Delivery> BatchSender<D> {
             let delay = backoff.next_delay(u64::MAX);
             let spent = started.elapsed();
             let is_late = self.options.retry_time.is_none_or(|most| spent + delay > most);
-            if is_late || self.gives_up() {
+            if is_late || attempt >= self.options.attempts_max || self.gives_up() {
                 self.dropped_records.undelivered.fetch_add(entries, Relaxed);
                 if let Some(entries) = self.undelivered.add(entries, Instant::now()) {
-                    let (plugin, instance) = (self.delivery.name(), self.options.instance);
-                    tracing::error!(%error, entries, plugin, %instance, "log entries dropped: they could not be delivered");
+                    let (plugin, QueueOptions { instance, what, .. }) = (self.delivery.name(), &self.options);
+                    tracing::error!(%error, entries, plugin, %instance, "{what} dropped: they could not be delivered");
                 }
                 return;
             }
-            tracing::debug!(%error, plugin = self.delivery.name(), "cannot send log entries; retrying");
+            tracing::debug!(%error, plugin = self.delivery.name(), "cannot send {}; retrying", self.options.what);
             sleep(delay).await;
         }
     }

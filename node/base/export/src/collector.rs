@@ -1,0 +1,222 @@
+//! An OpenTelemetry collector, to which batches of spans and of log records are sent.
+//!
+//! OTLP over HTTP/1.1 has the result in the status, OTLP over gRPC in the trailers.
+
+use crate::{
+    endpoint::{Endpoint, OtlpProtocol},
+    queue::{Delivery, Queued, SendError},
+};
+use arc_swap::ArcSwap;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, ready},
+};
+use http::{HeaderMap, HeaderValue, Request, Uri, header};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use thiserror::Error;
+use troop_client::{HttpClient, Received, Reuse, Trust};
+use troop_telemetry::{
+    otlp,
+    trace::{AttributeValue, Span},
+};
+
+/// Timeout for a batch, including the connect.
+const POST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Responses are read up to this size, so that the connection can be reused.
+const RESPONSE_MAX_BYTES: usize = 64 * 1024;
+
+const GRPC_STATUS: &str = "grpc-status";
+
+/// The TLS settings cannot be used.
+#[derive(Debug, Error)]
+pub enum DestinationError {
+    #[error("certificate authorities require an https or grpcs URL")]
+    NotTls,
+    #[error("no PEM certificate found")]
+    NoCertificate,
+}
+
+/// Where a collector is, and how it is reached.
+#[derive(Clone)]
+pub struct Destination {
+    url: Uri,
+    protocol: OtlpProtocol,
+    headers: HeaderMap,
+    client: Arc<ArcSwap<HttpClient>>,
+    reuse: Reuse,
+}
+
+impl Destination {
+    /// The collector's certificate is verified. `authorities` are in PEM; `None` means those that the node trusts.
+    ///
+    /// # Errors
+    /// [`DestinationError`] when authorities are given for a connection without TLS, or contain no
+    /// certificate.
+    pub fn new(endpoint: Endpoint, authorities: Option<&[u8]>) -> Result<Self, DestinationError> {
+        let destination = Destination {
+            url: endpoint.url,
+            protocol: endpoint.protocol,
+            headers: HeaderMap::new(),
+            client: Arc::new(ArcSwap::from_pointee(client(endpoint.protocol, Trust::System)?)),
+            reuse: Reuse::IfUnsent,
+        };
+        if let Some(pem) = authorities {
+            destination.trust(pem)?;
+        }
+        Ok(destination)
+    }
+
+    /// OTLP over HTTP with the timeouts and headers of a plugin. A batch may arrive twice rather than not at all.
+    pub fn over_http(url: Uri, headers: HeaderMap, client: HttpClient) -> Self {
+        Destination {
+            url,
+            protocol: OtlpProtocol::Http,
+            headers,
+            client: Arc::new(ArcSwap::from_pointee(client)),
+            reuse: Reuse::Repeatable,
+        }
+    }
+
+    /// Verifies the collector with these authorities, from the next batch on.
+    ///
+    /// # Errors
+    /// As for [`Destination::new`]. Then nothing changes.
+    pub fn trust(&self, authorities: &[u8]) -> Result<(), DestinationError> {
+        if self.url.scheme_str() != Some("https") {
+            return Err(DestinationError::NotTls);
+        }
+        // A file that is being written must not replace the authorities with a part of them.
+        if CertificateDer::pem_slice_iter(authorities).any(|certificate| certificate.is_err()) {
+            return Err(DestinationError::NoCertificate);
+        }
+        let client = client(self.protocol, Trust::Own(&String::from_utf8_lossy(authorities)))?;
+        self.client.store(Arc::new(client));
+        Ok(())
+    }
+
+    /// Sends one export request.
+    pub async fn send(&self, batch: Bytes) -> Result<(), SendError> {
+        let client = self.client.load_full();
+        let response = client.exchange(self.request(batch), self.reuse).await?;
+        self.check_response(&response)
+    }
+
+    fn request(&self, batch: Bytes) -> Request<Bytes> {
+        let request = Request::post(self.url.clone());
+        let request = match self.protocol {
+            OtlpProtocol::Http => request
+                .header(header::CONTENT_TYPE, "application/x-protobuf")
+                .body(batch),
+            OtlpProtocol::Grpc => request
+                .header(header::CONTENT_TYPE, "application/grpc")
+                .header(header::TE, "trailers")
+                .body(grpc_message(&batch)),
+        };
+        let mut request = request.expect("invariant: the URL and these headers are valid");
+        request.headers_mut().extend(self.headers.clone());
+        request
+    }
+
+    /// An error if the collector did not accept the batch.
+    fn check_response(&self, response: &Received) -> Result<(), SendError> {
+        let head = &response.head;
+        if !head.status.is_success() {
+            return Err(SendError::Status(head.status.as_u16()));
+        }
+        if self.protocol == OtlpProtocol::Http {
+            return Ok(());
+        }
+        // A response without a message has its status in the headers.
+        let trailers = response.trailers.as_ref().unwrap_or(&head.headers);
+        match trailers.get(GRPC_STATUS).map(HeaderValue::to_str) {
+            Some(Ok("0")) => Ok(()),
+            Some(Ok(other)) => Err(SendError::Protocol(format!("refused with gRPC status {other}"))),
+            _ => Err(SendError::Protocol("a response without a gRPC status".to_owned())),
+        }
+    }
+}
+
+fn client(protocol: OtlpProtocol, trust: Trust<'_>) -> Result<HttpClient, DestinationError> {
+    let client = HttpClient::new(trust, POST_TIMEOUT, RESPONSE_MAX_BYTES);
+    let client = client.map_err(|_| DestinationError::NoCertificate)?;
+    let client = client.keeping_idle_for(Duration::MAX);
+    Ok(match protocol {
+        OtlpProtocol::Http => client,
+        OtlpProtocol::Grpc => client.over_http2(),
+    })
+}
+
+/// The gRPC message prefix: not compressed, and the length.
+fn grpc_message(batch: &Bytes) -> Bytes {
+    let mut message = BytesMut::with_capacity(batch.len() + 5);
+    message.put_u8(0);
+    message.put_u32(u32::try_from(batch.len()).unwrap_or(u32::MAX));
+    message.extend_from_slice(batch);
+    message.freeze()
+}
+
+/// A collector, and how the gateway describes itself to it.
+pub struct Collector {
+    /// What sends to it, for log messages.
+    pub name: &'static str,
+    pub destination: Destination,
+    pub attributes: Vec<(String, String)>,
+    /// The default of `service.instance.id`. A plugin learns it with its first request.
+    pub node_id: Arc<OnceLock<String>>,
+}
+
+impl Collector {
+    pub fn resource(&self) -> Vec<(&str, &str)> {
+        let attributes = self.attributes.iter();
+        let mut attributes: Vec<(&str, &str)> = attributes.map(|(name, value)| (&**name, &**value)).collect();
+        let instance = "service.instance.id";
+        if let Some(id) = self.node_id.get()
+            && !attributes.iter().any(|(name, _)| *name == instance)
+        {
+            attributes.push((instance, id.as_str()));
+        }
+        attributes
+    }
+}
+
+/// Spans that are queued together.
+pub struct Spans(pub Vec<Span>);
+
+impl Queued for Spans {
+    fn size_bytes(&self) -> usize {
+        let attribute = |(_, value): &(&str, AttributeValue)| match value {
+            AttributeValue::Text(text) => size_of_val(value) + text.len(),
+            AttributeValue::Number(_) => size_of_val(value),
+        };
+        let span = |span: &Span| size_of_val(span) + span.attributes.iter().map(attribute).sum::<usize>();
+        self.0.iter().map(span).sum()
+    }
+}
+
+impl Delivery for Collector {
+    type Entry = Spans;
+    type Batch = Bytes;
+
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn prepare(&mut self, entries: Vec<Spans>) -> BoxFuture<'_, Option<Bytes>> {
+        let spans: Vec<Span> = entries.into_iter().flat_map(|spans| spans.0).collect();
+        let batch = otlp::encode_spans(&spans, &self.resource());
+        ready(Some(batch.into())).boxed()
+    }
+
+    fn deliver<'a>(&'a mut self, batch: &'a Bytes) -> BoxFuture<'a, Result<(), SendError>> {
+        self.destination.send(batch.clone()).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests;
