@@ -2,10 +2,15 @@
 
 use opentelemetry_proto::tonic::trace::v1::{Span, span::SpanKind};
 use serde_json::{Value, json};
-use std::fs;
+use std::{
+    fs,
+    sync::mpsc,
+    time::{Duration, Instant},
+};
 use troop_tests::{
     collector::{Collector, attribute},
     deadline::{DEADLINE, eventually},
+    http_server::{HttpServer, response},
     node::Node,
     origin::{Origin, echoed},
     ports,
@@ -286,5 +291,58 @@ fn the_flags_of_a_trace_reach_the_upstream() {
             let sent_on = without_parent.map_or(&*sent_on, |(start, _)| start);
             assert!(sent_on.ends_with(flags), "{value} became {sent_on}");
         }
+    }
+}
+
+/// A node that sends one span for each request to a server: by itself, or with the plugin.
+fn exporting(server: &HttpServer, with_plugin: bool) -> Node {
+    let endpoint = format!("http://{}/v1/traces", server.address());
+    if !with_plugin {
+        return Node::single(&[
+            ("tracing_instrumentations", "request"),
+            ("tracing_sampling_rate", "1"),
+            ("tracing_endpoint", &endpoint),
+        ]);
+    }
+    let node = Node::single(&[]);
+    let config = json!({"traces_endpoint": endpoint, "sampling_rate": 1});
+    let plugin = json!({"name": "opentelemetry", "config": config});
+    node.admin().post("/plugins", &plugin).expecting(201);
+    node
+}
+
+#[test]
+fn what_a_collector_rejects_is_counted_and_not_sent_again() {
+    // `partial_success { rejected_spans: 1 }`
+    for (status, body) in [(400, &b""[..]), (200, b"\x0a\x02\x08\x01")] {
+        for with_plugin in [false, true] {
+            let collector = HttpServer::start(move |_| response(status, body));
+            let node = exporting(&collector, with_plugin);
+            node.fetch("/").expecting(404);
+            eventually(DEADLINE, "a lost span is counted", || {
+                let metrics = node.admin().get("/metrics").text();
+                let mut lost = metrics
+                    .lines()
+                    .filter(|line| line.contains("reason=\"undelivered\""));
+                lost.find(|line| line.ends_with(" 1")).map(drop).ok_or("none")
+            });
+            assert_eq!(collector.requests().len(), 1, "{status}, {with_plugin}");
+        }
+    }
+}
+
+#[test]
+fn a_collector_gets_the_pause_that_it_asks_for() {
+    for with_plugin in [false, true] {
+        let (times, arrived) = mpsc::channel();
+        let collector = HttpServer::start(move |_| {
+            // The test may have ended.
+            let _ = times.send(Instant::now());
+            (429, vec![("Retry-After", "2".to_owned())], String::new())
+        });
+        let node = exporting(&collector, with_plugin);
+        node.fetch("/").expecting(404);
+        let [first, second] = [(); 2].map(|()| arrived.recv_timeout(DEADLINE).expect("a batch"));
+        assert!(second - first >= Duration::from_secs(2), "{with_plugin}");
     }
 }

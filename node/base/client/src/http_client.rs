@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::{TryFutureExt as _, future::BoxFuture};
 use http::{
-    HeaderMap, HeaderValue, Request, Response, StatusCode, Uri,
+    HeaderMap, HeaderValue, Request, Response, Uri,
     header::{HOST, USER_AGENT},
     response::Parts,
 };
@@ -241,11 +241,6 @@ impl HttpClient {
     /// With [`Reuse::Repeatable`].
     pub async fn send_repeatable(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         self.exchange(request, Reuse::Repeatable).await?.whole()
-    }
-
-    /// As [`HttpClient::send_repeatable`], for the status alone: the body may have any size.
-    pub async fn status_of_repeatable(&self, request: Request<Bytes>) -> Result<StatusCode, HttpError> {
-        Ok(self.exchange(request, Reuse::Repeatable).await?.head.status)
     }
 
     /// Sends a request with an absolute URL, and reads the response.

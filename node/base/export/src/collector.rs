@@ -31,6 +31,8 @@ const POST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Responses are read up to this size, so that the connection can be reused.
 const RESPONSE_MAX_BYTES: usize = 64 * 1024;
 
+const GRPC_PREFIX_BYTES: usize = 5;
+
 const GRPC_STATUS: &str = "grpc-status";
 
 /// The TLS settings cannot be used.
@@ -123,22 +125,40 @@ impl Destination {
         request
     }
 
-    /// An error if the collector did not accept the batch.
+    /// An error if the collector did not accept the whole batch. OTLP says which errors allow a retry.
     fn check_response(&self, response: &Received) -> Result<(), SendError> {
         let head = &response.head;
-        if !head.status.is_success() {
-            return Err(SendError::Status(head.status.as_u16()));
+        match head.status.as_u16() {
+            200..300 => {}
+            429 | 502..=504 => return Err(SendError::of_response(head)),
+            status => return Err(SendError::Rejected(format!("refused with status {status}"), None)),
         }
-        if self.protocol == OtlpProtocol::Http {
-            return Ok(());
+        let mut message = response.body.as_deref().unwrap_or_default();
+        if self.protocol == OtlpProtocol::Grpc {
+            // A response without a message has its status in the headers.
+            check_grpc_status(response.trailers.as_ref().unwrap_or(&head.headers))?;
+            message = message.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
         }
-        // A response without a message has its status in the headers.
-        let trailers = response.trailers.as_ref().unwrap_or(&head.headers);
-        match trailers.get(GRPC_STATUS).map(HeaderValue::to_str) {
-            Some(Ok("0")) => Ok(()),
-            Some(Ok(other)) => Err(SendError::Protocol(format!("refused with gRPC status {other}"))),
-            _ => Err(SendError::Protocol("a response without a gRPC status".to_owned())),
+        match otlp::rejected(message) {
+            0 => Ok(()),
+            count => Err(SendError::Rejected(
+                format!("the collector rejected {count} of a batch"),
+                Some(count),
+            )),
         }
+    }
+}
+
+fn check_grpc_status(trailers: &HeaderMap) -> Result<(), SendError> {
+    let Some(Ok(status)) = trailers.get(GRPC_STATUS).map(HeaderValue::to_str) else {
+        return Err(SendError::Protocol("a response without a gRPC status".to_owned()));
+    };
+    let reason = format!("refused with gRPC status {status}");
+    match status.parse() {
+        Ok(0) => Ok(()),
+        // Cancelled, deadline exceeded, resource exhausted, aborted, out of range, unavailable, data loss.
+        Ok(1 | 4 | 8 | 10 | 11 | 14 | 15_u32) => Err(SendError::Protocol(reason)),
+        _ => Err(SendError::Rejected(reason, None)),
     }
 }
 
@@ -154,7 +174,7 @@ fn client(protocol: OtlpProtocol, trust: Trust<'_>) -> Result<HttpClient, Destin
 
 /// The gRPC message prefix: not compressed, and the length.
 fn grpc_message(batch: &Bytes) -> Bytes {
-    let mut message = BytesMut::with_capacity(batch.len() + 5);
+    let mut message = BytesMut::with_capacity(batch.len() + GRPC_PREFIX_BYTES);
     message.put_u8(0);
     message.put_u32(u32::try_from(batch.len()).unwrap_or(u32::MAX));
     message.extend_from_slice(batch);

@@ -5,20 +5,21 @@ use futures_util::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
+use http::response::Parts;
 use std::{
     mem,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use thiserror::Error;
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
-use troop_client::HttpError;
+use troop_client::{HttpError, retry_after};
 use troop_stdx::Backoff;
 use troop_telemetry::{Exposition, metric::LOG_ENTRIES_LOST_TOTAL};
 use uuid::Uuid;
@@ -28,6 +29,9 @@ const LOSS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a closed queue without retries keeps sending while nothing is accepted: the default of `max_retry_time`.
 const LAST_RETRY_TIME: Duration = Duration::from_secs(60);
+
+/// The longest `Retry-After` that is obeyed. A wrong one must not stop a queue for days.
+const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
@@ -89,9 +93,25 @@ pub enum SendError {
     /// The collector responded with an error status.
     #[error("refused with status {0}")]
     Status(u16),
+    /// The same, and the server said how long to wait.
+    #[error("refused with status {0}, to be retried after {1:?}")]
+    Throttled(u16, Duration),
+    /// The server will never accept the batch, or the given number of its entries.
+    #[error("{0}")]
+    Rejected(String, Option<u64>),
     /// The response was not valid HTTP.
     #[error("{0}")]
     Protocol(String),
+}
+
+impl SendError {
+    /// For a response whose status allows a retry.
+    pub fn of_response(head: &Parts) -> Self {
+        match retry_after(&head.headers, SystemTime::now()) {
+            Some(wait) => SendError::Throttled(head.status.as_u16(), wait.min(THROTTLE_MAX)),
+            None => SendError::Status(head.status.as_u16()),
+        }
+    }
 }
 
 impl From<HttpError> for SendError {
@@ -122,7 +142,7 @@ pub trait Delivery: Send + 'static {
     /// Called once for each batch. `None` if there is nothing to send.
     fn prepare(&mut self, entries: Vec<Self::Entry>) -> BoxFuture<'_, Option<Self::Batch>>;
 
-    /// Sends a whole batch. After an error the whole batch is sent again.
+    /// Sends a whole batch. After an error the whole batch is sent again, unless it was [`SendError::Rejected`].
     fn deliver<'a>(&'a mut self, batch: &'a Self::Batch) -> BoxFuture<'a, Result<(), SendError>>;
 }
 
@@ -317,28 +337,66 @@ impl<D: Delivery> BatchSender<D> {
         let mut backoff = Backoff::new(self.options.retry_delay_first, self.options.retry_delay_max);
         for attempt in 1.. {
             let delivered = self.delivery.deliver(batch).await;
-            let Err(error) = delivered else {
-                self.failing_since = None;
-                self.dropped_records.delivered.fetch_add(entries, Relaxed);
-                return;
+            let error = match delivered {
+                Ok(()) => return self.finish(entries, 0, None),
+                Err(error @ SendError::Rejected(_, count)) => {
+                    return self.finish(
+                        entries,
+                        count.map_or(entries, |count| count.min(entries)),
+                        Some(&error),
+                    );
+                }
+                Err(error) => error,
             };
             if self.inbox.is_closed() && self.failing_since.is_none() {
                 self.failing_since = Some(Instant::now());
             }
             // Kong: without jitter.
             let delay = backoff.next_delay(u64::MAX);
-            let spent = started.elapsed();
-            let is_late = self.options.retry_time.is_none_or(|most| spent + delay > most);
+            let asked = match error {
+                SendError::Throttled(_, wait) => wait,
+                _ => Duration::ZERO,
+            };
+            let retry_at = started.elapsed() + delay.max(asked);
+            let is_late = self.options.retry_time.is_none_or(|most| retry_at > most);
             if is_late || attempt >= self.options.attempts_max || self.gives_up() {
-                self.dropped_records.undelivered.fetch_add(entries, Relaxed);
-                if let Some(entries) = self.undelivered.add(entries, Instant::now()) {
-                    let (plugin, QueueOptions { instance, what, .. }) = (self.delivery.name(), &self.options);
-                    tracing::error!(%error, entries, plugin, %instance, "{what} dropped: they could not be delivered");
-                }
-                return;
+                self.lose(entries, &error);
+                // The next batch waits too.
+                return self.pause(asked).await;
             }
             tracing::debug!(%error, plugin = self.delivery.name(), "cannot send {}; retrying", self.options.what);
             sleep(delay).await;
+            self.pause(asked.saturating_sub(delay)).await;
+        }
+    }
+
+    /// The server has decided on all entries of a batch.
+    fn finish(&mut self, entries: u64, rejected: u64, error: Option<&SendError>) {
+        self.failing_since = None;
+        self.dropped_records
+            .delivered
+            .fetch_add(entries - rejected, Relaxed);
+        if let Some(error) = error {
+            self.lose(rejected, error);
+        }
+    }
+
+    fn lose(&mut self, entries: u64, error: &SendError) {
+        self.dropped_records.undelivered.fetch_add(entries, Relaxed);
+        if let Some(entries) = self.undelivered.add(entries, Instant::now()) {
+            let (plugin, QueueOptions { instance, what, .. }) = (self.delivery.name(), &self.options);
+            tracing::error!(%error, entries, plugin, %instance, "{what} dropped: they could not be delivered");
+        }
+    }
+
+    /// A node that stops has no time for it.
+    fn pause(&self, time: Duration) -> impl Future<Output = ()> + use<D> {
+        let closing = self.closing.clone();
+        async move {
+            if !time.is_zero() {
+                // Either end is fine.
+                let _ = timeout(time, closing).await;
+            }
         }
     }
 }

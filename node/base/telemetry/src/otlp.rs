@@ -2,7 +2,10 @@
 
 use crate::trace::{AttributeValue, Span, SpanKind};
 use opentelemetry_proto::tonic::{
-    collector::{logs::v1::ExportLogsServiceRequest, trace::v1::ExportTraceServiceRequest},
+    collector::{
+        logs::v1::ExportLogsServiceRequest,
+        trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse},
+    },
     common::v1::{AnyValue, ArrayValue, InstrumentationScope, KeyValue, KeyValueList, any_value},
     logs::v1::{LogRecord, ResourceLogs, ScopeLogs, SeverityNumber},
     resource::v1::Resource,
@@ -94,6 +97,16 @@ pub fn encode_logs<'a>(
         }],
     };
     Ok(request.encode_to_vec())
+}
+
+/// How many spans or log records the response to an export request says were rejected. Both have the same layout.
+pub fn rejected(response: &[u8]) -> u64 {
+    let partial = ExportTraceServiceResponse::decode(response)
+        .ok()
+        .and_then(|response| response.partial_success);
+    partial
+        .and_then(|partial| partial.rejected_spans.try_into().ok())
+        .unwrap_or_default()
 }
 
 fn scope() -> InstrumentationScope {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
 use std::time::Duration;
-use troop_client::{HttpClient, Trust};
+use troop_client::{HttpClient, Reuse, Trust};
 use troop_export::{Destination, SendError};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
@@ -78,9 +78,10 @@ impl HttpEndpoint {
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.url.clone();
         *request.headers_mut() = self.headers.clone();
-        match self.client.status_of_repeatable(request).await?.as_u16() {
+        let head = self.client.exchange(request, Reuse::Repeatable).await?.head;
+        match head.status.as_u16() {
             ..300 => Ok(()),
-            status => Err(SendError::Status(status)),
+            _ => Err(SendError::of_response(&head)),
         }
     }
 
