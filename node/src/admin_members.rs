@@ -3,10 +3,8 @@
 use crate::admin_cluster::{AdminCluster, change_failed};
 use futures_util::{FutureExt, future::BoxFuture};
 use std::sync::Arc;
-use troop_admin::{
-    AuthorityInfo, AuthorityReplacement, Certificates, ControlError, EncryptionControl, MemberControl,
-    NodeCertificate, NodeId, VoterChange,
-};
+use troop_admin::{ControlError, EncryptionControl, MemberControl, NodeId, VoterChange};
+use troop_api_types::certificates::{AuthorityInfo, AuthorityReplacement, Certificates, NodeCertificate};
 use troop_cluster::{
     certificates::{CertificateError, ClusterCertificates, NodeCertificateStatus},
     feature_levels::FeatureLevelError,
@@ -39,8 +37,8 @@ fn certificates_of(found: ClusterCertificates) -> Certificates {
     Certificates {
         authority: AuthorityInfo {
             fingerprint: current.to_string(),
-            issued_at_ms: found.authority_validity_ms.start,
-            expires_at_ms: found.authority_validity_ms.end,
+            issued_at: found.authority_validity_ms.start / 1_000,
+            expires_at: found.authority_validity_ms.end / 1_000,
         },
         replacement: found.replacement.map(|replacement| AuthorityReplacement {
             step: replacement.step.to_owned(),
@@ -59,9 +57,9 @@ fn certificate_of(node: NodeCertificateStatus, current: Fingerprint) -> NodeCert
     NodeCertificate {
         id: node.id,
         name: node.name,
-        issued_at_ms: certificate.map(|certificate| certificate.issued_at_ms),
-        expires_at_ms: certificate.map(|certificate| certificate.expires_at_ms),
-        is_current: certificate.map(|certificate| certificate.authority[..] == current.as_bytes()[..]),
+        issued_at: certificate.map(|certificate| certificate.issued_at_ms / 1_000),
+        expires_at: certificate.map(|certificate| certificate.expires_at_ms / 1_000),
+        current_authority: certificate.map(|certificate| certificate.authority[..] == current.as_bytes()[..]),
     }
 }
 

@@ -2,7 +2,8 @@
 
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use std::sync::Arc;
-use troop_admin::{ControlError, EncryptionChange, EncryptionControl, EncryptionStatus};
+use troop_admin::{ControlError, EncryptionChange, EncryptionControl};
+use troop_api_types::encryption::{EncryptionState, EncryptionStatus};
 use troop_cluster::{cluster::Cluster, writer::Writer};
 use troop_encryption::{
     Change, EncryptedStore, Keys, Progress, Step,
@@ -80,10 +81,10 @@ impl EncryptionControl for AdminEncryption {
             let status = status.map_err(|error| ControlError::Unavailable(error.to_string()))?;
             Ok(EncryptionStatus {
                 state: match status.progress {
-                    Progress::Off => "off",
-                    Progress::Encrypting => "encrypting",
-                    Progress::On => "on",
-                    Progress::Decrypting => "decrypting",
+                    Progress::Off => EncryptionState::Off,
+                    Progress::Encrypting => EncryptionState::Encrypting,
+                    Progress::On => EncryptionState::On,
+                    Progress::Decrypting => EncryptionState::Decrypting,
                 },
                 key: status.operator_key,
                 data_key: status.data_key,

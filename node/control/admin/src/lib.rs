@@ -41,12 +41,10 @@ pub use authenticated::{AccessControl, Authenticated, TentativeRead};
 pub use context::AdminParts;
 pub use error::ApiError;
 pub use node::backups::{BackupInfo, BackupStatus, Backups, SnapshotFile};
-pub use node::encryption::{EncryptionChange, EncryptionControl, EncryptionStatus};
+pub use node::encryption::{EncryptionChange, EncryptionControl};
 pub use node::log_level::LogLevelChange;
 pub use node::logins::{Login, Logins};
-pub use node::members::{
-    AuthorityInfo, AuthorityReplacement, Certificates, MemberControl, NodeCertificate, VoterChange,
-};
+pub use node::members::{MemberControl, VoterChange};
 pub use node::traits::{
     AddressHealth, ClusterControl, ClusterStatus, CompiledPlugin, Connections, ControlError, Health,
     HealthOverrideError, HostHealth, Identity, MemberRole, MemberStatus, NewToken, NodeHealthView, NodeId,

@@ -52,7 +52,7 @@ pub(crate) fn print(
     Ok(output.flush()?)
 }
 
-fn with_escaped_strings(value: &Value) -> Value {
+pub(crate) fn with_escaped_strings(value: &Value) -> Value {
     match value {
         Value::String(text) => escaped(text).into(),
         Value::Array(list) => list.iter().map(with_escaped_strings).collect(),

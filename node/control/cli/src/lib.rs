@@ -26,6 +26,7 @@ mod start_document;
 mod starter;
 mod target_args;
 mod tell_ready;
+mod typed;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal, Write};

@@ -5,6 +5,7 @@ use crate::sessions::Token;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header, request};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::{
     Arc, OnceLock,
@@ -126,6 +127,26 @@ impl AdminApi {
             }
             found => found.map(Some),
         }
+    }
+
+    /// [`Self::get`] of a document that is no entity.
+    pub(crate) async fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, Refused> {
+        typed(self.get(path).await?)
+    }
+
+    /// [`Self::find`] of a document that is no entity.
+    pub(crate) async fn find_as<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Refused> {
+        self.find(path).await?.map(typed).transpose()
+    }
+
+    /// [`Self::send`] with a response that is no entity.
+    pub(crate) async fn send_as<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<T, Refused> {
+        typed(self.send(method, path, body).await?)
     }
 
     /// A read that the role of this person may not cover.
@@ -330,6 +351,13 @@ impl AdminApi {
         }
         request
     }
+}
+
+pub(crate) fn typed<T: DeserializeOwned>(document: Value) -> Result<T, Refused> {
+    serde_json::from_value(document).map_err(|error| {
+        let message = format!("the response of the Admin API is not understood: {error}");
+        Refused::new(StatusCode::INTERNAL_SERVER_ERROR, json!({ "message": message }))
+    })
 }
 
 async fn document(path: &str, response: Response) -> Result<Value, Refused> {

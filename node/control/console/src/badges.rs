@@ -41,11 +41,18 @@ pub(crate) fn health(health: &Value) -> Markup {
 
 /// Seconds since 1970 as a date and a time of day in UTC. The script of the pages tells how long ago it is.
 pub(crate) fn time(value: &Value) -> Markup {
+    match value.as_f64().filter(|seconds| *seconds >= 0.0) {
+        Some(seconds) => time_at(seconds as u64),
+        None => html! { (text(value)) },
+    }
+}
+
+/// [`time`] of a number.
+pub(crate) fn time_at(seconds: u64) -> Markup {
     // The format has four digits for the year.
-    let seconds = value.as_f64().filter(|seconds| (0.0..2.5e11).contains(seconds));
-    let Some(seconds) = seconds.map(|seconds| seconds as u64) else {
-        return html! { (text(value)) };
-    };
+    if seconds >= 250_000_000_000 {
+        return html! { (seconds) };
+    }
     // "Wed, 23 Dec 2026 22:41:46 GMT" without the day of the week.
     let date = fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds));
     html! { span data-time=(seconds) { (date.get(5..25).unwrap_or_default()) " UTC" } }

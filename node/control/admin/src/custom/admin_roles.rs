@@ -15,9 +15,10 @@ use crate::{
     write::WriteResult,
 };
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
+use troop_api_types::access::{self, RoleList, SavedRole};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
 use troop_store::{Guard, Op, ReadView, Revision, read};
@@ -51,7 +52,14 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 let rights = role.as_deref().map(|role| &role.rights);
                 rows.push(match rights {
                     Some(Rights::Entities(rights)) => document(name, Some(rights)),
-                    _ => json!({ "name": name, "write": true, "secrets": true, "all": true }),
+                    _ => access::Role {
+                        name: name.to_owned(),
+                        rights: access::Rights::Admin {
+                            write: true,
+                            secrets: true,
+                            all: true,
+                        },
+                    },
                 });
             }
             let stored = roles(view)?;
@@ -63,23 +71,30 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             Ok(rows)
         })
         .await?;
-    Ok(read_response(&json!({ "roles": rows }), revision))
+    Ok(read_response(&json!(RoleList { roles: rows }), revision))
 }
 
-fn document(name: &str, rights: Option<&EntityRights>) -> Value {
-    let mut document = match rights {
-        Some(rights) => {
-            let mut document = json!(rights);
-            // Also the empty lists, which are not stored.
-            document["hosts"] = json!(rights.hosts);
-            document["paths"] = json!(rights.paths);
-            document["upstreams"] = json!(rights.upstreams);
-            document
-        }
-        None => json!({ "error": "this role needs a newer version of troop; it gives no rights here" }),
+fn document(name: &str, rights: Option<&EntityRights>) -> access::Role {
+    let rights = match rights.cloned() {
+        Some(rights) => access::Rights::Entities(access::EntityRights {
+            write: rights.write,
+            secrets: rights.secrets,
+            all: rights.all,
+            tags: rights.tags,
+            services: rights.services,
+            plugins: rights.plugins,
+            hosts: rights.hosts,
+            paths: rights.paths,
+            upstreams: rights.upstreams,
+        }),
+        None => access::Rights::Unreadable {
+            error: "this role needs a newer version of troop; it gives no rights here".to_owned(),
+        },
     };
-    document["name"] = json!(name);
-    document
+    access::Role {
+        name: name.to_owned(),
+        rights,
+    }
 }
 
 fn own_name(request: &ApiRequest) -> Result<&str, ApiError> {
@@ -98,10 +113,11 @@ fn own_name(request: &ApiRequest) -> Result<&str, ApiError> {
 async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let name = own_name(request)?;
     let rights = EntityRights::parse(request.payload.fields()).map_err(ApiError::bad)?;
-    let mut document = document(name, Some(&rights));
-    if rights.write && !api.options.tokens_everywhere {
-        document["warning"] = json!(OPEN_LISTENERS);
-    }
+    let mut saved = SavedRole {
+        role: document(name, Some(&rights)),
+        warning: (rights.write && !api.options.tokens_everywhere).then(|| OPEN_LISTENERS.to_owned()),
+        conflicts: None,
+    };
     let owns = rights.owns_something();
     if owns {
         level::check_nodes(api).await?;
@@ -138,9 +154,9 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             name.to_owned(),
         );
         let found = spawn_blocking(move || read(&*store, |view| conflicts(&catalog, view, &name, &rights)));
-        document["conflicts"] = json!(joined(found.await)?);
+        saved.conflicts = Some(joined(found.await)?);
     }
-    Ok(ResponseInfo::at(revision).on(response::ok(&document)))
+    Ok(ResponseInfo::at(revision).on(response::ok(&json!(saved))))
 }
 
 async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {

@@ -15,6 +15,7 @@ use crate::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
+use troop_api_types::access::{self, AdminTokenList, ListedAdminToken, NewAdminToken};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
@@ -46,25 +47,25 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .reading(request, |view, _| {
             let rows = tokens(view)?.into_iter().map(|(id, stored)| {
                 let last_used_at = api.options.token_uses.last(view, &id)?;
-                let mut document = document(&id, &stored);
-                document["last_used_at"] = json!(last_used_at.map(|at| at / 1_000));
-                Ok(document)
+                Ok(ListedAdminToken {
+                    info: info(&id, &stored),
+                    last_used_at: last_used_at.map(|at| at / 1_000),
+                })
             });
-            rows.collect::<Result<Vec<Value>, ApiError>>()
+            rows.collect::<Result<Vec<_>, ApiError>>()
         })
         .await?;
-    Ok(read_response(&json!({ "tokens": rows }), revision))
+    Ok(read_response(&json!(AdminTokenList { tokens: rows }), revision))
 }
 
-/// Times are seconds since 1970.
-fn document(id: &str, stored: &StoredToken) -> Value {
-    json!({
-        "id": id,
-        "name": stored.name,
-        "role": stored.role,
-        "created_at": stored.created_at / 1_000,
-        "expires_at": stored.expires_at / 1_000,
-    })
+fn info(id: &str, stored: &StoredToken) -> access::AdminToken {
+    access::AdminToken {
+        id: id.to_owned(),
+        name: stored.name.clone(),
+        role: stored.role.clone(),
+        created_at: stored.created_at / 1_000,
+        expires_at: stored.expires_at / 1_000,
+    }
 }
 
 async fn create(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -79,8 +80,10 @@ async fn create(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (created_at, ttl_ms) = (now_ms(), ttl_seconds(request)? * 1_000);
     let token = AdminToken::generate();
     let stored = StoredToken::new(&token, &name, &role, created_at, created_at + ttl_ms);
-    let mut document = document(token.id(), &stored);
-    document["token"] = json!(token.to_text());
+    let document = json!(NewAdminToken {
+        info: info(token.id(), &stored),
+        token: token.to_text(),
+    });
     let prepare = |view: &dyn ReadView, context: &mut WriteContext<'_>| {
         let existing = tokens(view)?;
         if Role::find(view, &role)?.is_none() {

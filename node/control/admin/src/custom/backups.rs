@@ -11,8 +11,9 @@ use crate::{
     response,
 };
 use http::{HeaderValue, StatusCode, header};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
+use troop_api_types::backups::{Backup, BackupState};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/snapshot", Needs::Admin, handler!(snapshot))
@@ -49,10 +50,10 @@ async fn snapshot(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 
 async fn status(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     let status = backups(api)?.status().map_err(failed)?;
-    Ok(response::ok(&json!({
-        "target": status.target,
-        "last": status.last.as_ref().map(document),
-        "failure": status.failure,
+    Ok(response::ok(&json!(BackupState {
+        target: status.target,
+        last: status.last.map(document),
+        failure: status.failure,
     })))
 }
 
@@ -62,16 +63,16 @@ async fn make(api: &ApiContext, _: &ApiRequest) -> ApiResult {
         return Err(ApiError::bad("backup_target is not set on this node"));
     }
     let made = backups.make().await.map_err(failed)?;
-    Ok(response::json(StatusCode::CREATED, &document(&made)))
+    Ok(response::json(StatusCode::CREATED, &json!(document(made))))
 }
 
-fn document(backup: &BackupInfo) -> Value {
-    json!({
-        "name": backup.name,
-        "target": backup.target,
-        "node": backup.node,
-        "revision": backup.revision,
-        "bytes": backup.bytes,
-        "taken_at": backup.taken_at_ms / 1_000,
-    })
+fn document(backup: BackupInfo) -> Backup {
+    Backup {
+        name: backup.name,
+        target: backup.target,
+        node: backup.node,
+        revision: backup.revision,
+        bytes: backup.bytes,
+        taken_at: backup.taken_at_ms / 1_000,
+    }
 }

@@ -30,20 +30,9 @@ fn control(api: &ApiContext) -> Result<Arc<dyn EncryptionControl>, ApiError> {
     control.ok_or_else(|| ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
-async fn document(control: &dyn EncryptionControl) -> Result<Value, ApiError> {
-    let status = control.status().await?;
-    Ok(json!({
-        "state": status.state,
-        "key": status.key,
-        "data_key": status.data_key,
-        "plain_history": status.plain_history,
-        "nodes_without_key": status.nodes_without_key,
-    }))
-}
-
 async fn status(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     api.ready_to_read(request).await?;
-    Ok(response::ok(&document(&*control(api)?).await?))
+    Ok(response::ok(&json!(control(api)?.status().await?)))
 }
 
 /// `{"state": "on"}` or `{"state": "off"}`.
@@ -63,5 +52,8 @@ async fn new_data_key(api: &ApiContext, _: &ApiRequest) -> ApiResult {
 async fn begin(api: &ApiContext, change: EncryptionChange) -> ApiResult {
     let control = control(api)?;
     control.change(change).await?;
-    Ok(response::json(StatusCode::ACCEPTED, &document(&*control).await?))
+    Ok(response::json(
+        StatusCode::ACCEPTED,
+        &json!(control.status().await?),
+    ))
 }

@@ -7,14 +7,12 @@ use crate::{
     custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
-    node::{
-        members::{Certificates, NodeCertificate, VoterChange},
-        traits::NodeId,
-    },
+    node::{members::VoterChange, traits::NodeId},
     response,
 };
 use http::StatusCode;
 use serde_json::{Value, json};
+use troop_api_types::members::{ChangedVoters, Downgrade};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::post("/troop/voters", Needs::Admin, handler!(change_voters))
@@ -54,10 +52,10 @@ async fn change_voters(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if change.promote.is_empty() && change.demote.is_empty() {
         return Err(ApiError::bad("promote or demote: expected ids of nodes"));
     }
-    let document = json!({
-        "promoted": change.promote,
-        "demoted": change.demote,
-        "removed": change.remove,
+    let document = json!(ChangedVoters {
+        promoted: change.promote.clone(),
+        demoted: change.demote.clone(),
+        removed: change.remove,
     });
     api.cluster.change_voters(change).await?;
     Ok(response::ok(&document))
@@ -79,33 +77,7 @@ fn ids(request: &ApiRequest, name: &str) -> Result<Vec<NodeId>, ApiError> {
 }
 
 async fn certificates(api: &ApiContext, _: &ApiRequest) -> ApiResult {
-    Ok(response::ok(&document(&api.cluster.certificates().await?)))
-}
-
-fn document(certificates: &Certificates) -> Value {
-    let replacement = certificates
-        .replacement
-        .as_ref()
-        .map(|replacement| json!({ "step": replacement.step, "waits_for": replacement.waits_for }));
-    json!({
-        "authority": {
-            "fingerprint": certificates.authority.fingerprint,
-            "issued_at": certificates.authority.issued_at_ms / 1_000,
-            "expires_at": certificates.authority.expires_at_ms / 1_000,
-        },
-        "replacement": replacement,
-        "nodes": certificates.nodes.iter().map(node_document).collect::<Vec<_>>(),
-    })
-}
-
-fn node_document(node: &NodeCertificate) -> Value {
-    json!({
-        "id": node.id,
-        "name": node.name,
-        "issued_at": node.issued_at_ms.map(|at_ms| at_ms / 1_000),
-        "expires_at": node.expires_at_ms.map(|at_ms| at_ms / 1_000),
-        "current_authority": node.is_current,
-    })
+    Ok(response::ok(&json!(api.cluster.certificates().await?)))
 }
 
 /// `{"id": 3}`, or nothing for all nodes.
@@ -120,18 +92,18 @@ async fn renew(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         }
     };
     api.cluster.renew_certificates(id).await?;
-    Ok(response::ok(&document(&api.cluster.certificates().await?)))
+    Ok(response::ok(&json!(api.cluster.certificates().await?)))
 }
 
 async fn replace_authority(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     api.cluster.replace_authority().await?;
     let certificates = api.cluster.certificates().await?;
-    Ok(response::json(StatusCode::ACCEPTED, &document(&certificates)))
+    Ok(response::json(StatusCode::ACCEPTED, &json!(certificates)))
 }
 
 async fn allow_downgrade(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     let level = api.cluster.allow_downgrade(true).await?;
-    Ok(response::ok(&json!({ "feature_level": level })))
+    Ok(response::ok(&json!(Downgrade { feature_level: level })))
 }
 
 async fn end_downgrade(api: &ApiContext, _: &ApiRequest) -> ApiResult {

@@ -14,6 +14,7 @@ use crate::{
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
+use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken, NewLeader};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/status", Needs::AllEntities, handler!(status))
@@ -208,7 +209,7 @@ async fn transfer_leader(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         }
     };
     let leader = api.cluster.transfer_leader(to).await?;
-    Ok(response::ok(&json!({ "leader": leader })))
+    Ok(response::ok(&json!(NewLeader { leader })))
 }
 
 fn node_id(request: &ApiRequest) -> Result<NodeId, ApiError> {
@@ -225,25 +226,27 @@ fn unknown_node(request: &ApiRequest) -> ApiError {
 
 async fn tokens(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     let tokens = api.cluster.tokens().await?;
-    let rows: Vec<Value> = tokens.iter().map(token_document).collect();
-    Ok(response::ok(&json!({ "tokens": rows })))
+    let tokens = tokens.iter().map(join_token).collect();
+    Ok(response::ok(&json!(JoinTokenList { tokens })))
 }
 
-fn token_document(token: &TokenInfo) -> Value {
-    json!({
-        "id": token.id,
-        "role": token.role.as_str(),
-        "expires_at": token.expires_at_ms / 1_000,
-        "uses": token.uses,
-    })
+fn join_token(token: &TokenInfo) -> JoinToken {
+    JoinToken {
+        id: token.id.clone(),
+        role: token.role.as_str().to_owned(),
+        expires_at: token.expires_at_ms / 1_000,
+        uses: token.uses,
+    }
 }
 
 async fn create_token(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let token = api.cluster.create_token(token_request(request)?).await?;
-    let mut document = token_document(&token.info);
-    document["token"] = json!(token.token);
-    document["join"] = json!(token.join);
-    Ok(response::json(StatusCode::CREATED, &document))
+    let created = NewJoinToken {
+        info: join_token(&token.info),
+        token: token.token,
+        join: token.join,
+    };
+    Ok(response::json(StatusCode::CREATED, &json!(created)))
 }
 
 fn token_request(request: &ApiRequest) -> Result<TokenRequest, ApiError> {

@@ -7,6 +7,7 @@ use crate::node::{
 };
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use troop_api_types::certificates::Certificates;
 
 /// One change of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,40 +16,6 @@ pub struct VoterChange {
     pub demote: Vec<NodeId>,
     /// Those that are demoted leave the cluster for good.
     pub remove: bool,
-}
-
-/// Times are in milliseconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificates {
-    pub authority: AuthorityInfo,
-    pub replacement: Option<AuthorityReplacement>,
-    pub nodes: Vec<NodeCertificate>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorityInfo {
-    /// SHA-256 of its certificate, as in join tokens.
-    pub fingerprint: String,
-    pub issued_at_ms: u64,
-    pub expires_at_ms: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorityReplacement {
-    pub step: String,
-    /// The nodes that it waits for, with the reasons.
-    pub waits_for: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeCertificate {
-    pub id: NodeId,
-    pub name: String,
-    /// `None` when the node does not respond.
-    pub issued_at_ms: Option<u64>,
-    pub expires_at_ms: Option<u64>,
-    /// Whether the current authority signed it.
-    pub is_current: Option<bool>,
 }
 
 pub trait MemberControl: ClusterControl {

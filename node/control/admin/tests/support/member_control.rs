@@ -6,9 +6,10 @@ use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
-use troop_admin::{
-    AuthorityInfo, Certificates, ControlError, EncryptionChange, EncryptionControl, EncryptionStatus,
-    MemberControl, NodeCertificate, NodeId, VoterChange,
+use troop_admin::{ControlError, EncryptionChange, EncryptionControl, MemberControl, NodeId, VoterChange};
+use troop_api_types::{
+    certificates::{AuthorityInfo, Certificates, NodeCertificate},
+    encryption::{EncryptionState, EncryptionStatus},
 };
 
 /// It changes at once, and is on or off.
@@ -19,7 +20,11 @@ impl EncryptionControl for TestEncryption {
     fn status(&self) -> BoxFuture<'_, Result<EncryptionStatus, ControlError>> {
         let is_on = self.0.load(Ordering::Relaxed);
         let status = EncryptionStatus {
-            state: if is_on { "on" } else { "off" },
+            state: if is_on {
+                EncryptionState::On
+            } else {
+                EncryptionState::Off
+            },
             key: is_on.then(|| "0123".to_owned()),
             data_key: is_on.then_some(1),
             plain_history: is_on.then_some(7),
@@ -57,16 +62,16 @@ impl MemberControl for SingleNode {
         let certificates = Certificates {
             authority: AuthorityInfo {
                 fingerprint: "abc".into(),
-                issued_at_ms: 1_000,
-                expires_at_ms: 9_000,
+                issued_at: 1,
+                expires_at: 9,
             },
             replacement: None,
             nodes: vec![NodeCertificate {
                 id: ME,
                 name: "lone".into(),
-                issued_at_ms: Some(2_000),
-                expires_at_ms: Some(8_000),
-                is_current: Some(true),
+                issued_at: Some(2),
+                expires_at: Some(8),
+                current_authority: Some(true),
             }],
         };
         Box::pin(async move { Ok(certificates) })

@@ -2,14 +2,18 @@
 //! for what.
 
 use std::io::Write;
+use std::slice;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use troop_stdx::clock;
+use troop_api_types::access::{
+    AdminTokenList, ListedAdminToken, NewAdminToken, Rights, Role, RoleList, SavedRole,
+};
+use troop_stdx::{clock, escaped};
 
-use super::token::{rows, span, valid_for};
+use super::token::{span, valid_for};
 use crate::args::{AdminRoleCommand, AdminTokenCommand};
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 use crate::target_args::Output;
 
@@ -50,16 +54,16 @@ pub(super) fn tokens(
                 writeln!(
                     errors,
                     "Token {} has the role {role} for {}. It is not shown again.",
-                    cell(created.get("id")),
+                    escaped(&target.parse::<NewAdminToken>(&created)?.info.id),
                     span(ttl)
                 )?;
             }
-            let token = |created: &Value| format!("{}\n", cell(created.get("token")));
-            print(target.output, &created, token, output)
+            let token = |created: &NewAdminToken| format!("{}\n", created.token);
+            target.print(&created, token, output)
         }
         AdminTokenCommand::List(target) => {
             let tokens = target.get("/troop/admin-tokens")?;
-            print(target.output, &tokens, token_table, output)
+            target.print(&tokens, token_table, output)
         }
         AdminTokenCommand::Revoke { id, target } => {
             target.delete(&format!("/troop/admin-tokens/{id}"))?;
@@ -69,16 +73,15 @@ pub(super) fn tokens(
     }
 }
 
-fn token_table(document: &Value) -> String {
+fn token_table(list: &AdminTokenList) -> String {
     let now = clock::since_1970();
-    let rows = rows(document, "tokens").iter().map(|token| {
-        let mut row = valid_for(token);
-        let last_used = token["last_used_at"].as_u64().map(Duration::from_secs);
-        row["last_used"] = match last_used {
-            Some(at) => format!("{} ago", span(now.saturating_sub(at))).into(),
-            None => "never".into(),
+    let rows = list.tokens.iter().map(|ListedAdminToken { info, last_used_at }| {
+        let last_used = match last_used_at.map(Duration::from_secs) {
+            Some(at) => format!("{} ago", span(now.saturating_sub(at))),
+            None => "never".to_owned(),
         };
-        row
+        let valid_for = valid_for(info.expires_at);
+        json!({"id": info.id, "name": info.name, "role": info.role, "valid_for": valid_for, "last_used": last_used})
     });
     render(&TOKENS, &rows.collect::<Vec<_>>())
 }
@@ -113,22 +116,23 @@ pub(super) fn roles(
                 }
             }
             let role = target.put(&format!("/troop/admin-roles/{name}"), &body)?;
-            if let Some(warning) = role["warning"].as_str() {
+            let saved: SavedRole = target.parse(&role)?;
+            if let Some(warning) = &saved.warning {
                 writeln!(errors, "troop: {warning}")?;
             }
-            for conflict in rows(&role, "conflicts").iter().filter_map(Value::as_str) {
-                let conflict = troop_stdx::escaped(conflict);
+            for conflict in saved.conflicts.iter().flatten() {
+                let conflict = escaped(conflict);
                 writeln!(
                     errors,
                     "troop: {conflict} is not of this role and still gets or uses what the role owns"
                 )?;
             }
-            let set = |role: &Value| role_table(&json!({ "roles": [role] }));
-            print(target.output, &role, set, output)
+            let set = |saved: &SavedRole| role_table(slice::from_ref(&saved.role));
+            target.print(&role, set, output)
         }
         AdminRoleCommand::List(target) => {
             let roles = target.get("/troop/admin-roles")?;
-            print(target.output, &roles, role_table, output)
+            target.print(&roles, |list: &RoleList| role_table(&list.roles), output)
         }
         AdminRoleCommand::Remove { name, target } => {
             target.delete(&format!("/troop/admin-roles/{name}"))?;
@@ -138,40 +142,32 @@ pub(super) fn roles(
     }
 }
 
-fn role_table(document: &Value) -> String {
-    let rows = rows(document, "roles").iter().map(|role| {
-        let list = |name: &str| {
-            let names = role[name].as_array().into_iter().flatten();
-            names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
-        };
-        let mut row = role.clone();
-        let is_for_all = role["all"] == true;
-        for name in ["tags", "services"] {
-            let names = list(name);
-            row[name] = match names.is_empty() {
-                true if is_for_all => "all".into(),
-                true => Value::Null,
-                false => names.into(),
-            };
+fn role_table(roles: &[Role]) -> String {
+    render(&ROLES, &roles.iter().map(role_row).collect::<Vec<_>>())
+}
+
+fn role_row(Role { name, rights }: &Role) -> Value {
+    let rights = match rights {
+        Rights::Entities(rights) => rights,
+        Rights::Unreadable { .. } => return json!({"name": name, "plugins": "usual"}),
+        Rights::Admin { write, secrets, .. } => {
+            return json!({"name": name, "write": write, "secrets": secrets, "tags": "all", "services": "all", "plugins": "all"});
         }
-        row["plugins"] = match role["plugins"].is_array() {
-            true => list("plugins").into(),
-            false if role["name"] == "admin" => "all".into(),
-            false => "usual".into(),
-        };
-        let owned = [("host", "hosts"), ("path", "paths"), ("upstream", "upstreams")].into_iter();
-        let owned = owned.flat_map(|(kind, list)| {
-            let names = role[list]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(Value::as_str);
-            names.map(move |name| format!("{kind} {name}"))
-        });
-        row["owns"] = json!(Some(owned.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty()));
-        row
-    });
-    render(&ROLES, &rows.collect::<Vec<_>>())
+    };
+    let limit = |names: &[String]| match names {
+        [] => rights.all.then(|| "all".to_owned()),
+        names => Some(names.join(", ")),
+    };
+    let plugins = rights.plugins.as_ref().map(|names| names.join(", "));
+    json!({
+        "name": name,
+        "write": rights.write,
+        "secrets": rights.secrets,
+        "tags": limit(&rights.tags),
+        "services": limit(&rights.services),
+        "plugins": plugins.as_deref().unwrap_or("usual"),
+        "owns": Some(rights.owned()).filter(|owned| !owned.is_empty()),
+    })
 }
 
 #[cfg(test)]
@@ -184,7 +180,7 @@ mod tests {
             { "name": "admin", "write": true, "secrets": true, "all": true },
             { "name": "team-a", "write": true, "secrets": false, "all": false, "tags": ["a", "b"], "services": [], "plugins": null, "hosts": ["a.test"], "paths": ["/a"] },
         ]});
-        let table = role_table(&roles);
+        let table = role_table(&serde_json::from_value::<RoleList>(roles).unwrap().roles);
         let cells: Vec<Vec<&str>> = table
             .lines()
             .map(|line| {

@@ -1,13 +1,18 @@
 //! `troop cert list | renew | rotate-authority`: certificates of the nodes. `troop downgrade`.
 
 use std::io::Write;
+use std::iter::once;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use troop_api_types::{
+    certificates::{AuthorityReplacement, Certificates},
+    members::Downgrade,
+};
 
-use super::token::{rows, valid_for};
+use super::token::valid_for;
 use super::wait::wait_until_done;
 use crate::args::{CertCommand, Target};
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 
 const NODES: [Column; 4] = [
@@ -37,36 +42,28 @@ pub(super) fn run(command: CertCommand, output: &mut dyn Write) -> Result<(), Co
             (target, replaced)
         }
     };
-    print(target.output, &certificates, text, output)
+    target.print(&certificates, text, output)
 }
 
 /// How far the replacement of the authority is; `None` if there is none.
-fn unfinished(certificates: &Value) -> Option<String> {
-    let replacement = certificates.get("replacement")?;
-    (!replacement.is_null()).then(|| state(replacement))
+fn unfinished(certificates: &Certificates) -> Option<String> {
+    let AuthorityReplacement { step, waits_for } = certificates.replacement.as_ref()?;
+    let parts: Vec<&str> = once(step).chain(waits_for).map(String::as_str).collect();
+    Some(parts.join("; "))
 }
 
-fn state(replacement: &Value) -> String {
-    let waits_for = replacement["waits_for"].as_array();
-    let waits_for = waits_for.into_iter().flatten().filter_map(Value::as_str);
-    let waits_for: Vec<&str> = waits_for.collect();
-    let step = cell(replacement.get("step"));
-    if waits_for.is_empty() {
-        return step;
-    }
-    format!("{step}; {}", waits_for.join("; "))
-}
-
-fn text(certificates: &Value) -> String {
-    let nodes: Vec<Value> = rows(certificates, "nodes").iter().map(valid_for).collect();
-    let authority = valid_for(&certificates["authority"]);
+fn text(certificates: &Certificates) -> String {
+    let nodes = certificates.nodes.iter().map(|node| {
+        let valid_for = node.expires_at.map(valid_for);
+        json!({"id": node.id, "name": node.name, "valid_for": valid_for, "current_authority": node.current_authority})
+    });
     let replacement = unfinished(certificates);
     let replacement = replacement.map_or_else(String::new, |state| format!("being replaced: {state}\n"));
     format!(
         "authority {}, valid for {}\n{replacement}\n{}",
-        cell(authority.get("fingerprint")),
-        cell(authority.get("valid_for")),
-        render(&NODES, &nodes)
+        certificates.authority.fingerprint,
+        valid_for(certificates.authority.expires_at),
+        render(&NODES, &nodes.collect::<Vec<_>>())
     )
 }
 
@@ -78,11 +75,11 @@ pub(super) fn downgrade(cancel: bool, target: &Target, output: &mut dyn Write) -
         return print(target.output, &document, |_| text.to_owned(), output);
     }
     let lowered = target.post("/troop/downgrade", &json!({}))?;
-    let text = |document: &Value| {
+    let text = |lowered: &Downgrade| {
         format!(
             "the cluster uses feature level {}: start the nodes one by one with the older version\n",
-            document["feature_level"]
+            lowered.feature_level
         )
     };
-    print(target.output, &lowered, text, output)
+    target.print(&lowered, text, output)
 }

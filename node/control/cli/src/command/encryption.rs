@@ -4,10 +4,10 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
+use troop_api_types::encryption::{EncryptionState, EncryptionStatus};
 
 use super::wait::wait_until_done;
 use crate::args::{EncryptionCommand, Target};
-use crate::columns::{cell, print};
 use crate::error::CommandError;
 
 const PATH: &str = "/troop/encryption";
@@ -34,32 +34,28 @@ pub(super) fn run(command: EncryptionCommand, output: &mut dyn Write) -> Result<
             (target, done)
         }
     };
-    print(target.output, &status, text, output)
+    target.print(&status, text, output)
 }
 
 fn wait(target: &Target) -> Result<Value, CommandError> {
-    let unfinished = |status: &Value| {
-        let state = cell(status.get("state"));
-        (state != "on" && state != "off").then_some(state)
+    let unfinished = |status: &EncryptionStatus| match status.state {
+        EncryptionState::On | EncryptionState::Off => None,
+        state => Some(state.as_str().to_owned()),
     };
     wait_until_done(target, (PATH, "troop encryption status"), unfinished)
 }
 
-fn text(status: &Value) -> String {
-    let mut text = format!("encryption {}\n", cell(status.get("state")));
-    if status["key"].is_string() {
-        text.push_str(&format!(
-            "needs the encryption_key with the fingerprint {}\n",
-            cell(status.get("key"))
-        ));
+fn text(status: &EncryptionStatus) -> String {
+    let mut text = format!("encryption {}\n", status.state.as_str());
+    if let Some(key) = &status.key {
+        text.push_str(&format!("needs the encryption_key with the fingerprint {key}\n"));
     }
-    if let Some(revision) = status["plain_history"].as_u64() {
+    if let Some(revision) = status.plain_history {
         text.push_str(&format!(
             "the history up to revision {revision} has values in plain text; `troop config history purge` removes it\n"
         ));
     }
-    let nodes = status["nodes_without_key"].as_array().into_iter().flatten();
-    let nodes: Vec<&str> = nodes.filter_map(Value::as_str).collect();
+    let nodes = &status.nodes_without_key;
     if !nodes.is_empty() {
         text.push_str(&format!(
             "not responding, or without the encryption_key of this node: {}\n",

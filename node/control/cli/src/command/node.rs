@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
+use troop_api_types::members::{ChangedVoters, NewLeader};
 
 use super::status::scoped;
 use super::token::rows;
@@ -36,12 +37,7 @@ pub(super) fn run(
         NodeCommand::TransferLeader { id, target } => {
             let id = id.map(|node| node.to_id(&target)).transpose()?;
             let body = id.map_or(json!({}), |id| json!({ "id": id }));
-            print(
-                target.output,
-                &target.post("/troop/leader", &body)?,
-                leads,
-                output,
-            )
+            target.print(&target.post("/troop/leader", &body)?, leads, output)
         }
         NodeCommand::Promote { ids, target } => {
             change_voters(&json!({ "promote": to_ids(&ids, &target)? }), &target, output)
@@ -75,32 +71,28 @@ pub(super) fn run(
 
 fn change_voters(change: &Value, target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
     let changed = target.post("/troop/voters", change)?;
-    print(target.output, &changed, voters, output)
+    target.print(&changed, voters, output)
 }
 
 fn to_ids(nodes: &[NodeName], target: &Target) -> Result<Vec<u64>, CommandError> {
     nodes.iter().map(|node| node.to_id(target)).collect()
 }
 
-fn voters(document: &Value) -> String {
-    let list = |name: &str| {
-        let ids = document[name].as_array().into_iter().flatten();
-        ids.map(Value::to_string).collect::<Vec<_>>().join(", ")
-    };
-    let lost = if document["removed"] == true {
-        "removed"
-    } else {
-        "demoted"
-    };
-    [("promoted", list("promoted")), (lost, list("demoted"))]
-        .into_iter()
-        .filter(|(_, ids)| !ids.is_empty())
-        .map(|(what, ids)| format!("{what} {ids}\n"))
-        .collect()
+fn voters(changed: &ChangedVoters) -> String {
+    let list = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+    let lost = if changed.removed { "removed" } else { "demoted" };
+    [
+        ("promoted", list(&changed.promoted)),
+        (lost, list(&changed.demoted)),
+    ]
+    .into_iter()
+    .filter(|(_, ids)| !ids.is_empty())
+    .map(|(what, ids)| format!("{what} {ids}\n"))
+    .collect()
 }
 
-fn leads(document: &Value) -> String {
-    format!("node {} leads\n", document["leader"])
+fn leads(new: &NewLeader) -> String {
+    format!("node {} leads\n", new.leader)
 }
 
 fn list(document: &Value) -> String {

@@ -10,6 +10,7 @@ use std::io::Write;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use troop_api_types::backups::Backup;
 use troop_backup::{SnapshotReader, verify};
 
 use crate::args::{Output, SnapshotCommand, Tables, Target};
@@ -87,8 +88,8 @@ pub(super) fn run(
         SnapshotCommand::Fetch { name, file, start } => stored::fetch(&name, file, &start, output),
         SnapshotCommand::Backup(target) => {
             let made = target.post("/troop/backups", &json!({}))?;
-            let text = |made: &Value| format!("{} in {}\n", cell(made.get("name")), cell(made.get("target")));
-            print(target.output, &made, text, output)?;
+            let text = |made: &Backup| format!("{} in {}\n", made.name, made.target);
+            target.print(&made, text, output)?;
             Ok(exit::OK)
         }
     }

@@ -4,10 +4,11 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken};
 use troop_stdx::clock;
 
 use crate::args::TokenCommand;
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 
 const TOKENS: [Column; 4] = [
@@ -26,14 +27,10 @@ pub(super) fn run(command: TokenCommand, output: &mut dyn Write) -> Result<(), C
             target,
         } => {
             let body = json!({"role": role.as_str(), "ttl_seconds": ttl.as_secs(), "uses": uses});
-            print(
-                target.output,
-                &target.post("/troop/tokens", &body)?,
-                |token| created(token, ttl),
-                output,
-            )
+            let token = target.post("/troop/tokens", &body)?;
+            target.print(&token, |token| created(token, ttl), output)
         }
-        TokenCommand::List(target) => print(target.output, &target.get("/troop/tokens")?, list, output),
+        TokenCommand::List(target) => target.print(&target.get("/troop/tokens")?, list, output),
         TokenCommand::Revoke { id, target } => {
             target.delete(&format!("/troop/tokens/{id}"))?;
             print(
@@ -46,42 +43,30 @@ pub(super) fn run(command: TokenCommand, output: &mut dyn Write) -> Result<(), C
     }
 }
 
-fn created(token: &Value, ttl: Duration) -> String {
+fn created(token: &NewJoinToken, ttl: Duration) -> String {
+    let JoinToken { id, uses, role, .. } = &token.info;
     format!(
-        "On the new machine run:\n\n    {}\n\nToken {} admits {} node(s) as {} within {}.\n",
-        cell(token.get("join")),
-        cell(token.get("id")),
-        cell(token.get("uses")),
-        cell(token.get("role")),
+        "On the new machine run:\n\n    {}\n\nToken {id} admits {uses} node(s) as {role} within {}.\n",
+        token.join,
         span(ttl)
     )
 }
 
-fn list(document: &Value) -> String {
-    let rows: Vec<Value> = rows(document, "tokens").iter().map(valid_for).collect();
-    render(&TOKENS, &rows)
+fn list(list: &JoinTokenList) -> String {
+    let rows = list.tokens.iter().map(|token| {
+        json!({"id": token.id, "role": token.role, "uses": token.uses, "valid_for": valid_for(token.expires_at)})
+    });
+    render(&TOKENS, &rows.collect::<Vec<_>>())
 }
 
-/// A row with `expires_at`, and `valid_for` counted from now.
-pub(super) fn valid_for(row: &Value) -> Value {
+/// The time that is left, which is easier to read than a timestamp.
+pub(super) fn valid_for(expires_at: u64) -> String {
     let now = clock::since_1970();
-    with_validity(row, now)
+    time_left(expires_at, now)
 }
 
-/// Adds the time that is left, which is easier to read than a timestamp.
-fn with_validity(token: &Value, now: Duration) -> Value {
-    let mut row = token.clone();
-    if let Some(end) = token
-        .get("expires_at")
-        .and_then(Value::as_f64)
-        .filter(|end| *end >= 0.0)
-    {
-        let left = Duration::try_from_secs_f64(end)
-            .unwrap_or(Duration::MAX)
-            .saturating_sub(now);
-        row["valid_for"] = span(left).into();
-    }
-    row
+fn time_left(expires_at: u64, now: Duration) -> String {
+    span(Duration::from_secs(expires_at).saturating_sub(now))
 }
 
 /// The two largest units of a span: `1h5m`, `2d`, `40s`.
@@ -130,9 +115,7 @@ mod tests {
 
     #[test]
     fn the_validity_of_a_token_counts_from_now() {
-        let row = with_validity(&json!({"expires_at": 1_000}), Duration::from_secs(940));
-        assert_eq!(row["valid_for"], "1m");
-        let row = with_validity(&json!({"expires_at": 1_000}), Duration::from_secs(2_000));
-        assert_eq!(row["valid_for"], "0s");
+        assert_eq!(time_left(1_000, Duration::from_secs(940)), "1m");
+        assert_eq!(time_left(1_000, Duration::from_secs(2_000)), "0s");
     }
 }

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::args::Target;
@@ -14,16 +15,16 @@ const PAUSE: Duration = Duration::from_millis(300);
 
 /// Asks at `path` until `unfinished` finds nothing in the response that is still to do, and returns the response.
 /// `command` shows the same.
-pub(super) fn wait_until_done(
+pub(super) fn wait_until_done<T: DeserializeOwned>(
     target: &Target,
     (path, command): (&str, &str),
-    unfinished: impl Fn(&Value) -> Option<String>,
+    unfinished: impl Fn(&T) -> Option<String>,
 ) -> Result<Value, CommandError> {
     let until = Instant::now() + target.timeout;
     let mut progress = Progress::start();
     loop {
         let state = match target.get(path) {
-            Ok(document) => match unfinished(&document) {
+            Ok(document) => match unfinished(&target.parse(&document)?) {
                 Some(state) => state,
                 None => return Ok(document),
             },

@@ -4,15 +4,20 @@ mod access;
 mod members;
 
 use crate::{
-    admin_api::{Refused, escape},
-    badges::time,
+    admin_api::{self, Refused, escape},
+    badges::time_at,
     form::Form,
-    json::text,
     page_request::{Page, PageError, PageRequest, PageResult, Reply, Section},
 };
 use http::Method;
 use maud::{Markup, html};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use troop_api_types::{
+    access::{AdminTokenList, RoleList},
+    backups::BackupState,
+    members::JoinTokenList,
+};
 
 pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResult {
     let is_get = request.method == Method::GET;
@@ -35,21 +40,35 @@ async fn act(request: &PageRequest, action: &str) -> PageResult {
     let done = match (action, node) {
         ("join-token", _) => {
             match send(Method::POST, "/troop/tokens", json!({ "role": typed("role") })).await {
-                Ok(token) => return Ok(page(request, Some(members::joining(&token)), None).await?.into()),
+                Ok(token) => {
+                    return Ok(
+                        page(request, Some(members::joining(&admin_api::typed(token)?)), None)
+                            .await?
+                            .into(),
+                    );
+                }
                 refused => refused,
             }
         }
         ("admin-token", _) => {
             let body = json!({ "name": typed("name"), "role": typed("role") });
             match send(Method::POST, "/troop/admin-tokens", body).await {
-                Ok(token) => return Ok(page(request, Some(access::new_token(&token)), None).await?.into()),
+                Ok(token) => {
+                    return Ok(
+                        page(request, Some(access::new_token(&admin_api::typed(token)?)), None)
+                            .await?
+                            .into(),
+                    );
+                }
                 refused => refused,
             }
         }
         ("role", _) => {
             let path = format!("/troop/admin-roles/{}", escape(typed("name").unwrap_or_default()));
             let saved = send(Method::PUT, &path, access::rights(&request.form)).await;
-            if let Some(conflicts) = saved.as_ref().ok().and_then(access::conflicts) {
+            if let Ok(saved) = &saved
+                && let Some(conflicts) = access::conflicts(&admin_api::typed(saved.clone())?)
+            {
                 return Ok(page(request, Some(conflicts), None).await?.into());
             }
             saved
@@ -104,42 +123,42 @@ async fn page(
         }
     };
     let status = request.api.get("/troop/status").await?;
-    let join_tokens = optional(request, "/troop/tokens").await;
-    let admin_tokens = optional(request, "/troop/admin-tokens").await;
-    let roles = optional(request, "/troop/admin-roles").await;
-    let backups = optional(request, "/troop/backups").await;
+    let join_tokens: Option<JoinTokenList> = optional(request, "/troop/tokens").await;
+    let admin_tokens: Option<AdminTokenList> = optional(request, "/troop/admin-tokens").await;
+    let RoleList { roles } = optional(request, "/troop/admin-roles").await.unwrap_or_default();
+    let backups: Option<BackupState> = optional(request, "/troop/backups").await;
     let content = html! {
         h1 { "Cluster" }
         @if let Some(message) = message { (message) }
         section #members data-live data-every="5" { (members::table(&status)) }
         div.columns {
-            @if !join_tokens.is_null() { section.card { (members::join(&join_tokens)) } }
-            @if !backups.is_null() { section.card { (backup(&backups)) } }
-            @if !admin_tokens.is_null() { section.card { (access::tokens(&admin_tokens, &roles, typed("admin-token"))) } }
-            @if !admin_tokens.is_null() { section.card { (access::roles(&roles, typed("role"))) } }
+            @if let Some(list) = &join_tokens { section.card { (members::join(&list.tokens)) } }
+            @if let Some(backups) = &backups { section.card { (backup(backups)) } }
+            @if let Some(list) = &admin_tokens { section.card { (access::tokens(&list.tokens, &roles, typed("admin-token"))) } }
+            @if admin_tokens.is_some() { section.card { (access::roles(&roles, typed("role"))) } }
         }
     };
     Ok(Page::new(Section::Cluster, "Cluster", content))
 }
 
-/// Null if it is refused, for example because the role of this person does not cover it: the rest is still shown.
-async fn optional(request: &PageRequest, path: &str) -> Value {
-    request.api.find(path).await.ok().flatten().unwrap_or_default()
+/// `None` if it is refused, for example because the role of this person does not cover it: the rest is still shown.
+async fn optional<T: DeserializeOwned>(request: &PageRequest, path: &str) -> Option<T> {
+    request.api.find_as(path).await.ok().flatten()
 }
 
-fn backup(backups: &Value) -> Markup {
-    let last = &backups["last"];
+fn backup(backups: &BackupState) -> Markup {
     html! {
         h2 { "Backups" }
-        @if let Some(failure) = backups["failure"].as_str() { p.error { (failure) } }
+        @if let Some(failure) = &backups.failure { p.error { (failure) } }
         div.row {
-            @if !backups["target"].is_null() { form method="post" action="/cluster/backup" { button { "Back up now" } } }
+            @if backups.target.is_some() { form method="post" action="/cluster/backup" { button { "Back up now" } } }
             a.button.quiet href="/cluster/snapshot" { "Download a backup" }
         }
         p.hint { "The file has the whole configuration with its secrets. " code { "troop snapshot restore FILE" } " makes a new cluster from it." }
-        @if backups["target"].is_null() {
-            p.hint { "Set " code { "backup_target" } " to a directory or an S3 bucket, and the cluster makes backups by itself." }
-        } @else if last.is_null() { p { "There is none at " (text(&backups["target"])) " yet." } }
-        @else { p { "The last one, " strong { (text(&last["name"])) } ", has revision " (last["revision"]) ", of " (time(&last["taken_at"])) "." } }
+        @match (&backups.target, &backups.last) {
+            (None, _) => p.hint { "Set " code { "backup_target" } " to a directory or an S3 bucket, and the cluster makes backups by itself." },
+            (Some(target), None) => p { "There is none at " (target) " yet." },
+            (Some(_), Some(last)) => p { "The last one, " strong { (last.name) } ", has revision " (last.revision) ", of " (time_at(last.taken_at)) "." },
+        }
     }
 }

@@ -1,18 +1,14 @@
 //! Admin tokens, and the roles that say what their holders may do.
 
 use super::members::revoke;
-use crate::{
-    badges::time,
-    form::Form,
-    json::{rows, text},
-};
+use crate::{badges::time_at, form::Form};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use troop_admin::BUILT_IN_ROLES;
+use troop_api_types::access::{ListedAdminToken, NewAdminToken, Rights, Role, SavedRole};
 
 /// `typed` is the form if it was refused.
-pub(super) fn tokens(tokens: &Value, roles: &Value, typed: &Form) -> Markup {
-    let tokens = rows(tokens, "tokens");
+pub(super) fn tokens(tokens: &[ListedAdminToken], roles: &[Role], typed: &Form) -> Markup {
     html! {
         h2 { "Admin tokens" }
         p.hint { "With one, people log in to the console from other machines, and programs use the Admin API." }
@@ -20,99 +16,74 @@ pub(super) fn tokens(tokens: &Value, roles: &Value, typed: &Form) -> Markup {
             label for="token-name" { "For whom" }
             input #token-name name="name" value=[typed.get("name")] required placeholder="alice" autocomplete="off";
             label for="token-role" { "Role" }
-            select #token-role name="role" { @for role in rows(roles, "roles") {
-                option value=(text(&role["name"])) selected[role["name"].as_str() == typed.get("role")] { (text(&role["name"])) ": " (may(role)) }
+            select #token-role name="role" { @for role in roles {
+                option value=(role.name) selected[Some(&*role.name) == typed.get("role")] { (role.name) ": " (may(&role.rights)) }
             } }
             button { "Create" }
         }
         @if !tokens.is_empty() { ul.changes { @for token in tokens { li.row {
+            @let (info, last_used_at) = (&token.info, &token.last_used_at);
             span {
-                strong { (text(&token["name"])) } ", " (text(&token["role"]))
+                strong { (info.name) } ", " (info.role)
                 div.hint {
-                    "expires " (time(&token["expires_at"]))
-                    @if token["last_used_at"].is_null() { ", never used" } @else { ", used " (time(&token["last_used_at"])) }
+                    "expires " (time_at(info.expires_at))
+                    @if let Some(at) = last_used_at { ", used " (time_at(*at)) } @else { ", never used" }
                 }
             }
-            (revoke("admin", token))
+            (revoke("admin", &info.id, &info.name))
         } } } }
     }
 }
 
-pub(super) fn new_token(token: &Value) -> Markup {
+pub(super) fn new_token(token: &NewAdminToken) -> Markup {
     html! {
         div.card role="status" {
-            h2 { "Admin token for " (text(&token["name"])) }
-            pre #admin-token .wrapped { (text(&token["token"])) }
+            h2 { "Admin token for " (token.info.name) }
+            pre #admin-token .wrapped { (token.token) }
             button.quiet data-copy="admin-token" { "Copy" }
             p.hint { "It is shown only now." }
         }
     }
 }
 
-/// What a role can own: the member, the word for one, the label in the form, and an example.
-const OWNED: [(&str, &str, &str, &str); 3] = [
-    (
-        "hosts",
-        "host",
-        "Owns these hosts",
-        "shop.example, *.shop.example",
-    ),
-    (
-        "paths",
-        "path",
-        "Owns these path prefixes",
-        "/shop, api.example/shop",
-    ),
-    ("upstreams", "upstream", "Owns these upstreams", "shop-*"),
+/// What a role can own: the member, the label in the form, and an example.
+const OWNED: [(&str, &str, &str); 3] = [
+    ("hosts", "Owns these hosts", "shop.example, *.shop.example"),
+    ("paths", "Owns these path prefixes", "/shop, api.example/shop"),
+    ("upstreams", "Owns these upstreams", "shop-*"),
 ];
 
 /// What a role may do, in words.
-fn may(role: &Value) -> String {
-    if role["name"] == "admin" {
-        return "may do everything".to_owned();
-    }
-    if !role["error"].is_null() {
-        return text(&role["error"]);
-    }
-    let mut names = Vec::new();
-    for (kind, list) in [("tag", "tags"), ("service", "services")] {
-        names.extend(
-            rows(role, list)
-                .iter()
-                .map(|name| format!("{kind} {}", text(name))),
-        );
-    }
-    let what = if role["all"] == true {
+fn may(rights: &Rights) -> String {
+    let rights = match rights {
+        Rights::Admin { .. } => return "may do everything".to_owned(),
+        Rights::Unreadable { error } => return error.clone(),
+        Rights::Entities(rights) => rights,
+    };
+    let tags = rights.tags.iter().map(|name| format!("tag {name}"));
+    let services = rights.services.iter().map(|name| format!("service {name}"));
+    let what = if rights.all {
         "everything".to_owned()
     } else {
-        names.join(", ")
+        tags.chain(services).collect::<Vec<_>>().join(", ")
     };
-    let verb = if role["write"] == true { "changes" } else { "sees" };
-    let secrets = if role["secrets"] == true {
-        ", with secrets"
-    } else {
-        ""
-    };
-    let owned = OWNED.iter().flat_map(|(list, kind, ..)| {
-        rows(role, list)
-            .iter()
-            .map(move |name| format!("{kind} {}", text(name)))
-    });
-    let owned = owned.collect::<Vec<_>>().join(", ");
+    let verb = if rights.write { "changes" } else { "sees" };
+    let secrets = if rights.secrets { ", with secrets" } else { "" };
+    let owned = rights.owned();
     let owns = if owned.is_empty() { "" } else { "; owns " };
     format!("{verb} {what}{secrets}{owns}{owned}")
 }
 
 /// `typed` is the form if it was refused.
-pub(super) fn roles(roles: &Value, typed: &Form) -> Markup {
+pub(super) fn roles(roles: &[Role], typed: &Form) -> Markup {
     html! {
         h2 { "Roles" }
-        ul.changes { @for role in rows(roles, "roles") { li.row {
-            span { strong { (text(&role["name"])) } " " (may(role)) }
-            @if !BUILT_IN_ROLES.iter().any(|name| role["name"] == *name) {
+        ul.changes { @for role in roles { li.row {
+            span { strong { (role.name) } " " (may(&role.rights)) }
+            @if !BUILT_IN_ROLES.iter().any(|name| role.name == *name) {
                 form method="post" action="/cluster/remove-role" {
-                    input type="hidden" name="name" value=(text(&role["name"]));
-                    button.quiet.small aria-label=(format!("Delete the role {}", text(&role["name"]))) { "Delete" }
+                    input type="hidden" name="name" value=(role.name);
+                    button.quiet.small aria-label=(format!("Delete the role {}", role.name)) { "Delete" }
                 }
             }
         } } }
@@ -125,7 +96,7 @@ pub(super) fn roles(roles: &Value, typed: &Form) -> Markup {
                 input #role-tags name="tags" value=[typed.get("tags")] placeholder="all" autocomplete="off";
                 label for="role-services" { "Only these services and what belongs to them" }
                 input #role-services name="services" value=[typed.get("services")] placeholder="all" autocomplete="off";
-                @for (member, _, label, example) in OWNED {
+                @for (member, label, example) in OWNED {
                     label for={ "role-" (member) } { (label) }
                     input id={ "role-" (member) } name=(member) value=[typed.get(member)] placeholder=(example) autocomplete="off";
                 }
@@ -164,8 +135,8 @@ pub(super) fn rights(form: &Form) -> Value {
 }
 
 /// The entities of others that still get what a role owns, from the response that set the role.
-pub(super) fn conflicts(role: &Value) -> Option<Markup> {
-    let names: Vec<String> = rows(role, "conflicts").iter().map(text).collect();
+pub(super) fn conflicts(saved: &SavedRole) -> Option<Markup> {
+    let names = saved.conflicts.as_ref()?;
     (!names.is_empty()).then(|| html! {
         p.warn role="status" { "The role is saved. These entities are not of it and still get or use what it owns: " (names.join(", ")) }
     })
@@ -178,7 +149,7 @@ mod tests {
     #[test]
     fn a_refused_role_comes_back_with_what_was_typed() {
         let typed = Form::parse(b"name=shop+team&tags=a%2Cb&secrets=true");
-        let page = roles(&json!({ "roles": [] }), &typed).into_string();
+        let page = roles(&[], &typed).into_string();
         for part in [
             "<details open>",
             "value=\"shop team\"",
@@ -192,6 +163,7 @@ mod tests {
 
     #[test]
     fn a_role_without_tags_and_services_is_for_everything() {
+        let may = |body: &Value| may(&serde_json::from_value(body.clone()).unwrap());
         let all = rights(&Form::parse(b"name=a&tags=&services=+&write=true"));
         assert_eq!(
             all,

@@ -1,12 +1,13 @@
 //! The nodes: their roles, who leads and votes, and how others join.
 
 use crate::{
-    badges::time,
+    badges::time_at,
     form::Form,
     json::{rows, text},
 };
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use troop_api_types::members::{JoinToken, NewJoinToken};
 
 /// Flags for a second node on one machine, where the usual ports are taken.
 const BESIDE: &str = "--data-dir troop-2 --proxy-listen 127.0.0.1:8010 --admin-listen 127.0.0.1:8011 --status-listen 127.0.0.1:8017 \
@@ -90,8 +91,7 @@ pub(super) fn voter_change(form: &Form) -> Value {
     json!({ "promote": without(&votes, &was), "demote": without(&was, &votes) })
 }
 
-pub(super) fn join(tokens: &Value) -> Markup {
-    let tokens = rows(tokens, "tokens");
+pub(super) fn join(tokens: &[JoinToken]) -> Markup {
     html! {
         h2 { "Add a node" }
         form method="post" action="/cluster/join-token" {
@@ -107,33 +107,28 @@ pub(super) fn join(tokens: &Value) -> Markup {
         @if !tokens.is_empty() {
             h3 { "Commands that still work" }
             ul.changes { @for token in tokens { li.row {
-                span { (text(&token["role"])) ", expires " (time(&token["expires_at"])) }
-                (revoke("join", token))
+                span { (token.role) ", expires " (time_at(token.expires_at)) }
+                (revoke("join", &token.id, &token.id))
             } } }
         }
     }
 }
 
-pub(super) fn revoke(kind: &str, token: &Value) -> Markup {
-    let name = text(if token["name"].is_null() {
-        &token["id"]
-    } else {
-        &token["name"]
-    });
+pub(super) fn revoke(kind: &str, id: &str, name: &str) -> Markup {
     // There is no way back, and programs may use it.
     let question =
         (kind == "admin").then(|| format!("Revoke the token {name}? Whoever uses it is refused at once."));
     html! {
         form method="post" action="/cluster/revoke" {
             input type="hidden" name="kind" value=(kind);
-            input type="hidden" name="token" value=(text(&token["id"]));
+            input type="hidden" name="token" value=(id);
             button.quiet.small data-confirm=[question] aria-label=(format!("Revoke {name}")) { "Revoke" }
         }
     }
 }
 
-pub(super) fn joining(token: &Value) -> Markup {
-    let command = text(&token["join"]);
+pub(super) fn joining(token: &NewJoinToken) -> Markup {
+    let command = &token.join;
     let is_local = ["--join 127.", "--join localhost", "--join [::1]"]
         .iter()
         .any(|address| command.contains(address));
@@ -158,9 +153,8 @@ mod tests {
 
     #[test]
     fn only_a_token_that_may_be_in_use_is_revoked_after_a_question() {
-        let token = json!({ "id": "1", "name": "ci" });
         let asks = |kind| {
-            revoke(kind, &token)
+            revoke(kind, "1", "ci")
                 .into_string()
                 .contains("data-confirm=\"Revoke the token ci?")
         };

@@ -1,0 +1,36 @@
+//! `/troop/certificates`: the certificates with which the nodes authenticate each other, and their CA.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificates {
+    pub authority: AuthorityInfo,
+    pub replacement: Option<AuthorityReplacement>,
+    pub nodes: Vec<NodeCertificate>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthorityInfo {
+    /// SHA-256 of its certificate, as in join tokens.
+    pub fingerprint: String,
+    pub issued_at: u64,
+    pub expires_at: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthorityReplacement {
+    pub step: String,
+    /// The nodes that it waits for, with the reasons.
+    pub waits_for: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCertificate {
+    pub id: u64,
+    pub name: String,
+    /// `None` when the node does not respond.
+    pub issued_at: Option<u64>,
+    pub expires_at: Option<u64>,
+    /// Whether the current authority signed it.
+    pub current_authority: Option<bool>,
+}
