@@ -8,4 +8,5 @@ pub mod access;
 pub mod backups;
 pub mod certificates;
 pub mod encryption;
+pub mod history;
 pub mod members;

@@ -5,27 +5,24 @@ use httpdate::fmt_http_date;
 use maud::{Markup, html};
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
+use troop_api_types::history::Operation;
 
-/// What a change did with a record: `create`, `update` or `delete`.
-pub(crate) fn operation(operation: &Value) -> Markup {
-    let (kind, name) = match operation.as_str().unwrap_or_default() {
-        "create" => ("badge good", "created"),
-        "delete" => ("badge bad", "deleted"),
-        "update" => ("badge warn", "changed"),
-        other => ("badge", other),
-    };
-    html! { span class=(kind) { (name) } }
+/// What a change did with a record.
+pub(crate) fn operation(operation: Operation) -> Markup {
+    match operation {
+        Operation::Create => html! { span.badge.good { "created" } },
+        Operation::Delete => html! { span.badge.bad { "deleted" } },
+        Operation::Update => html! { span.badge.warn { "changed" } },
+    }
 }
 
 /// The same before it happens.
-pub(crate) fn planned(operation: &Value) -> Markup {
-    let (kind, name) = match operation.as_str().unwrap_or_default() {
-        "create" => ("badge good", "create"),
-        "delete" => ("badge bad", "delete"),
-        "update" => ("badge warn", "change"),
-        other => ("badge", other),
-    };
-    html! { span class=(kind) { (name) } }
+pub(crate) fn planned(operation: Operation) -> Markup {
+    match operation {
+        Operation::Create => html! { span.badge.good { "create" } },
+        Operation::Delete => html! { span.badge.bad { "delete" } },
+        Operation::Update => html! { span.badge.warn { "change" } },
+    }
 }
 
 /// Health of a target as the Admin API names it; null if a node does not answer.

@@ -286,8 +286,8 @@ mod tests {
         let document = match request.uri().path() {
             "/endpoints" => json!({ "data": ["/services/{services}"] }),
             "/schemas/services" => json!({ "fields": [] }),
-            "/troop/history" => json!({ "data": [revision] }),
-            "/troop/history/7" => revision,
+            "/troop/history" => json!({ "data": [revision], "first_revision": 1 }),
+            "/troop/history/7" => json!({ "revision": 7, "changes": [] }),
             "/services/1" => json!({ "id": "1", "name": "shop", "enabled": true }),
             _ => json!({ "data": [] }),
         };

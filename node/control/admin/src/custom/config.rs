@@ -21,6 +21,7 @@ use http::{HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc};
 use tokio::task::spawn_blocking;
+use troop_api_types::history::PreviewHead;
 use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
 use troop_schema::{NamedChildren, Record, Registry};
 use troop_stdx::clock::now_ms;
@@ -152,7 +153,10 @@ async fn preview(api: &ApiContext, request: &ApiRequest, source: Source) -> ApiR
         Err(error) => return refused(api, request, &error),
     };
     let list = ChangeList {
-        head: json!({ "revision": revision.get(), "dry_run": true }),
+        head: json!(PreviewHead {
+            revision: revision.get(),
+            dry_run: true
+        }),
         count: changes.changes().len(),
         with_secrets: false,
         change_at: Box::new(move |_, _, at| {

@@ -15,6 +15,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
+use troop_api_types::history::{DiffHead, HistoryPage, Purged};
 use troop_catalog::Catalog;
 use troop_stdx::clock::now_ms;
 use troop_store::{Op, ReadView, Revision, Txn, read, state_machine::COMPACT_MAX_EVENTS};
@@ -105,7 +106,11 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     })
     .await?;
     let next = page.before.map(|before| next_path(request, before));
-    let document = json!({ "data": page.entries, "next": next, "first_revision": floor.get() });
+    let document = json!(HistoryPage {
+        data: page.entries,
+        next,
+        first_revision: floor.get()
+    });
     Ok(read_response(&document, revision))
 }
 
@@ -119,7 +124,7 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let revision = request.param(0).parse().map(Revision::new);
     let revision = revision.map_err(|_| ApiError::bad("expected a revision in the path"))?;
     api.ready_to_read(request).await?;
-    let (head, records) = reading(api, move |catalog, view| {
+    let (entry, records) = reading(api, move |catalog, view| {
         let history = view.history();
         let (registry, before) = (
             catalog.registry(),
@@ -131,7 +136,7 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 floor: history.floor()?,
             });
         }
-        let head = entry(registry, history, revision, true)?.ok_or_else(|| {
+        let found = entry(registry, history, revision, true)?.ok_or_else(|| {
             let text = format!("revision {revision} changed no records");
             ApiError::other(StatusCode::NOT_FOUND, text)
         })?;
@@ -140,19 +145,12 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ..RecordFilter::default()
         };
         Ok((
-            head,
+            found,
             ChangedRecords::between(history, registry, (before, revision), &filter)?,
         ))
     })
     .await?;
-    let mut head = head;
-    if let Some(head) = head.as_object_mut() {
-        // The list has them all, and the number of each kind.
-        ["records", "changes"]
-            .iter()
-            .for_each(|name| drop(head.remove(*name)));
-    }
-    differences(api, request, head, records).await
+    differences(api, request, json!(entry.head), records).await
 }
 
 async fn diff(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -184,7 +182,13 @@ async fn diff(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ..RecordFilter::of(catalog, view, &entities, now_ms)?
         };
         let records = ChangedRecords::between(history, catalog.registry(), (from, to), &filter)?;
-        Ok((json!({ "from": from.get(), "to": to.get() }), records))
+        Ok((
+            json!(DiffHead {
+                from: from.get(),
+                to: to.get()
+            }),
+            records,
+        ))
     })
     .await?;
     differences(api, request, head, records).await
@@ -265,6 +269,9 @@ async fn purge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             "older revisions removed from the history"
         );
     }
-    let document = json!({ "first_revision": below.max(summary.events_from).get(), "removed_events": kept.saturating_sub(summary.events_kept) });
+    let document = json!(Purged {
+        first_revision: below.max(summary.events_from).get(),
+        removed_events: kept.saturating_sub(summary.events_kept),
+    });
     Ok(read_response(&document, summary.revision))
 }

@@ -13,6 +13,7 @@ use futures_util::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
+use troop_api_types::history::Counts;
 use troop_catalog::Catalog;
 use troop_store::{ReadView, Store, read};
 
@@ -27,7 +28,7 @@ type ChangeAt = Box<
 >;
 
 pub(crate) struct ChangeList {
-    /// The members before the list.
+    /// The members before the list: the head of a [`troop_api_types::history::ChangeList`].
     pub(crate) head: Value,
     pub(crate) count: usize,
     pub(crate) with_secrets: bool,
@@ -40,9 +41,7 @@ struct Writer {
     list: ChangeList,
     /// The index of the next record.
     next: usize,
-    created: u64,
-    updated: u64,
-    deleted: u64,
+    counts: Counts,
 }
 
 impl ChangeList {
@@ -52,9 +51,7 @@ impl ChangeList {
             catalog: Arc::clone(&api.catalog),
             list: self,
             next: 0,
-            created: 0,
-            updated: 0,
-            deleted: 0,
+            counts: Counts::default(),
         };
         let head = writer.list.head.to_string();
         // The list is a member of the same object.
@@ -97,8 +94,9 @@ impl Writer {
     }
 
     fn end(&self) -> String {
-        let (created, updated, deleted) = (self.created, self.updated, self.deleted);
-        format!("],\"create\":{created},\"update\":{updated},\"delete\":{deleted}}}")
+        // The counts are members of the same object as the list.
+        let counts = serde_json::to_string(&self.counts).expect("invariant: numbers are always JSON");
+        counts.replacen('{', "],", 1)
     }
 
     async fn piece(mut self) -> (Writer, Result<String, ApiError>) {
@@ -120,16 +118,12 @@ impl Writer {
             let change = (self.list.change_at)(&self.catalog, view, self.next)?;
             self.next += 1;
             let Some(change) = change else { continue };
-            if self.created + self.updated + self.deleted > 0 {
+            if self.counts.total() > 0 {
                 text.push(',');
             }
-            match change.operation() {
-                "create" => self.created += 1,
-                "update" => self.updated += 1,
-                _ => self.deleted += 1,
-            }
+            self.counts.add(change.operation());
             let document = record_document(self.catalog.registry(), &change, self.list.with_secrets);
-            text.push_str(&document.to_string());
+            text.push_str(&json!(document).to_string());
         }
         Ok(text)
     }

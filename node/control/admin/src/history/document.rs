@@ -1,10 +1,11 @@
 //! Changes as JSON. Secrets are masked unless they are asked for; that one changed is shown all the same.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use troop_api_types::history::{FieldChange, Operation, RecordChange, RevisionHead, Versions};
 use troop_catalog::{Catalog, CatalogError};
 use troop_declarative::{field_changes, record_name};
 use troop_schema::{Entity, Record, Registry};
-use troop_store::ChangeNote;
+use troop_store::{ChangeNote, Revision};
 use troop_writer::roles::masked;
 use uuid::Uuid;
 
@@ -28,11 +29,11 @@ impl RecordVersions<'_> {
         Ok(rest(&self.before)? != rest(&self.after)?)
     }
 
-    pub(crate) fn operation(&self) -> &'static str {
+    pub(crate) fn operation(&self) -> Operation {
         match (&self.before, &self.after) {
-            (None, _) => "create",
-            (_, None) => "delete",
-            _ => "update",
+            (None, _) => Operation::Create,
+            (_, None) => Operation::Delete,
+            _ => Operation::Update,
         }
     }
 }
@@ -42,20 +43,24 @@ pub(crate) fn seconds(milliseconds: u64) -> f64 {
     milliseconds as f64 / 1000.0
 }
 
-/// Who made a change, when and why. The members are null where the history does not know it.
-pub(crate) fn note_members(note: Option<ChangeNote>) -> Value {
+pub(crate) fn revision_head(revision: Revision, note: Option<ChangeNote>) -> RevisionHead {
+    let revision = revision.get();
     let Some(note) = note else {
-        return json!({ "at": null, "time": null, "actor": null, "request_id": null, "comment": null });
+        return RevisionHead {
+            revision,
+            ..RevisionHead::default()
+        };
     };
     let mut time = Vec::new();
     troop_telemetry::write_iso(note.at_ms, &mut time);
-    json!({
-        "at": seconds(note.at_ms),
-        "time": String::from_utf8_lossy(&time),
-        "actor": note.actor,
-        "request_id": note.request,
-        "comment": note.comment,
-    })
+    RevisionHead {
+        revision,
+        at: Some(seconds(note.at_ms)),
+        time: Some(String::from_utf8_lossy(&time).into_owned()),
+        actor: Some(note.actor),
+        request_id: Some(note.request),
+        comment: note.comment,
+    }
 }
 
 /// The name by which people know a record. What nodes create has none: the name of a session is its secret id.
@@ -68,23 +73,30 @@ pub(crate) fn record_document(
     registry: &Registry,
     versions: &RecordVersions<'_>,
     with_secrets: bool,
-) -> Value {
-    let mut document = json!({
-        "operation": versions.operation(),
-        "entity": versions.entity,
-        "id": versions.id.to_string(),
-    });
-    let Some(entity) = registry.entity(versions.entity) else {
-        return document;
-    };
+) -> RecordChange {
+    let entity = registry.entity(versions.entity);
+    RecordChange {
+        operation: versions.operation(),
+        entity: versions.entity.to_owned(),
+        id: versions.id.to_string(),
+        versions: entity.map(|entity| shown_versions(registry, entity, versions, with_secrets)),
+    }
+}
+
+fn shown_versions(
+    registry: &Registry,
+    entity: &Entity,
+    versions: &RecordVersions<'_>,
+    with_secrets: bool,
+) -> Versions {
     let shown = |record: &Option<Record>| match record {
         None => Value::Null,
         Some(record) if with_secrets => Value::Object(record.clone()),
         Some(record) => Value::Object(masked(registry, entity, record.clone())),
     };
     let newest = versions.after.as_ref().or(versions.before.as_ref());
-    document["name"] = json!(newest.and_then(|record| shown_name(registry, entity, record)));
-    if let (Some(before), Some(after)) = (&versions.before, &versions.after) {
+    let both = versions.before.as_ref().zip(versions.after.as_ref());
+    let fields = both.map(|(before, after)| {
         // More is masked than the schema calls secret, such as all options of a plugin that is unknown here.
         let shown_after = shown(&versions.after);
         let redacted = registry.redacted(entity, after.clone());
@@ -94,14 +106,22 @@ pub(crate) fn record_document(
         };
         let fields = field_changes(registry, entity, before, after, with_secrets);
         let fields = fields.into_iter().map(|field| match field.shown {
-            Some((before, after)) if !is_hidden(&field.path) => {
-                json!({ "field": field.path, "before": before, "after": after })
-            }
-            _ => json!({ "field": field.path, "secret": true }),
+            Some((before, after)) if !is_hidden(&field.path) => FieldChange::Shown {
+                field: field.path,
+                before,
+                after,
+            },
+            _ => FieldChange::Secret {
+                field: field.path,
+                secret: true,
+            },
         });
-        document["fields"] = fields.collect();
+        fields.collect()
+    });
+    Versions {
+        name: newest.and_then(|record| shown_name(registry, entity, record)),
+        fields,
+        before: shown(&versions.before),
+        after: shown(&versions.after),
     }
-    document["before"] = shown(&versions.before);
-    document["after"] = shown(&versions.after);
-    document
 }

@@ -3,11 +3,12 @@
 
 use super::{
     changed_records::{EVENTS_PER_READ, RecordFilter, each_event},
-    document::{note_members, shown_name},
+    document::{revision_head, shown_name},
 };
 use crate::error::ApiError;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::VecDeque;
+use troop_api_types::history::{Entry, EntryRecord, Operation};
 use troop_catalog::{PLUGIN_CODE, decode};
 use troop_schema::Registry;
 use troop_store::{ChangeNote, Event, EventBody, History, ReadView, Revision};
@@ -28,7 +29,7 @@ pub(crate) struct EntryQuery {
 }
 
 pub(crate) struct EntryPage {
-    pub(crate) entries: Vec<Value>,
+    pub(crate) entries: Vec<Entry>,
     /// Where the next page starts, if there may be one.
     pub(crate) before: Option<Revision>,
 }
@@ -100,7 +101,7 @@ pub(crate) fn entry(
     history: History<'_>,
     revision: Revision,
     run_time: bool,
-) -> Result<Option<Value>, ApiError> {
+) -> Result<Option<Entry>, ApiError> {
     let events = history.events_of(revision)?;
     let note = match events.checked_sub(1) {
         None => return Ok(None),
@@ -110,19 +111,16 @@ pub(crate) fn entry(
     };
     let first = history.from(revision, 0, NAMED_MAX)?;
     let first: Vec<_> = first.iter().filter(|event| event.revision == revision).collect();
-    let records: Vec<Value> = first.iter().filter_map(|event| named(registry, event)).collect();
+    let records: Vec<_> = first.iter().filter_map(|event| named(registry, event)).collect();
     if records.is_empty() || (!run_time && !is_configuration(registry, history, revision, events)?) {
         return Ok(None);
     }
     let others = first.len() - records.len() + usize::from(events as usize > first.len() && note.is_some());
-    let mut entry = json!({ "revision": revision.get() });
-    let note = note_members(note);
-    for (name, value) in note.as_object().into_iter().flatten() {
-        entry[name] = value.clone();
-    }
-    entry["changes"] = json!(events as usize - others);
-    entry["records"] = records.into();
-    Ok(Some(entry))
+    Ok(Some(Entry {
+        head: revision_head(revision, note),
+        changes: (events as usize - others) as u64,
+        records,
+    }))
 }
 
 /// Whether a revision changed more than tokens and sessions.
@@ -150,7 +148,7 @@ fn is_configuration(
     Ok(false)
 }
 
-fn named(registry: &Registry, event: &Event) -> Option<Value> {
+fn named(registry: &Registry, event: &Event) -> Option<EntryRecord> {
     let EventBody::Crud {
         schema,
         operation,
@@ -168,10 +166,14 @@ fn named(registry: &Registry, event: &Event) -> Option<Value> {
         None if schema == PLUGIN_CODE => record.get("name").and_then(Value::as_str).map(str::to_owned),
         None => None,
     };
-    Some(json!({
-        "operation": operation.as_str(),
-        "entity": schema,
-        "id": Uuid::from_slice(id).ok().map(|id| id.to_string()),
-        "name": name,
-    }))
+    Some(EntryRecord {
+        operation: match operation {
+            troop_store::Operation::Create => Operation::Create,
+            troop_store::Operation::Update => Operation::Update,
+            troop_store::Operation::Delete => Operation::Delete,
+        },
+        entity: schema.clone(),
+        id: Uuid::from_slice(id).ok().map(|id| id.to_string()),
+        name,
+    })
 }

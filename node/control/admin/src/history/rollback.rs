@@ -16,6 +16,7 @@ use std::{
     collections::{BTreeMap, HashSet},
     sync::Arc,
 };
+use troop_api_types::history::{Counts, RollbackHead, RolledBack};
 use troop_catalog::{BulkWrite, Catalog, CatalogError, Conditions};
 use troop_schema::Record;
 use troop_store::{EventBody, History, Op, ReadView, Revision};
@@ -141,7 +142,7 @@ pub(crate) struct Rollback {
     bulk_write: Option<BulkWrite>,
     /// Indexes of the records that differ from what they were.
     pub(crate) changed: Vec<usize>,
-    counts: [u64; 3],
+    counts: Counts,
     /// Set by the last step: what must still hold when the changes are made.
     pub(crate) conditions: Option<Conditions>,
 }
@@ -158,7 +159,7 @@ impl Rollback {
             plan,
             next: 0,
             changed: Vec::new(),
-            counts: [0; 3],
+            counts: Counts::default(),
             conditions: None,
         }
     }
@@ -179,11 +180,7 @@ impl Rollback {
                 continue;
             };
             self.changed.push(at);
-            self.counts[match versions.operation() {
-                "create" => 0,
-                "update" => 1,
-                _ => 2,
-            }] += 1;
+            self.counts.add(versions.operation());
             let added = bulk_write.add(catalog, view, versions.entity, versions.id, versions.after);
             added.map_err(|error| refused(&error))?;
             let new_ops = bulk_write.take_ops();
@@ -202,21 +199,16 @@ impl Rollback {
     }
 
     pub(crate) fn report(&self, revision: Revision) -> Value {
-        let [created, updated, deleted] = self.counts;
-        json!({
-            "revision": revision.get(), "point": self.plan.point.get(),
-            "create": created, "update": updated, "delete": deleted,
-            "left_alone": self.plan.left_out,
+        json!(RolledBack {
+            head: self.plan.head(revision, false),
+            counts: self.counts,
         })
     }
 
     /// What would change, as the response to a dry run.
     pub(crate) fn preview(self, with_secrets: bool) -> ChangeList {
         let Rollback { plan, changed, .. } = self;
-        let head = json!({
-            "revision": plan.since.get(), "point": plan.point.get(), "dry_run": true,
-            "left_alone": plan.left_out,
-        });
+        let head = json!(plan.head(plan.since, true));
         ChangeList {
             head,
             count: changed.len(),
@@ -227,6 +219,15 @@ impl Rollback {
 }
 
 impl RollbackPlan {
+    fn head(&self, revision: Revision, dry_run: bool) -> RollbackHead {
+        RollbackHead {
+            revision: revision.get(),
+            point: self.point.get(),
+            dry_run,
+            left_alone: self.left_out.clone(),
+        }
+    }
+
     /// A record as it is and as it is to be; `None` if there is nothing to do.
     fn versions(
         &self,

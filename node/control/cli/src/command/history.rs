@@ -5,11 +5,15 @@ use std::io;
 use std::io::{IsTerminal, Write};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
+use troop_api_types::history::{
+    ChangeList, Counts, DiffHead, Entry, FieldChange, HistoryPage, Operation, Purged, RevisionHead,
+};
 use troop_stdx::escaped;
 
 use crate::args::{HistoryArgs, HistoryCommand, Target};
-use crate::columns::{Column, cell, print, render, shortened};
+use crate::columns::{Column, print, render, shortened};
 use crate::error::CommandError;
 
 /// Revisions per request, which is the limit of the API.
@@ -27,14 +31,23 @@ const REVISIONS: [Column; 5] = [
     ("COMMENT", "comment"),
 ];
 
+/// The result of the command, from several pages.
+#[derive(Serialize, Deserialize)]
+struct Listed<E> {
+    revisions: Vec<E>,
+    first_revision: Option<u64>,
+}
+
 pub(super) fn run(
     args: HistoryArgs,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let Some(command) = args.command else {
-        let document = list(&args)?;
-        return print(args.target.output, &document, table, output);
+        let listed = json!(list(&args)?);
+        return args
+            .target
+            .print(&listed, |listed: &Listed<Entry>| table(&listed.revisions), output);
     };
     match command {
         HistoryCommand::Show {
@@ -43,8 +56,9 @@ pub(super) fn run(
             target,
         } => {
             let path = format!("/troop/history/{revision}?secrets={}", u8::from(secrets));
-            let revision = complete(&target, &path)?;
-            print(target.output, &revision, |_| shown(&revision), output)
+            let document = target.get(&path)?;
+            let revision = complete(&target, &document)?;
+            print(target.output, &document, |_| shown(&revision), output)
         }
         HistoryCommand::Diff {
             from,
@@ -56,29 +70,29 @@ pub(super) fn run(
             let secrets = if secrets { "1" } else { "0" };
             let path = format!("/troop/history/{}/diff?secrets={secrets}", percent_encoded(&from));
             let path = with_options(path, &[("to", to.as_deref()), ("entity", entity.as_deref())]);
-            let difference = complete(&target, &path)?;
-            print(target.output, &difference, |_| changes(&difference), output)
+            let document = target.get(&path)?;
+            let difference = complete::<DiffHead>(&target, &document)?;
+            print(target.output, &document, |_| changes(&difference), output)
         }
         HistoryCommand::Purge { before, yes, target } => {
             let path = format!("/troop/history?before={}", percent_encoded(&before));
-            let planned = target.delete(&format!("{path}&dry_run=1"))?;
+            let planned: Purged = target.parse(&target.delete(&format!("{path}&dry_run=1"))?)?;
             let question = format!(
                 "Remove all revisions before {}? A rollback to them is then impossible. [y/N] ",
-                cell(planned.get("first_revision"))
+                planned.first_revision
             );
             if !yes && !is_confirmed(&question, errors)? {
                 return Err(CommandError::Inapplicable("not confirmed".to_owned()));
             }
-            print(target.output, &target.delete(&path)?, purged, output)
+            target.print(&target.delete(&path)?, purged, output)
         }
     }
 }
 
-fn purged(document: &Value) -> String {
+fn purged(purged: &Purged) -> String {
     format!(
         "removed {} events; the history starts at revision {}\n",
-        cell(document.get("removed_events")),
-        cell(document.get("first_revision"))
+        purged.removed_events, purged.first_revision
     )
 }
 
@@ -96,8 +110,8 @@ pub(super) fn is_confirmed(question: &str, errors: &mut dyn Write) -> Result<boo
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// All pages until there are enough revisions.
-fn list(args: &HistoryArgs) -> Result<Value, CommandError> {
+/// All pages until there are enough revisions, each as the node has written it.
+fn list(args: &HistoryArgs) -> Result<Listed<Value>, CommandError> {
     let limit = args.limit as usize;
     let path = format!(
         "/troop/history?size={}&run_time={}",
@@ -109,28 +123,28 @@ fn list(args: &HistoryArgs) -> Result<Value, CommandError> {
         ("since", args.since.as_deref()),
     ];
     let mut next = Some(with_options(path, &options));
-    let (mut revisions, mut first) = (Vec::new(), Value::Null);
+    let (mut revisions, mut first_revision) = (Vec::new(), None);
     while let Some(path) = next.take().filter(|_| revisions.len() < limit) {
-        let mut page = args.target.get(&path)?;
-        if let Some(Value::Array(entries)) = page.get_mut("data").map(Value::take) {
-            revisions.extend(entries);
-        }
-        first = page["first_revision"].take();
-        next = page["next"].as_str().map(str::to_owned);
+        let page: HistoryPage<Value> = args.target.parse(&args.target.get(&path)?)?;
+        revisions.extend(page.data);
+        (first_revision, next) = (Some(page.first_revision), page.next);
     }
     revisions.truncate(limit);
-    Ok(json!({ "revisions": revisions, "first_revision": first }))
+    Ok(Listed {
+        revisions,
+        first_revision,
+    })
 }
 
 /// A list that the node could not finish ends with an error.
-pub(super) fn complete(target: &Target, path: &str) -> Result<Value, CommandError> {
-    checked(target.get(path)?)
-}
-
-pub(super) fn checked(document: Value) -> Result<Value, CommandError> {
-    match document["error"].as_str() {
-        Some(error) => Err(CommandError::Document(error.to_owned())),
-        None => Ok(document),
+pub(super) fn complete<Head: DeserializeOwned>(
+    target: &Target,
+    document: &Value,
+) -> Result<ChangeList<Head>, CommandError> {
+    let list: ChangeList<Head> = target.parse(document)?;
+    match list.error {
+        Some(error) => Err(CommandError::Document(error)),
+        None => Ok(list),
     }
 }
 
@@ -145,92 +159,95 @@ fn with_options(path: String, options: &[(&str, Option<&str>)]) -> String {
     })
 }
 
-fn table(document: &Value) -> String {
-    let revisions = document["revisions"].as_array().map_or(&[][..], Vec::as_slice);
-    let rows: Vec<Value> = revisions
-        .iter()
-        .map(|revision| {
-            let mut row = revision.clone();
-            row["when"] = when(revision);
-            row["what"] = what(revision).into();
-            row
-        })
-        .collect();
-    render(&REVISIONS, &rows)
+fn table(entries: &[Entry]) -> String {
+    let rows = entries.iter().map(|entry| {
+        let head = &entry.head;
+        json!({"revision": head.revision, "when": when(head), "actor": head.actor, "what": what(entry), "comment": head.comment})
+    });
+    render(&REVISIONS, &rows.collect::<Vec<_>>())
 }
 
 /// `2026-12-24 10:00:00`
-fn when(revision: &Value) -> Value {
-    let time = revision["time"].as_str().and_then(|time| time.get(..19));
-    time.map_or(Value::Null, |time| time.replace('T', " ").into())
+fn when(head: &RevisionHead) -> String {
+    let time = head.time.as_ref().and_then(|time| time.get(..19));
+    time.unwrap_or("-").replace('T', " ")
 }
 
 /// `+ services orders, ~ routes orders, 3 more`
-fn what(revision: &Value) -> String {
-    let records = revision["records"].as_array().map_or(&[][..], Vec::as_slice);
-    let mut parts: Vec<String> = records.iter().take(NAMED_MAX).map(heading).collect();
-    let all = revision["changes"].as_u64().unwrap_or_default();
-    match all.saturating_sub(parts.len() as u64) {
+fn what(entry: &Entry) -> String {
+    let named = entry.records.iter().take(NAMED_MAX).map(|record| {
+        let name = record.name.as_deref().or(record.id.as_deref());
+        heading(record.operation, &record.entity, name.unwrap_or("-"))
+    });
+    let mut parts: Vec<String> = named.collect();
+    match entry.changes.saturating_sub(parts.len() as u64) {
         0 => {}
         more => parts.push(format!("{more} more")),
     }
     parts.join(", ")
 }
 
-/// `~ routes orders`; without a name its id.
-fn heading(record: &Value) -> String {
-    let sign = match record["operation"].as_str() {
-        Some("create") => '+',
-        Some("delete") => '-',
-        _ => '~',
+/// `~ routes orders`
+fn heading(operation: Operation, entity: &str, name: &str) -> String {
+    let sign = match operation {
+        Operation::Create => '+',
+        Operation::Delete => '-',
+        Operation::Update => '~',
     };
-    let name = record.get("name").filter(|name| name.is_string());
-    format!(
-        "{sign} {} {}",
-        cell(record.get("entity")),
-        cell(name.or(record.get("id")))
-    )
+    format!("{sign} {} {}", escaped(entity), escaped(name))
 }
 
-fn shown(document: &Value) -> String {
-    let comment = document["comment"]
-        .as_str()
+fn shown(revision: &ChangeList<RevisionHead>) -> String {
+    let head = &revision.head;
+    let comment = head
+        .comment
+        .as_ref()
         .map(|comment| format!(": {}", escaped(comment)));
     format!(
         "revision {}, {} UTC, by {}{}\n{}",
-        document["revision"],
-        cell(Some(&when(document))),
-        cell(document.get("actor")),
+        head.revision,
+        escaped(&when(head)),
+        escaped(head.actor.as_deref().unwrap_or("-")),
         comment.unwrap_or_default(),
-        changes(document)
+        changes(revision)
     )
 }
 
-/// One line per record, one line per field that changes, and the counts. Values are shown as JSON, so the document
+/// One line per record, one line per field that changes, and the counts. Values are shown as JSON, so the list
 /// must be the original one, and not the escaped one of `print`.
-pub(super) fn changes(document: &Value) -> String {
+pub(super) fn changes<Head>(list: &ChangeList<Head>) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
-    for record in document["changes"].as_array().into_iter().flatten() {
-        let id = cell(record.get("id"));
-        let _infallible = if record["name"].is_null() {
-            writeln!(text, "{}", heading(record))
-        } else {
-            writeln!(text, "{} ({id})", heading(record))
+    for record in &list.changes {
+        let heading = |name| heading(record.operation, &record.entity, name);
+        let _infallible = match record.name() {
+            None => writeln!(text, "{}", heading(&record.id)),
+            Some(name) => writeln!(text, "{} ({})", heading(name), escaped(&record.id)),
         };
-        for field in record["fields"].as_array().into_iter().flatten() {
-            let name = cell(field.get("field"));
-            let _infallible = if field["secret"] == true {
-                writeln!(text, "    {name}: changed, not shown")
-            } else {
-                let value = |side: &str| shortened(&escaped(&field[side].to_string()), SHOWN_MAX_CHARS);
-                writeln!(text, "    {name}: {} -> {}", value("before"), value("after"))
+        for field in record.fields() {
+            let value = |value: &Value| shortened(&escaped(&value.to_string()), SHOWN_MAX_CHARS);
+            let _infallible = match field {
+                FieldChange::Secret { field, .. } => {
+                    writeln!(text, "    {}: changed, not shown", escaped(field))
+                }
+                FieldChange::Shown { field, before, after } => {
+                    writeln!(
+                        text,
+                        "    {}: {} -> {}",
+                        escaped(field),
+                        value(before),
+                        value(after)
+                    )
+                }
             };
         }
     }
-    let count = |name: &str| document[name].as_u64().unwrap_or_default();
-    let (created, updated, deleted) = (count("create"), count("update"), count("delete"));
-    let _infallible = writeln!(text, "{created} created, {updated} updated, {deleted} deleted");
+    let Counts {
+        create,
+        update,
+        delete,
+    } = list.counts;
+    let _infallible = writeln!(text, "{create} created, {update} updated, {delete} deleted");
     text
 }
 
@@ -245,7 +262,7 @@ mod tests {
             "revision": 7, "time": "2026-12-24T10:00:00.123+00:00", "actor": "ann", "comment": null, "changes": 5,
             "records": [record("create", json!("a")), record("delete", Value::Null), record("update", json!("c"))],
         });
-        let text = table(&json!({ "revisions": [revision] }));
+        let text = table(&[serde_json::from_value(revision).unwrap()]);
         let line = text.lines().nth(1).unwrap();
         assert!(
             line.contains("7  2026-12-24 10:00:00  ann  + routes a, - routes x-1, 3 more"),
@@ -255,12 +272,15 @@ mod tests {
 
     #[test]
     fn changed_fields_are_listed_without_secrets() {
-        let document = json!({"changes": [{
-            "operation": "update", "entity": "plugins", "id": "x", "name": "rate-limiting",
+        let document = json!({"from": 1, "to": 2, "changes": [{
+            "operation": "update", "entity": "plugins", "id": "x", "name": "rate-limiting", "before": {}, "after": {},
             "fields": [{"field": "config.minute", "before": 5, "after": 10}, {"field": "config.redis.password", "secret": true}],
         }], "create": 0, "update": 1, "delete": 0});
         let expected = "~ plugins rate-limiting (x)\n    config.minute: 5 -> 10\n    \
                         config.redis.password: changed, not shown\n0 created, 1 updated, 0 deleted\n";
-        assert_eq!(changes(&document), expected);
+        assert_eq!(
+            changes::<DiffHead>(&serde_json::from_value(document).unwrap()),
+            expected
+        );
     }
 }

@@ -3,11 +3,12 @@
 
 use std::io::Write;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use troop_api_types::history::{ChangeList, RollbackHead, RolledBack};
 
-use super::history::{changes, checked, is_confirmed};
+use super::history::{changes, complete, is_confirmed};
 use crate::args::{Output, RollbackArgs};
-use crate::columns::{cell, print};
+use crate::columns::print;
 use crate::error::CommandError;
 
 const PATH: &str = "/troop/history/rollback";
@@ -21,17 +22,15 @@ pub(super) fn run(
     let mut body = json!({
         "to": args.to, "only": args.only, "entities": args.entities, "comment": args.comment,
     });
-    let preview = checked(target.post(&format!("{PATH}?dry_run=1"), &body)?)?;
+    let document = target.post(&format!("{PATH}?dry_run=1"), &body)?;
+    let preview = complete(target, &document)?;
     if args.dry_run {
-        return print(target.output, &preview, |_| planned(&preview), output);
+        return print(target.output, &document, |_| planned(&preview), output);
     }
-    if ["create", "update", "delete"]
-        .iter()
-        .all(|kind| preview[*kind] == 0)
-    {
+    if preview.counts.total() == 0 {
         return print(
             target.output,
-            &preview,
+            &document,
             |_| "nothing to change\n".to_owned(),
             output,
         );
@@ -46,20 +45,18 @@ pub(super) fn run(
     if !args.yes && !is_confirmed("Make these changes? [y/N] ", errors)? {
         return Err(CommandError::Inapplicable("not confirmed".to_owned()));
     }
-    body["if_revision"] = preview["revision"].clone();
+    body["if_revision"] = preview.head.revision.into();
     // An age would mean a later revision by now.
-    if args.to.is_some() && preview["point"].is_u64() {
-        body["to"] = preview["point"].clone();
+    if args.to.is_some() {
+        body["to"] = preview.head.point.into();
     }
-    let made = target.post(PATH, &body)?;
-    let text = |made: &Value| format!("done at revision {}\n", cell(made.get("revision")));
-    print(target.output, &made, text, output)
+    let text = |made: &RolledBack| format!("done at revision {}\n", made.head.revision);
+    target.print(&target.post(PATH, &body)?, text, output)
 }
 
-fn planned(preview: &Value) -> String {
+fn planned(preview: &ChangeList<RollbackHead>) -> String {
     let mut text = changes(preview);
-    let left_alone = preview["left_alone"].as_object().into_iter().flatten();
-    let names: Vec<&str> = left_alone.map(|(entity, _)| entity.as_str()).collect();
+    let names: Vec<&str> = preview.head.left_alone.keys().map(String::as_str).collect();
     if !names.is_empty() {
         text.push_str(&format!(
             "not rolled back: {}\n",

@@ -8,7 +8,7 @@ fn run(command: &[&str], responses: Vec<(u16, &'static str)>) -> (CommandResult,
     (result, node.join().unwrap())
 }
 
-const PREVIEW: &str = r#"{"revision":7,"left_alone":{"oauth2_tokens":3},"changes":[{"operation":"create",
+const PREVIEW: &str = r#"{"revision":7,"point":4,"left_alone":{"oauth2_tokens":3},"changes":[{"operation":"create",
 "entity":"routes","id":"x","name":"r","before":null,"after":{}}],"create":1,"update":0,"delete":0}"#;
 
 #[test]
@@ -37,7 +37,7 @@ fn the_list_asks_for_pages_until_there_are_enough_revisions() {
 
 #[test]
 fn a_rollback_makes_exactly_the_changes_that_it_has_shown() {
-    let made = r#"{"revision":8,"create":1,"update":0,"delete":0}"#;
+    let made = r#"{"revision":8,"point":4,"create":1,"update":0,"delete":0}"#;
     let command = ["rollback", "--to", "2h", "--yes", "-m", "why"];
     let (result, requests) = run(&command, vec![(200, PREVIEW), (200, made)]);
     assert!(
@@ -65,7 +65,7 @@ fn a_dry_run_and_an_empty_rollback_change_nothing() {
         "{}",
         result.output
     );
-    let nothing = r#"{"revision":7,"changes":[],"create":0,"update":0,"delete":0}"#;
+    let nothing = r#"{"revision":7,"point":4,"changes":[],"create":0,"update":0,"delete":0}"#;
     let (result, _) = run(&["rollback", "--only", "5"], vec![(200, nothing)]);
     assert_eq!(result.output, "nothing to change\n");
     assert_eq!(run_command(&["config", "rollback"]).code, exit::USAGE);

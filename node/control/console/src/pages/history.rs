@@ -3,8 +3,8 @@
 
 use crate::{
     admin_api::{AdminApi, Refused, escape},
-    badges::{operation, planned, time},
-    json::{counted, name_of, rows, text},
+    badges::{operation, planned, time_at},
+    json::{counted, name_of, text},
     page_request::{Page, PageError, PageRequest, PageResult, Reply, Section},
     references,
     schema::Kinds,
@@ -13,7 +13,11 @@ use crate::{
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
-use serde_json::{Value, json};
+use serde_json::json;
+use troop_api_types::history::{
+    ChangeList, Counts, Entry, EntryRecord, FieldChange, HistoryPage, Operation, RecordChange, RevisionHead,
+    RollbackHead, RolledBack,
+};
 
 const REVISIONS_PER_PAGE: usize = 50;
 /// Records that the list names for each revision.
@@ -41,17 +45,13 @@ async fn list(request: &PageRequest) -> PageResult {
         }
     }
     let kinds = Kinds::read(&request.api).await?;
-    let (history, refused) = match request.api.get(&path).await {
+    let history = match request.api.get_as::<HistoryPage>(&path).await {
         // Somebody typed it.
         Err(refused) if matches!(refused.status, StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND) => {
-            (Value::Null, Some(refused))
+            Err(refused)
         }
-        history => (history?, None),
+        history => Ok(history?),
     };
-    // `/troop/history?before=…` is `/history?before=…` here.
-    let next = history["next"]
-        .as_str()
-        .and_then(|next| next.strip_prefix("/troop"));
     let is_filtered = ["entity", "since"]
         .iter()
         .any(|name| request.query.get(name).is_some());
@@ -68,17 +68,20 @@ async fn list(request: &PageRequest) -> PageResult {
             @if is_filtered { a href="/history" { "Show all" } }
         }
         p.hint { "One entity: " code { "routes/NAME" } "." }
-        @if let Some(refused) = &refused { p.error role="alert" { (refused.message()) } }
-        @else {
-            section #revisions data-live[request.query.get("before").is_none()] { (entries(&request.api, &kinds, rows(&history, "data")).await) }
-            @if let Some(next) = next { p { a.button.quiet href=(next) { "Older" } } }
-            @else if history["first_revision"] != 1 { p.hint { "Older changes were removed." } }
+        @match &history {
+            Err(refused) => p.error role="alert" { (refused.message()) },
+            Ok(history) => {
+                section #revisions data-live[request.query.get("before").is_none()] { (entries(&request.api, &kinds, &history.data).await) }
+                // `/troop/history?before=…` is `/history?before=…` here.
+                @if let Some(next) = history.next.as_ref().and_then(|next| next.strip_prefix("/troop")) { p { a.button.quiet href=(next) { "Older" } } }
+                @else if history.first_revision != 1 { p.hint { "Older changes were removed." } }
+            },
         }
     };
     Ok(Page::new(Section::History, "History", content).into())
 }
 
-pub(crate) async fn entries(api: &AdminApi, kinds: &Kinds, entries: &[Value]) -> Markup {
+pub(crate) async fn entries(api: &AdminApi, kinds: &Kinds, entries: &[Entry]) -> Markup {
     let entries = join_all(
         entries
             .iter()
@@ -91,20 +94,19 @@ pub(crate) async fn entries(api: &AdminApi, kinds: &Kinds, entries: &[Value]) ->
     }
 }
 
-async fn one_entry(api: &AdminApi, kinds: &Kinds, entry: &Value) -> Markup {
-    let changes = entry["changes"].as_u64().unwrap_or_default();
-    let named = rows(entry, "records").iter().take(RECORDS_NAMED);
+async fn one_entry(api: &AdminApi, kinds: &Kinds, entry: &Entry) -> Markup {
+    let changes = entry.changes;
+    let named = entry.records.iter().take(RECORDS_NAMED);
     let named = join_all(named.map(async |record| (record, name(api, kinds, record).await))).await;
-    let revision = &entry["revision"];
+    let revision = entry.head.revision;
     html! {
         @for (at, (record, name)) in named.iter().enumerate() {
             @if at > 0 { ", " }
-            (operation(&record["operation"])) " " (titles::one(record["entity"].as_str().unwrap_or_default())) " " strong { (name) }
+            (operation(record.operation)) " " (titles::one(&record.entity)) " " strong { (name) }
         }
         @if changes > RECORDS_NAMED as u64 { " and " (changes - RECORDS_NAMED as u64) " more" }
         div.hint {
-            (time(&entry["at"])) " by " (text(&entry["actor"]))
-            @if let Some(comment) = entry["comment"].as_str() { ": " (comment) }
+            (author(&entry.head))
             " · " a href=(format!("/history/{revision}")) { "Revision " (revision) }
             @if api.may_undo() {
                 " · " a href=(format!("/history/{revision}/undo")) aria-label=(format!("Undo revision {revision}")) { "Undo" }
@@ -113,10 +115,20 @@ async fn one_entry(api: &AdminApi, kinds: &Kinds, entry: &Value) -> Markup {
     }
 }
 
-async fn name(api: &AdminApi, kinds: &Kinds, record: &Value) -> String {
-    match record["entity"].as_str() {
-        Some(schema) if record["operation"] != "delete" => references::name(api, kinds, schema, record).await,
-        _ => name_of(record),
+/// When a revision was made, by whom and why.
+fn author(head: &RevisionHead) -> Markup {
+    html! {
+        @if let Some(at) = head.at { (time_at(at as u64)) } @else { "–" }
+        " by " (head.actor.as_deref().unwrap_or("–"))
+        @if let Some(comment) = &head.comment { ": " (comment) }
+    }
+}
+
+async fn name(api: &AdminApi, kinds: &Kinds, record: &EntryRecord) -> String {
+    let reference = json!({ "id": record.id, "name": record.name });
+    match record.operation {
+        Operation::Delete => name_of(&reference),
+        _ => references::name(api, kinds, &record.entity, &reference).await,
     }
 }
 
@@ -130,92 +142,74 @@ pub(crate) async fn of_record(
     let name = format!("{schema}/{id}");
     let path = format!("/troop/history?size={RECORD_CHANGES}&entity={}", escape(&name));
     // The role may not cover it.
-    let Some(history) = request.api.find(&path).await? else {
+    let Some(history) = request.api.find_as::<HistoryPage>(&path).await? else {
         return Ok(html! {});
     };
     Ok(html! {
         h2 { "Last changes" }
-        (entries(&request.api, kinds, rows(&history, "data")).await)
-        @if !history["next"].is_null() { a href=(format!("/history?entity={}", escape(&name))) { "All changes" } }
+        (entries(&request.api, kinds, &history.data).await)
+        @if history.next.is_some() { a href=(format!("/history?entity={}", escape(&name))) { "All changes" } }
     })
 }
 
 async fn show(request: &PageRequest, revision: &str) -> PageResult {
-    let change = request
+    let change: ChangeList<RevisionHead> = request
         .api
-        .get(&format!("/troop/history/{}", escape(revision)))
+        .get_as(&format!("/troop/history/{}", escape(revision)))
         .await?;
     let content = html! {
         p { a href="/history" { "History" } }
         h1 { "Revision " (revision) }
-        p {
-            (time(&change["at"])) " by " (text(&change["actor"]))
-            @if let Some(comment) = change["comment"].as_str() { ": " (comment) }
-        }
+        p { (author(&change.head)) }
         @if request.api.may_undo() { div.row {
             a.button href=(format!("/history/{revision}/undo")) { "Undo this change" }
             a.button.quiet href=(format!("/history/{revision}/restore")) { "Undo all later changes" }
         } }
-        (differences(&change))
+        (differences(&change.changes, operation))
     };
     Ok(Page::new(Section::History, format!("Revision {revision}"), content).into())
 }
 
-/// The list `changes` of records with their differences.
-pub(crate) fn differences(document: &Value) -> Markup {
-    let changes = rows(document, "changes");
-    let mark = if document["dry_run"] == true {
-        planned
-    } else {
-        operation
-    };
+/// Records with their differences. `mark` says what happened to each, or what would.
+pub(crate) fn differences(changes: &[RecordChange], mark: fn(Operation) -> Markup) -> Markup {
     html! {
         @for record in changes {
             h2 {
-                (mark(&record["operation"])) " " (titles::one(record["entity"].as_str().unwrap_or_default())) " " (changed_name(record))
+                (mark(record.operation)) " " (titles::one(&record.entity)) " " (changed_name(record))
             }
-            @if record["operation"] == "update" {
+            @if record.operation == Operation::Update {
                 div.scroll { table {
                     thead { tr { th scope="col" { "Field" } th scope="col" { "Before" } th scope="col" { "After" } } }
-                    tbody { @for field in rows(record, "fields") { tr {
-                        th scope="row" { (text(&field["field"])) }
-                        @if field["secret"] == true { td colspan="2" { "a secret was changed" } }
-                        @else { td { del { (text(&field["before"])) } } td { ins { (text(&field["after"])) } } }
-                    } } }
+                    tbody { @for field in record.fields() { tr { @match field {
+                        FieldChange::Secret { field, .. } => { th scope="row" { (field) } td colspan="2" { "a secret was changed" } },
+                        FieldChange::Shown { field, before, after } => {
+                            th scope="row" { (field) } td { del { (text(before)) } } td { ins { (text(after)) } }
+                        },
+                    } } } }
                 } }
             } @else {
-                details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(version(record))) } }
+                details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(record.newest())) } }
             }
         }
     }
 }
 
-/// A record after it was created, or before it was deleted.
-fn version(record: &Value) -> &Value {
-    if record["after"].is_null() {
-        &record["before"]
-    } else {
-        &record["after"]
-    }
-}
-
-fn changed_name(record: &Value) -> String {
-    match record["name"].as_str() {
+fn changed_name(record: &RecordChange) -> String {
+    match record.name() {
         Some(name) => name.to_owned(),
-        None if version(record).is_object() => name_of(version(record)),
-        None => name_of(record),
+        None if record.newest().is_object() => name_of(record.newest()),
+        None => name_of(&json!({ "id": record.id })),
     }
 }
 
 /// `This changes 3 entities at once: 1 created, 2 deleted.`
-pub(crate) fn summary(planned: &Value) -> String {
+pub(crate) fn summary(counts: Counts) -> String {
+    let total = counted(counts.total(), "entity");
     let counts = [
-        ("create", "created"),
-        ("update", "changed"),
-        ("delete", "deleted"),
-    ]
-    .map(|(name, word)| (planned[name].as_u64().unwrap_or_default(), word));
-    let total = counted(counts.iter().map(|(count, _)| count).sum(), "entity");
+        (counts.create, "created"),
+        (counts.update, "changed"),
+        (counts.delete, "deleted"),
+    ];
     let parts = counts.iter().filter(|(count, _)| *count > 0);
     let parts: Vec<String> = parts.map(|(count, word)| format!("{count} {word}")).collect();
     format!("This changes {total} at once: {}.", parts.join(", "))
@@ -229,14 +223,14 @@ async fn back(request: &PageRequest, revision: &str, way: &str) -> PageResult {
     if request.method == Method::POST {
         // Nobody has seen what was changed after the page was made.
         let body = json!({ goal: revision, "if_revision": request.form.get("if_revision"), "comment": request.form.get("comment") });
-        match request.api.send(Method::POST, path, &body).await {
-            Ok(done) => return Ok(Reply::SeeOther(format!("/history/{}", done["revision"]))),
+        match request.api.send_as::<RolledBack>(Method::POST, path, &body).await {
+            Ok(done) => return Ok(Reply::SeeOther(format!("/history/{}", done.head.revision))),
             Err(refused) => failure = Some(refused),
         }
     }
-    let planned = request
+    let preview = request
         .api
-        .send(
+        .send_as::<ChangeList<RollbackHead>>(
             Method::POST,
             &format!("{path}?dry_run=1"),
             &json!({ goal: revision }),
@@ -256,25 +250,25 @@ async fn back(request: &PageRequest, revision: &str, way: &str) -> PageResult {
     let content = html! {
         h1 { (title) }
         @if let Some(failure) = &failure { p.error role="alert" { (failure.explained("Nothing was changed")) } }
-        @match &planned {
+        @match &preview {
             Err(refused) => {
                 p.error role="alert" { (refused.reason()) }
                 (instead(revision, is_undo))
                 p { a href=(origin) { "Back" } }
             },
-            Ok(planned) if rows(planned, "changes").is_empty() => {
+            Ok(preview) if preview.changes.is_empty() => {
                 p { "Nothing would change: the configuration is as it was then." }
                 p { a href="/history" { "Back" } }
             },
-            Ok(planned) => {
+            Ok(preview) => {
                 form.card method="post" action=(request.address) {
-                    input type="hidden" name="if_revision" value=(planned["revision"]);
-                    p { (summary(planned)) }
+                    input type="hidden" name="if_revision" value=(preview.head.revision);
+                    p { (summary(preview.counts)) }
                     label for="comment" { "Comment" }
                     input #comment name="comment" value=[request.form.get("comment")] placeholder="why";
                     div.row { button { "Undo" } a href=(origin) { "Cancel" } }
                 }
-                (differences(planned))
+                (differences(&preview.changes, planned))
             },
         }
     };
@@ -305,9 +299,11 @@ mod tests {
     fn the_comment_of_a_refused_undo_is_kept() {
         let respond = |request: &Request<Bytes>| match request.uri().query() {
             Some("dry_run=1") => {
-                let changes =
-                    json!([{ "operation": "update", "entity": "routes", "name": "cart", "fields": [] }]);
-                json_response(200, &json!({ "revision": 9, "update": 1, "changes": changes }))
+                let changes = json!([{ "operation": "update", "entity": "routes", "id": "1", "name": "cart", "fields": [] }]);
+                json_response(
+                    200,
+                    &json!({ "revision": 9, "point": 4, "update": 1, "changes": changes }),
+                )
             }
             _ => json_response(412, &json!({ "message": "the configuration has changed" })),
         };
@@ -322,14 +318,18 @@ mod tests {
     #[test]
     fn a_summary_counts_only_what_happens() {
         assert_eq!(
-            summary(&json!({"create": 1, "update": 0, "delete": 2})),
+            summary(Counts {
+                create: 1,
+                update: 0,
+                delete: 2
+            }),
             "This changes 3 entities at once: 1 created, 2 deleted."
         );
     }
 
     #[test]
     fn a_record_without_a_name_is_called_by_what_it_matches() {
-        let deleted = json!({"name": null, "id": "0123456789", "before": {"id": "0123456789", "paths": ["/x"]}, "after": null});
-        assert_eq!(changed_name(&deleted), "/x");
+        let deleted = json!({"operation": "delete", "entity": "routes", "name": null, "id": "0123456789", "before": {"id": "0123456789", "paths": ["/x"]}, "after": null});
+        assert_eq!(changed_name(&serde_json::from_value(deleted).unwrap()), "/x");
     }
 }

@@ -1,7 +1,8 @@
 //! Loads a declarative file. The page shows what it changes before it is applied.
 
 use crate::{
-    json::{rows, text},
+    badges,
+    json::text,
     page_request::{Page, PageRequest, PageResult, Reply, Section},
     pages::history::{differences, summary},
 };
@@ -9,6 +10,7 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use troop_api_types::history::{ChangeList, PreviewHead};
 
 pub(crate) async fn page(request: &PageRequest) -> PageResult {
     let config = request.form.text("config").unwrap_or_default();
@@ -27,7 +29,10 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
             Err(refused) => Err(refused),
         }
     } else {
-        request.api.send(Method::POST, "/config?dry_run=1", &body).await
+        request
+            .api
+            .send_as(Method::POST, "/config?dry_run=1", &body)
+            .await
     };
     Ok(match result {
         Ok(planned) => form(&config, None, &preview(&planned, &config)),
@@ -43,17 +48,17 @@ fn fingerprint(config: &str) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-fn preview(planned: &Value, config: &str) -> Markup {
+fn preview(planned: &ChangeList<PreviewHead>, config: &str) -> Markup {
     html! {
-        @if rows(planned, "changes").is_empty() { p.good { "Nothing would change: the cluster has all of it." } }
+        @if planned.changes.is_empty() { p.good { "Nothing would change: the cluster has all of it." } }
         @else {
             div.card {
                 input type="hidden" name="seen" value=(fingerprint(config));
-                p { (summary(planned)) }
-                @if planned["delete"] != 0 { p.error { "The file replaces the whole configuration: entities that it does not have are deleted." } }
-                button.danger[planned["delete"] != 0] name="apply" value="1" { "Apply" }
+                p { (summary(planned.counts)) }
+                @if planned.counts.delete != 0 { p.error { "The file replaces the whole configuration: entities that it does not have are deleted." } }
+                button.danger[planned.counts.delete != 0] name="apply" value="1" { "Apply" }
             }
-            (differences(planned))
+            (differences(&planned.changes, badges::planned))
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::{
 };
 use maud::{Markup, html};
 use serde_json::Value;
+use troop_api_types::history::HistoryPage;
 
 const CHANGES_SHOWN: usize = 8;
 
@@ -18,11 +19,11 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
         return Ok(Page::new(Section::Overview, "Overview", for_some_entities()).into());
     };
     let history = format!("/troop/history?size={CHANGES_SHOWN}");
-    let history = request.api.find(&history).await?.unwrap_or_default();
+    let history = request.api.find_as::<HistoryPage>(&history).await?;
     let routes = request.api.find("/routes?size=1").await?.unwrap_or_default();
     let is_empty = routes["data"].as_array().is_some_and(Vec::is_empty);
     let kinds = Kinds::read(&request.api).await?;
-    let changes = rows(&history, "data");
+    let changes = history.as_ref().map_or(&[][..], |page| &page.data);
     let content = html! {
         h1 { "Overview" }
         section #first-steps data-live { @if is_empty { (first_steps()) } }
