@@ -255,7 +255,8 @@ fn plugin_add_names_the_files_of_the_plugin_that_it_does_not_upload() {
         "README.md",
     ]);
     files.link("p/lib", "gone");
-    let node = HttpServer::start(|_| (200, Vec::new(), "{}".to_owned()));
+    let uploaded = r#"{"name": "p", "version": "1.0.0", "priority": 1, "revision": 1}"#;
+    let node = HttpServer::start(|_| (200, Vec::new(), uploaded.to_owned()));
     let added = program::run(&[
         "plugin",
         "add",

@@ -11,6 +11,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
+use troop_api_types::changes::ChangeSetState;
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
 use troop_schema::{Entity, Record};
 use troop_stdx::clock::now_ms;
@@ -188,13 +189,18 @@ impl ChangeSets {
         }
     }
 
-    pub fn state(&self, id: &str) -> Option<&'static str> {
+    /// Only the store knows whether one was applied ([`applied_at`](crate::applied_at)).
+    pub fn state(&self, id: &str) -> ChangeSetState {
         let committing = self.committing.lock().unwrap_or_else(PoisonError::into_inner);
         if committing.contains(id) {
-            return Some("committing");
+            return ChangeSetState::Committing;
         }
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.contains_key(id).then_some("open")
+        if open.contains_key(id) {
+            ChangeSetState::Open
+        } else {
+            ChangeSetState::Unknown
+        }
     }
 }
 
@@ -336,8 +342,8 @@ mod tests {
         let sets = ChangeSets::default();
         let first = sets.committing("a");
         drop(sets.committing("a"));
-        assert_eq!(sets.state("a"), Some("committing"));
+        assert_eq!(sets.state("a"), ChangeSetState::Committing);
         drop(first);
-        assert_eq!(sets.state("a"), None);
+        assert_eq!(sets.state("a"), ChangeSetState::Unknown);
     }
 }

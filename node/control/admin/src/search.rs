@@ -2,12 +2,13 @@
 //! about 300 bytes. The first search makes it, and each later one applies the changes since the last one.
 
 use crate::error::ApiError;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{
     cmp::Reverse,
     collections::{BinaryHeap, HashMap},
     sync::{Mutex, PoisonError},
 };
+use troop_api_types::search::{Hit, SearchResults};
 use troop_catalog::{Catalog, Selector, decode};
 use troop_schema::{Entity, Record};
 use troop_store::{EventBody, EventsError, Revision, Store, read};
@@ -74,7 +75,7 @@ impl SearchIndex {
         visible: &dyn Store,
         catalog: &Catalog,
         query: &SearchQuery<'_>,
-    ) -> Result<Value, ApiError> {
+    ) -> Result<SearchResults, ApiError> {
         let SearchQuery {
             words,
             entity,
@@ -106,11 +107,14 @@ impl SearchIndex {
                     more = true;
                     break;
                 }
-                data.push(
-                    json!({ "entity": line.entity, "id": line.id, "name": line.name, "text": line.text }),
-                );
+                data.push(Hit {
+                    entity: line.entity.to_owned(),
+                    id: line.id,
+                    name: line.name.to_string(),
+                    text: line.text.to_string(),
+                });
             }
-            Ok(json!({ "data": data, "more": more }))
+            Ok(SearchResults { data, more })
         })
     }
 }

@@ -7,6 +7,9 @@
 pub mod access;
 pub mod backups;
 pub mod certificates;
+pub mod changes;
 pub mod encryption;
 pub mod history;
 pub mod members;
+pub mod plugins;
+pub mod search;

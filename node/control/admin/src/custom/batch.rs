@@ -20,6 +20,7 @@ use crate::{
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use troop_api_types::changes::OperationResult;
 use troop_catalog::PreparedWrite;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
@@ -138,7 +139,10 @@ async fn prepare_all(
 fn result(response: &Response) -> Value {
     let body = response.body().as_bytes().map(|bytes| bytes.as_ref());
     let body: Value = serde_json::from_slice(body.unwrap_or_default()).unwrap_or_default();
-    json!({ "status": response.status().as_u16(), "body": body })
+    json!(OperationResult {
+        status: response.status().as_u16(),
+        body
+    })
 }
 
 fn prepared(

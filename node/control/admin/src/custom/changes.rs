@@ -17,8 +17,11 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
+use troop_api_types::changes::{
+    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, RecordsHead,
+};
 use troop_catalog::{Catalog, PluginCode};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
@@ -67,7 +70,10 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let id = api
         .change_sets
         .open(&api.writer(), author, Revision::new(since))?;
-    Ok(response::json(StatusCode::CREATED, &json!({ "id": id })))
+    Ok(response::json(
+        StatusCode::CREATED,
+        &json!(OpenedChangeSet { id }),
+    ))
 }
 
 /// Nothing can have changed after a revision that does not exist yet, so the guard of the change set would hold
@@ -101,29 +107,31 @@ async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         return Err(ApiError::bad("invalid option (changes: expected an array)"));
     };
     let count = api.change_sets.add(&api.writer(), &open, changes).await?;
-    Ok(response::ok(&json!({ "changes": count })))
+    Ok(response::ok(&json!(AddedChanges { changes: count })))
 }
 
 async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let id = request.param(0);
     // In this order: what is no longer being committed here has either been applied, or never will be.
     let state = api.change_sets.state(id);
-    if state == Some("committing") {
+    if state == ChangeSetState::Committing {
         // A linearizable read would wait for the very change that is asked about.
-        return Ok(response::ok(&json!({ "state": state })));
+        return Ok(response::ok(&json!(state)));
     }
     let (_, applied) = api.reading(request, |view, _| Ok(applied_at(view, id)?)).await?;
-    Ok(response::ok(&match (applied, state) {
-        (Some(revision), _) => json!({ "state": "made", "revision": revision.get() }),
-        (None, Some(state)) => json!({ "state": state }),
-        (None, None) => json!({ "state": "none" }),
-    }))
+    let made = applied.map(|revision| ChangeSetState::Made {
+        revision: revision.get(),
+    });
+    Ok(response::ok(&json!(made.unwrap_or(state))))
 }
 
 async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (revision, count) = api.change_sets.commit(&api.writer(), request.param(0)).await?;
     let info = api.wait_served(request, revision).await?;
-    let document = json!({ "revision": revision.get(), "changes": count });
+    let document = json!(CommittedChangeSet {
+        revision: revision.get(),
+        changes: count
+    });
     Ok(info.on(response::ok(&document)))
 }
 
@@ -138,7 +146,7 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let node_info = Arc::clone(&api.node_info);
     let reading = spawn_blocking(move || {
         // The schemas of plugins, for tools that compare a file with the records.
-        let plugins = json!(node_info.installed_plugins());
+        let plugins = node_info.installed_plugins();
         read(&*store, |view| record_lines(&catalog, view, plugins))
     });
     let record_lines = joined(reading.await)?;
@@ -146,19 +154,22 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 /// All records of one view as lines of JSON, in pieces.
-fn record_lines(catalog: &Catalog, view: &dyn ReadView, plugins: Value) -> Result<Vec<Bytes>, ApiError> {
+fn record_lines(
+    catalog: &Catalog,
+    view: &dyn ReadView,
+    plugins: BTreeMap<String, BTreeMap<String, String>>,
+) -> Result<Vec<Bytes>, ApiError> {
     let mut record_lines = Vec::new();
-    let mut head = json!({
-        "revision": view.revision().get(),
-        // The same tools need to know the syntax of routes.
-        "router_flavor": catalog.registry().flavor().as_str(),
-        "plugins": plugins,
-    });
+    let mut head = RecordsHead {
+        revision: view.revision().get(),
+        router_flavor: Some(catalog.registry().flavor().as_str().to_owned()),
+        plugins,
+    };
     for stored in PluginCode::all(view)? {
         let code = PluginCode::read(&stored.bytes)?;
-        head["plugins"][&code.name] = json!(code.files);
+        head.plugins.insert(code.name, code.files);
     }
-    let mut piece = format!("{head}\n").into_bytes();
+    let mut piece = format!("{}\n", json!(head)).into_bytes();
     for entity in catalog.registry().entities() {
         catalog.each(view, entity.name(), now_ms(), &mut |_, record| {
             let line = json!([entity.name(), record]).to_string();

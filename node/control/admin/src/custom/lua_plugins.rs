@@ -18,6 +18,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
+use troop_api_types::plugins::{Plugin, PluginList, UploadedPlugin};
 use troop_catalog::{Catalog, PluginCode, PluginCodeError};
 use troop_schema::WriteContext;
 use troop_stdx::clock::now_ms;
@@ -57,12 +58,12 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             read.collect::<Result<Vec<_>, ApiError>>()
         })
         .await?;
-    let mut rows: Vec<_> = all
+    let mut rows: Vec<Plugin<Vec<String>>> = all
         .iter()
-        .map(|(code, revision)| summary(api, code, *revision))
+        .map(|(code, revision)| document(api, code, *revision, code.files.keys().cloned().collect()))
         .collect();
-    rows.sort_by_key(|row| row["name"].to_string());
-    Ok(read_response(&json!({ "plugins": rows }), revision))
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(read_response(&json!(PluginList { plugins: rows }), revision))
 }
 
 async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -70,9 +71,8 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let find = |view: &dyn ReadView, _| Ok(PluginCode::find(view, name)?);
     let (revision, found) = api.reading(request, find).await?;
     let (code, changed_at) = found.ok_or_else(|| missing(name))?;
-    let mut document = summary(api, &code, changed_at);
-    document["files"] = json!(code.files);
-    Ok(read_response(&document, revision))
+    let plugin = document(api, &code, changed_at, &code.files);
+    Ok(read_response(&json!(plugin), revision))
 }
 
 fn missing(name: &str) -> ApiError {
@@ -80,21 +80,17 @@ fn missing(name: &str) -> ApiError {
     ApiError::other(StatusCode::NOT_FOUND, text)
 }
 
-/// A plugin without the text of its files.
-fn summary(api: &ApiContext, code: &PluginCode, revision: Revision) -> Value {
-    let mut document = json!({
-        "name": code.name,
-        "version": code.version,
-        "priority": code.priority,
-        "files": code.files.keys().collect::<Vec<_>>(),
-        "revision": revision.get(),
-        "created_at": code.created_at,
-        "updated_at": code.updated_at,
-    });
-    if let Some(error) = api.node_info.plugin_errors().get(&code.name) {
-        document["error"] = json!(error);
+fn document<F>(api: &ApiContext, code: &PluginCode, revision: Revision, files: F) -> Plugin<F> {
+    Plugin {
+        name: code.name.clone(),
+        version: code.version.clone(),
+        priority: code.priority,
+        files,
+        revision: revision.get(),
+        created_at: code.created_at,
+        updated_at: code.updated_at,
+        error: api.node_info.plugin_errors().remove(&code.name),
     }
-    document
 }
 
 async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -110,11 +106,11 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         move |catalog, view| prepare(catalog, view, &name, &files, &compiled)
     });
     let (change, info) = change.await?;
-    let document = json!({
-        "name": name,
-        "version": compiled.version,
-        "priority": compiled.priority,
-        "revision": info.revision.get(),
+    let document = json!(UploadedPlugin {
+        name: name.to_owned(),
+        version: compiled.version,
+        priority: compiled.priority,
+        revision: info.revision.get(),
     });
     let status = if change.is_new {
         StatusCode::CREATED

@@ -10,6 +10,7 @@ use crate::{
     response,
     search::SearchQuery,
 };
+use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_stdx::clock::now_ms;
@@ -52,5 +53,5 @@ async fn search(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         };
         index.find(&*whole, &*visible, &catalog, &query)
     });
-    Ok(response::ok(&joined(found.await)?))
+    Ok(response::ok(&json!(joined(found.await)?)))
 }

@@ -10,12 +10,14 @@ mod messages;
 mod send;
 
 use std::fs::{File, Permissions};
-use std::io::{self, Write};
+use std::io;
+use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use troop_api_types::changes::ChangeSetState;
 use troop_declarative::{Document, Export, LoadedFiles, Outside};
 use troop_schema::{Flavor, MASK};
 
@@ -258,10 +260,10 @@ fn compare(
 
 fn result(id: &str, target: &Target, output: &mut dyn Write) -> Result<u8, CommandError> {
     let document = target.get(&format!("/troop/changes/{id}"))?;
-    let (code, text) = match document["state"].as_str() {
-        Some("made") => (exit::OK, format!("made at revision {}\n", document["revision"])),
-        Some("none") => (exit::FAILED, "not made in the last hour\n".to_owned()),
-        _ => (exit::UNKNOWN, "not made yet\n".to_owned()),
+    let (code, text) = match target.parse(&document)? {
+        ChangeSetState::Made { revision } => (exit::OK, format!("made at revision {revision}\n")),
+        ChangeSetState::Unknown => (exit::FAILED, "not made in the last hour\n".to_owned()),
+        ChangeSetState::Open | ChangeSetState::Committing => (exit::UNKNOWN, "not made yet\n".to_owned()),
     };
     print(target.output, &document, |_| text, output)?;
     Ok(code)

@@ -3,12 +3,13 @@
 mod files;
 
 use std::io::Write;
+use std::slice;
 
 use serde_json::{Value, json};
+use troop_api_types::plugins::{Plugin, PluginList, PluginWithCode, UploadedPlugin};
 
-use super::token::rows;
 use crate::args::PluginCommand;
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 
 const SENT: &str = "only .lua files are uploaded, without hidden ones and links in archives";
@@ -34,12 +35,15 @@ pub(super) fn run(
             }
             let body = json!({"files": found.files});
             let stored = target.put(&format!("/troop/plugins/{}?wait=all", found.name), &body)?;
-            print(target.output, &stored, added, output)
+            target.print(&stored, added, output)
         }
-        PluginCommand::List(target) => print(target.output, &target.get("/troop/plugins")?, list, output),
+        PluginCommand::List(target) => {
+            let plugins = target.get("/troop/plugins")?;
+            target.print(&plugins, |all: &PluginList| list(&all.plugins), output)
+        }
         PluginCommand::Show { name, target } => {
             let plugin = target.get(&format!("/troop/plugins/{name}"))?;
-            print(target.output, &plugin, show, output)
+            target.print(&plugin, show, output)
         }
         PluginCommand::Remove { name, target } => {
             target.delete(&format!("/troop/plugins/{name}"))?;
@@ -53,33 +57,41 @@ pub(super) fn run(
     }
 }
 
-fn added(plugin: &Value) -> String {
+fn added(plugin: &UploadedPlugin) -> String {
     format!(
         "plugin {} {} runs on all nodes from revision {} on\n",
-        cell(plugin.get("name")),
-        cell(plugin.get("version")),
-        cell(plugin.get("revision"))
+        plugin.name, plugin.version, plugin.revision
     )
 }
 
 /// Errors are rare, so their column is only there when it is needed.
-fn list(document: &Value) -> String {
-    let rows = rows(document, "plugins");
-    let has_errors = rows.iter().any(|row| row.get("error").is_some());
+fn list<Files>(plugins: &[Plugin<Files>]) -> String {
+    let rows = plugins.iter().map(|plugin| {
+        let Plugin {
+            name,
+            version,
+            priority,
+            revision,
+            error,
+            ..
+        } = plugin;
+        json!({"name": name, "version": version, "priority": priority, "revision": revision, "error": error})
+    });
+    let has_errors = plugins.iter().any(|plugin| plugin.error.is_some());
     let columns = if has_errors {
         PLUGINS.len()
     } else {
         PLUGINS.len() - 1
     };
-    render(&PLUGINS[..columns], rows)
+    render(&PLUGINS[..columns], &rows.collect::<Vec<_>>())
 }
 
-fn show(plugin: &Value) -> String {
-    let files = plugin["files"].as_object().into_iter().flatten();
+fn show(plugin: &PluginWithCode) -> String {
+    let files = plugin.files.iter();
     let files: Vec<Value> = files
-        .map(|(path, text)| json!({"path": path, "bytes": text.as_str().map_or(0, str::len)}))
+        .map(|(path, text)| json!({"path": path, "bytes": text.len()}))
         .collect();
-    let mut text = list(&json!({"plugins": [plugin]}));
+    let mut text = list(slice::from_ref(plugin));
     text.push('\n');
     text.push_str(&render(&[("FILE", "path"), ("BYTES", "bytes")], &files));
     text
@@ -91,12 +103,21 @@ mod tests {
 
     #[test]
     fn the_list_has_a_column_for_errors_if_there_are_any() {
-        let plugin = json!({"name": "a", "version": "1.0.0", "priority": 5, "revision": 9});
-        let text = list(&json!({"plugins": [plugin]}));
+        let plugin = Plugin {
+            name: "a".to_owned(),
+            version: "1.0.0".to_owned(),
+            priority: 5,
+            files: (),
+            revision: 9,
+            created_at: 0,
+            updated_at: 0,
+            error: None,
+        };
+        let text = list(slice::from_ref(&plugin));
         assert!(text.contains("REVISION") && !text.contains("ERROR"), "{text}");
         let mut broken = plugin.clone();
-        broken["error"] = json!("a/handler.lua:1: x");
-        let text = list(&json!({"plugins": [plugin, broken]}));
+        broken.error = Some("a/handler.lua:1: x".to_owned());
+        let text = list(&[plugin, broken]);
         assert!(
             text.contains("ERROR") && text.contains("a/handler.lua:1: x"),
             "{text}"

@@ -3,28 +3,27 @@
 
 use crate::{
     admin_api::escape,
-    json::{rows, text},
     page_request::{Page, PageRequest, PageResult, Section},
     schema::Kinds,
     titles::{self, capitalized},
 };
 use maud::{Markup, html};
-use serde_json::Value;
+use troop_api_types::search::{Hit, SearchResults};
 
 const SHOWN: usize = 50;
 
 pub(crate) async fn page(request: &PageRequest) -> PageResult {
     let wanted = request.query.get("q").unwrap_or_default();
-    let found = match wanted {
+    let found: SearchResults = match wanted {
         // It finds nothing, but makes the index. The first real search shows the errors.
         "" => {
-            let found = request.api.find("/troop/search?size=1").await;
+            let found = request.api.find_as("/troop/search?size=1").await;
             found.ok().flatten().unwrap_or_default()
         }
         wanted => {
             request
                 .api
-                .get(&format!("/troop/search?size={SHOWN}&q={}", escape(wanted)))
+                .get_as(&format!("/troop/search?size={SHOWN}&q={}", escape(wanted)))
                 .await?
         }
     };
@@ -33,9 +32,9 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
         h1 { "Search" }
         section #results data-live aria-live="polite" {
             @if wanted.is_empty() { p { "Type a part of a name, a host, a path, a tag or an id into the field above." } }
-            @else if rows(&found, "data").is_empty() { p { "Nothing has this in its name, hosts, paths, tags or id." } }
-            ul.changes { @for hit in rows(&found, "data") { li { (one(&kinds, hit)) } } }
-            @if found["more"] == true { p.hint { "There are more. Type more to see them." } }
+            @else if found.data.is_empty() { p { "Nothing has this in its name, hosts, paths, tags or id." } }
+            ul.changes { @for hit in &found.data { li { (one(&kinds, hit)) } } }
+            @if found.more { p.hint { "There are more. Type more to see them." } }
         }
     };
     let mut page = Page::new(Section::None, "Search", content);
@@ -43,14 +42,14 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
     Ok(page.into())
 }
 
-fn one(kinds: &Kinds, hit: &Value) -> Markup {
-    let schema = hit["entity"].as_str().unwrap_or_default();
-    let id = hit["id"].as_str().unwrap_or_default();
-    let address = kinds.by_schema(schema).map(|kind| kind.address(id));
+fn one(kinds: &Kinds, hit: &Hit) -> Markup {
+    let (schema, id) = (&hit.entity, hit.id.to_string());
+    let address = kinds.by_schema(schema).map(|kind| kind.address(&id));
     // Records without a name have their id in its place.
-    let (name, about) = match hit["text"].as_str() {
-        Some(text) if hit["name"] == id && !text.is_empty() => (text.to_owned(), ""),
-        about => (text(&hit["name"]), about.unwrap_or_default()),
+    let (name, about) = if hit.name == id && !hit.text.is_empty() {
+        (&hit.text, "")
+    } else {
+        (&hit.name, &*hit.text)
     };
     html! {
         span.badge { (capitalized(&titles::one(schema))) } " "

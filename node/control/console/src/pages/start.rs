@@ -9,6 +9,7 @@ use crate::{
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use troop_api_types::changes::BatchResponse;
 use uuid::Builder;
 
 /// Names that others have taken get a number.
@@ -116,10 +117,14 @@ async fn create(request: &PageRequest) -> Result<String, Refused> {
             { "method": "POST", "path": format!("/services/{service}/routes"), "body": { "name": name, "paths": [path] } },
         ]);
         let operations = json!({ "operations": operations });
-        match request.api.send(Method::POST, BATCH, &operations).await {
+        match request
+            .api
+            .send_as::<BatchResponse>(Method::POST, BATCH, &operations)
+            .await
+        {
             // A record has it that this person does not see, or it is new.
             Err(refused) if name.is_some() && refused.has_taken_name() => {}
-            done => return Ok(text(&done?["results"][1]["body"]["id"])),
+            done => return Ok(text(&done?.body(1)["id"])),
         }
     }
 }
@@ -231,7 +236,8 @@ mod tests {
                     let error = json!({ "name": "unique constraint violation", "fields": { "name": name } });
                     return json_response(409, &json!({ "message": "m", "operation": 0, "error": error }));
                 }
-                json_response(200, &json!({ "results": [null, { "body": { "id": name } }] }))
+                let created = json!({ "status": 201, "body": { "id": name } });
+                json_response(200, &json!({ "revision": 2, "results": [created, created] }))
             }
             (_, "/services/shop-2") => json_response(200, &json!({ "name": "shop-2" })),
             (_, "/services/shop") => json_response(403, &json!({ "message": "this needs another role" })),

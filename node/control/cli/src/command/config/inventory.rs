@@ -1,8 +1,6 @@
 //! All records of a cluster at one revision: lines of JSON, one record each.
 
-use std::collections::BTreeMap;
-
-use serde_json::Value;
+use troop_api_types::changes::RecordsHead;
 use troop_declarative::Records;
 use troop_schema::{Flavor, Record, Registry};
 
@@ -40,19 +38,12 @@ impl Inventory {
 
 fn read(text: &str, tables: Tables<'_>) -> Result<Inventory, String> {
     let mut lines = text.lines();
-    let head: Value = lines
-        .next()
-        .and_then(|line| serde_json::from_str(line).ok())
-        .unwrap_or_default();
-    let revision = head["revision"]
-        .as_u64()
-        .ok_or("the first line has no revision")?;
-    let plugins: BTreeMap<_, _> = match &head["plugins"] {
-        Value::Null => BTreeMap::new(),
-        plugins => serde_json::from_value(plugins.clone())
-            .map_err(|error| format!("the code of the plugins is invalid ({error})"))?,
-    };
-    let registry = tables(flavor(&head["router_flavor"])?, KnownPlugins::OfCluster(&plugins))?;
+    let head: RecordsHead = serde_json::from_str(lines.next().unwrap_or_default())
+        .map_err(|error| format!("the first line is invalid ({error})"))?;
+    let registry = tables(
+        flavor(head.router_flavor.as_deref())?,
+        KnownPlugins::OfCluster(&head.plugins),
+    )?;
     let mut records = Records::new();
     for line in lines {
         let (name, record): (String, Record) =
@@ -63,15 +54,14 @@ fn read(text: &str, tables: Tables<'_>) -> Result<Inventory, String> {
             .map_err(|error| error.to_string())?;
     }
     Ok(Inventory {
-        revision,
+        revision: head.revision,
         registry,
         records,
     })
 }
 
-/// Older versions do not send it.
-fn flavor(word: &Value) -> Result<Flavor, String> {
-    let Some(word) = word.as_str() else {
+fn flavor(word: Option<&str>) -> Result<Flavor, String> {
+    let Some(word) = word else {
         return Ok(Flavor::default());
     };
     let known = Flavor::ALL.into_iter().find(|flavor| flavor.as_str() == word);

@@ -2,11 +2,13 @@
 //! change set is deleted. A large commit takes time. The node is polled meanwhile; if its response is lost,
 //! any node can report the outcome.
 
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
+use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet};
 use troop_declarative::{Change, ChangeSet, ChangeStep};
 
 use crate::args::Target;
@@ -34,10 +36,7 @@ pub(super) fn send(
     if let Some(comment) = comment {
         body["comment"] = json!(comment);
     }
-    let opened = target.post("/troop/changes", &body)?;
-    let id = opened["id"]
-        .as_str()
-        .ok_or_else(|| target.unexpected("the new change set has no id"))?;
+    let OpenedChangeSet { id } = target.parse(&target.post("/troop/changes", &body)?)?;
     let path = format!("/troop/changes/{id}");
     let sent = copy(target, &path, changes.changes());
     if let Err(error) = sent {
@@ -45,7 +44,7 @@ pub(super) fn send(
         let _ = target.delete(&path);
         return Err(error);
     }
-    commit(target, id, &path)
+    commit(target, &id, &path)
 }
 
 fn commit(target: &Target, id: &str, path: &str) -> Result<u64, CommandError> {
@@ -61,16 +60,15 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<u64, CommandError> {
     let (mut last_contact, mut lost) = (started, None);
     loop {
         match response.recv_timeout(POLL_INTERVAL) {
-            Ok(Ok(applied)) => return revision(target, &applied),
+            Ok(Ok(applied)) => return Ok(target.parse::<CommittedChangeSet>(&applied)?.revision),
             Ok(Err(error)) if !is_unknown(&error) => return Err(error),
             Ok(Err(_)) => lost = lost.or_else(|| Some(Instant::now())),
             Err(RecvTimeoutError::Disconnected) => thread::sleep(POLL_INTERVAL),
             Err(RecvTimeoutError::Timeout) => {}
         }
-        let state = target.get(path);
-        match &state {
-            Ok(state) if state["state"] == "made" => return revision(target, state),
-            Ok(state) if state["state"] == "none" => {
+        match target.get(path).and_then(|state| target.parse(&state)) {
+            Ok(ChangeSetState::Made { revision }) => return Ok(revision),
+            Ok(ChangeSetState::Unknown) => {
                 if lost.is_some_and(|lost| lost.elapsed() > LOST_AFTER) {
                     return Err(CommandError::Inapplicable(
                         "the node stopped before the changes were made".to_owned(),
@@ -88,11 +86,6 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<u64, CommandError> {
             started.elapsed().as_secs()
         ));
     }
-}
-
-fn revision(target: &Target, applied: &Value) -> Result<u64, CommandError> {
-    let revision = applied["revision"].as_u64();
-    revision.ok_or_else(|| target.unexpected("the result has no revision"))
 }
 
 /// Whether the changes may have been applied all the same.

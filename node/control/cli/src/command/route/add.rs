@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
+use troop_api_types::changes::BatchResponse;
 
 use crate::args::AddArgs;
 use crate::columns::{cell, print};
@@ -26,12 +27,12 @@ pub(super) fn run(args: &AddArgs, output: &mut dyn Write) -> Result<(), CommandE
         {"op": "create", "entity": "routes", "body": route},
     ]});
     let made = target.post("/troop/batch", &batch);
-    let made = made.map_err(|error| explained(error, &args.name))?;
+    let made: BatchResponse = target.parse(&made.map_err(|error| explained(error, &args.name))?)?;
     let proxies = listeners(&node["configuration"], "proxy_listeners");
     let document = json!({
-        "service": made["results"][0]["body"],
-        "route": made["results"][1]["body"],
-        "revision": made["revision"],
+        "service": made.body(0),
+        "route": made.body(1),
+        "revision": made.revision,
         "curl": curl(&proxies, target.admin(), &args.paths, &args.hosts),
     });
     print(target.output, &document, text, output)

@@ -1,0 +1,70 @@
+//! Writes of several entities: `/troop/records`, `/troop/changes` and `/troop/batch`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The first line of `/troop/records`. Each other one is `[ENTITY, RECORD]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordsHead {
+    pub revision: u64,
+    /// The syntax of routes. Older versions do not send it.
+    pub router_flavor: Option<String>,
+    /// The text of the files of plugins by name and path, for their schemas.
+    #[serde(default)]
+    pub plugins: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenedChangeSet {
+    pub id: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddedChanges {
+    /// How many the change set has now.
+    pub changes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommittedChangeSet {
+    pub revision: u64,
+    #[serde(default)]
+    pub changes: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "lowercase")]
+pub enum ChangeSetState {
+    Open,
+    Committing,
+    Made {
+        revision: u64,
+    },
+    /// It is not open at this node, and was not applied in the last hour.
+    #[serde(rename = "none")]
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchResponse {
+    pub revision: u64,
+    /// In the order of the operations.
+    pub results: Vec<OperationResult>,
+}
+
+/// What the operation would have got as a request of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperationResult {
+    pub status: u16,
+    pub body: Value,
+}
+
+impl BatchResponse {
+    /// The entity that an operation has written, or null.
+    pub fn body(&self, operation: usize) -> &Value {
+        self.results
+            .get(operation)
+            .map_or(&Value::Null, |result| &result.body)
+    }
+}
