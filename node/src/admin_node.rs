@@ -8,6 +8,7 @@ use troop_admin::{
     AddressHealth, CompiledPlugin, Connections, ControlError, HealthOverrideError, HostHealth, Identity,
     NodeInfo, PluginInfo, Traffic, UpstreamHealth, Weights,
 };
+use troop_api_types::routing::TriedRequest;
 use troop_gateway::{AddressStatus, TargetStatus, TrialError, UpstreamStatus};
 use troop_plugin_api::Plugin;
 use troop_router::{ExplainRequest, ExplainResult};
@@ -140,14 +141,13 @@ impl NodeInfo for AdminNode {
         &self,
         request: ExplainRequest,
         body: String,
-    ) -> BoxFuture<'_, Result<Value, ControlError>> {
+    ) -> BoxFuture<'_, Result<TriedRequest, ControlError>> {
         Box::pin(async move {
             let tried = self.metrics.gateway.try_request(&request, body).await;
-            let tried = tried.map_err(|error| match error {
+            tried.map_err(|error| match error {
                 TrialError::Busy | TrialError::GivenUp => ControlError::Unavailable(error.to_string()),
                 _ => ControlError::Invalid(error.to_string()),
-            })?;
-            serde_json::to_value(tried).map_err(|error| ControlError::Invalid(error.to_string()))
+            })
         })
     }
 

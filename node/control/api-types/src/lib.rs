@@ -12,4 +12,5 @@ pub mod encryption;
 pub mod history;
 pub mod members;
 pub mod plugins;
+pub mod routing;
 pub mod search;

@@ -42,7 +42,7 @@ use crate::{
         worker::{WorkerCommand, WorkerParts},
     },
     tls::{certified_keys::CurrentKeys, verification::DefaultTls},
-    trial::{TrialError, Trials, TriedRequest},
+    trial::{TrialError, Trials},
     worker::{self, WorkerSockets},
 };
 use std::{
@@ -60,6 +60,7 @@ use tokio::{
     runtime::Handle,
     sync::{broadcast, oneshot, watch},
 };
+use troop_api_types::routing::TriedRequest;
 use troop_catalog::Catalog;
 use troop_plugin_api::{BackgroundTasks, HostNames};
 use troop_router::{ExplainRequest, ExplainResult};

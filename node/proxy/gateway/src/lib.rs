@@ -48,12 +48,7 @@ mod worker;
 
 pub use crate::{
     balancing::upstream::{AddressStatus, TargetStatus, UpstreamStatus},
-    config::{
-        metrics::ConfigMetrics,
-        plugin_set::Plugins,
-        recorder::{NamedRecord, Step, StepResult},
-        watcher::Broadcast,
-    },
+    config::{metrics::ConfigMetrics, plugin_set::Plugins, watcher::Broadcast},
     downstream::{
         listener::{BoundAddress, ListenError},
         tls::{
@@ -82,5 +77,5 @@ pub use crate::{
         certified_keys::{CertifiedKeyError, ServedCertificate},
         client_authorities::{ClientAuthorities, NoAuthority},
     },
-    trial::{TrialError, TriedRequest, TriedResponse},
+    trial::TrialError,
 };

@@ -5,7 +5,7 @@
 use crate::{
     config::{
         CompiledConfig,
-        recorder::{NamedRecord, Recorder, Records, Step, StepResult, micros},
+        recorder::{Recorder, Records, micros},
     },
     downstream::{client_io::ClientIo, http1},
     proxy::{
@@ -21,7 +21,6 @@ use http::{HeaderName, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::{body::Incoming, client::conn::http1::handshake};
 use hyper_util::rt::TokioIo;
-use serde::Serialize;
 use std::{
     net::Ipv4Addr,
     rc::Rc,
@@ -34,6 +33,7 @@ use tokio::{
     task::spawn_local,
     time::interval,
 };
+use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;
 use troop_runtime::Socket;
@@ -60,31 +60,6 @@ pub enum TrialError {
     Busy,
     #[error("the request was given up: the node is stopping, or a plugin panicked (see the node's log)")]
     GivenUp,
-}
-
-/// What became of a request.
-#[derive(Clone, Debug, Serialize)]
-pub struct TriedRequest {
-    /// None if it did not come in time, or not whole.
-    pub response: Option<TriedResponse>,
-    /// Why there is no response.
-    pub error: Option<String>,
-    pub took_us: u64,
-    pub route: Option<NamedRecord>,
-    pub service: Option<NamedRecord>,
-    pub consumer: Option<NamedRecord>,
-    /// In the order in which they began. The last one that responded made the response; if none did, it is the
-    /// gateway's.
-    pub steps: Vec<Step>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub struct TriedResponse {
-    pub status: u16,
-    pub headers: Vec<(String, String)>,
-    /// Its beginning.
-    pub body: String,
-    pub is_cut: bool,
 }
 
 /// A request, and where the result goes.
@@ -293,7 +268,7 @@ fn silent_service(steps: &[Step], took_us: u64) -> Option<Step> {
         .any(|step| step.phase == "service" || step.result == StepResult::Unfinished);
     let last_end_us = steps.last().map_or(0, |step| step.started_us + step.took_us);
     (!is_explained).then(|| Step {
-        phase: "service",
+        phase: "service".into(),
         plugin: None,
         id: None,
         address: None,
@@ -315,7 +290,7 @@ fn service_step(attempt: &Attempt, request_started_us: u64) -> Step {
         },
     };
     Step {
-        phase: "service",
+        phase: "service".into(),
         plugin: None,
         id: None,
         address: Some(attempt.address),

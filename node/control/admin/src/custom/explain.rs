@@ -11,6 +11,7 @@ use crate::{
     response,
 };
 use serde_json::{Value, json};
+use troop_api_types::routing::{ExplainedRoute, Explanation, NamedRecord};
 use troop_router::{ExplainRequest, ExplainResult};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
@@ -30,16 +31,16 @@ async fn explain(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let found = verdicts
         .iter()
         .find(|explain_result| explain_result.misses.is_empty());
-    Ok(response::ok(&json!({
-        "route": found.map(|explain_result| explain_result.id.to_string()),
-        "routes": verdicts.iter().map(row).collect::<Vec<_>>(),
+    Ok(response::ok(&json!(Explanation {
+        route: found.map(|explain_result| explain_result.id),
+        routes: verdicts.into_iter().map(row).collect(),
     })))
 }
 
 async fn try_request(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let body = text(request, "body")?.unwrap_or_default();
     let tried = api.node_info.try_request(explain_request(request)?, body).await;
-    Ok(response::ok(&tried?))
+    Ok(response::ok(&json!(tried?)))
 }
 
 fn explain_request(request: &ApiRequest) -> Result<ExplainRequest, ApiError> {
@@ -78,12 +79,11 @@ fn headers(value: Option<&Value>) -> Result<Vec<(String, String)>, ApiError> {
     }
 }
 
-fn row(explain_result: &ExplainResult) -> Value {
-    let service = explain_result.service.as_ref();
-    json!({
-        "id": explain_result.id.to_string(),
-        "name": explain_result.name,
-        "service": service.map(|(id, name)| json!({"id": id.to_string(), "name": name})),
-        "misses": explain_result.misses,
-    })
+fn row(route: ExplainResult) -> ExplainedRoute {
+    ExplainedRoute {
+        id: route.id,
+        name: route.name,
+        service: route.service.map(|(id, name)| NamedRecord { id, name }),
+        misses: route.misses.into_iter().map(str::to_owned).collect(),
+    }
 }

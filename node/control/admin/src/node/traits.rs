@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use thiserror::Error;
 use tokio::sync::watch;
+use troop_api_types::routing::TriedRequest;
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_schema::PluginSchema;
 use troop_store::Revision;
@@ -399,7 +400,7 @@ pub trait NodeInfo: Send + Sync + 'static {
         &self,
         _request: ExplainRequest,
         _body: String,
-    ) -> BoxFuture<'_, Result<Value, ControlError>> {
+    ) -> BoxFuture<'_, Result<TriedRequest, ControlError>> {
         Box::pin(ready(Err(ControlError::Invalid(
             "this node has no proxy".to_owned(),
         ))))

@@ -17,6 +17,7 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use std::collections::HashMap;
+use troop_api_types::routing::{ExplainedRoute, Explanation};
 use ways::Ways;
 
 const ROUTES_PER_PAGE: usize = 50;
@@ -95,33 +96,32 @@ fn wanted(typed: &Form) -> Value {
 }
 
 async fn explained(request: &PageRequest, kinds: &Kinds, wanted: &Value) -> Markup {
-    match request.api.send(Method::POST, "/troop/explain", wanted).await {
+    match request
+        .api
+        .send_as::<Explanation>(Method::POST, "/troop/explain", wanted)
+        .await
+    {
         Err(refused) => html! { p.error role="alert" { (refused.message()) } },
-        Ok(explained) => {
-            let routes = rows(&explained, "routes");
-            let found = routes.iter().find(|route| route["id"] == explained["route"]);
-            let mut missed: Vec<&Value> = routes
-                .iter()
-                .filter(|route| !rows(route, "misses").is_empty())
-                .collect();
-            missed.sort_by_key(|route| rows(route, "misses").len());
+        Ok(Explanation { route: used, routes }) => {
+            let found = routes.iter().find(|route| Some(route.id) == used);
+            let mut missed: Vec<_> = routes.iter().filter(|route| !route.misses.is_empty()).collect();
+            missed.sort_by_key(|route| route.misses.len());
             let more = missed.len().saturating_sub(MISSED_SHOWN);
             missed.truncate(MISSED_SHOWN);
             let mut whole = HashMap::new();
             for route in missed.iter().copied().chain(found) {
-                let record = references::whole(&request.api, kinds, "routes", route).await;
-                whole.insert(text(&route["id"]), record.unwrap_or_else(|| route.clone()));
+                let reference = json!({ "id": route.id, "name": route.name });
+                let record = references::whole(&request.api, kinds, "routes", &reference).await;
+                whole.insert(route.id, record.unwrap_or(reference));
             }
-            let service = match found
-                .map(|route| &route["service"])
-                .filter(|service| !service.is_null())
-            {
-                Some(service) => Some(references::name(&request.api, kinds, "services", service).await),
+            let service = match found.and_then(|route| route.service.as_ref()) {
+                Some(service) => {
+                    Some(references::name(&request.api, kinds, "services", &json!(service)).await)
+                }
                 None => None,
             };
-            let link = |route: &Value| {
-                let id = text(&route["id"]);
-                html! { a href=(format!("/entities/routes/{id}")) { (name_of(&whole[&id])) } }
+            let link = |route: &ExplainedRoute| {
+                html! { a href=(format!("/entities/routes/{}", route.id)) { (name_of(&whole[&route.id])) } }
             };
             html! {
                 @match found {
@@ -132,7 +132,7 @@ async fn explained(request: &PageRequest, kinds: &Kinds, wanted: &Value) -> Mark
                 @if !missed.is_empty() {
                     details open[found.is_none()] {
                         summary { "Why not the others" }
-                        ul { @for route in &missed { li { (link(route)) " is for other " (missing(route, &whole[&text(&route["id"])])) } } }
+                        ul { @for route in &missed { li { (link(route)) " is for other " (missing(route, &whole[&route.id])) } } }
                         @if more > 0 { p.hint { "And " (more) " more." } }
                     }
                 }
@@ -142,13 +142,10 @@ async fn explained(request: &PageRequest, kinds: &Kinds, wanted: &Value) -> Mark
 }
 
 /// What the request would need: `paths (/shop) and hosts (a.test)`.
-fn missing(route: &Value, whole: &Value) -> String {
-    let misses = rows(route, "misses").iter().map(|field| {
-        let field = text(field);
-        match &whole[&field] {
-            Value::Null => field,
-            values => format!("{field} ({})", text(values)),
-        }
+fn missing(route: &ExplainedRoute, whole: &Value) -> String {
+    let misses = route.misses.iter().map(|field| match &whole[field] {
+        Value::Null => field.clone(),
+        values => format!("{field} ({})", text(values)),
     });
     misses.collect::<Vec<_>>().join(" and ")
 }

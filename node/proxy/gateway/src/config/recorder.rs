@@ -1,14 +1,13 @@
 //! Records what plugins do with one request. Their handlers are wrapped while the chain of that request is put
 //! together, so other requests cost nothing more.
 
-use serde::Serialize;
 use std::{
     error::Error as _,
     mem,
-    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+use troop_api_types::routing::{NamedRecord, Step, StepResult};
 use troop_plugin_api::{
     AccessResult, Action, Attempt, Chunk, Exchange, Handler, Handshake, LogRecord, Phases, PluginError,
     Response, Session, SessionRecord, Shared,
@@ -17,46 +16,6 @@ use uuid::Uuid;
 
 /// Runs once for each chunk of a body.
 const BODY_FILTER: &str = "body_filter";
-
-/// What one plugin did in one phase, or one attempt to reach the service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Step {
-    /// `rewrite`, `access`, `service`, `response`, `header_filter`, `body_filter` or `log`.
-    pub phase: &'static str,
-    /// None for the service.
-    pub plugin: Option<&'static str>,
-    /// The plugin's record.
-    pub id: Option<Uuid>,
-    /// The service's address, if one was picked.
-    pub address: Option<SocketAddr>,
-    /// Since the request began.
-    pub started_us: u64,
-    pub took_us: u64,
-    #[serde(flatten)]
-    pub result: StepResult,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "result", rename_all = "snake_case")]
-pub enum StepResult {
-    Continued,
-    /// The client got this response, unless a later step responded too.
-    Responded {
-        status: u16,
-    },
-    Failed {
-        error: String,
-    },
-    /// The request was given up before.
-    Unfinished,
-}
-
-/// The route, service or consumer of the request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NamedRecord {
-    pub id: Uuid,
-    pub name: Option<String>,
-}
 
 /// What is known when the request has ended.
 #[derive(Debug, Default)]
@@ -179,8 +138,8 @@ struct OpenStep<'h> {
 impl Drop for OpenStep<'_> {
     fn drop(&mut self) {
         let step = Step {
-            phase: self.phase,
-            plugin: Some(self.of.plugin),
+            phase: self.phase.into(),
+            plugin: Some(self.of.plugin.into()),
             id: Some(self.of.id),
             address: None,
             started_us: micros(self.began.saturating_duration_since(self.of.recorder.started)),
@@ -340,9 +299,9 @@ mod tests {
 
     #[test]
     fn the_chunks_of_a_body_are_one_step_of_their_plugin() {
-        let step = |phase, id, result| Step {
-            phase,
-            plugin: Some("a"),
+        let step = |phase: &'static str, id, result| Step {
+            phase: phase.into(),
+            plugin: Some("a".into()),
             id: Some(Uuid::from_u128(id)),
             address: None,
             started_us: 0,

@@ -12,7 +12,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::SeqCst},
 };
 use tokio::net::TcpListener;
-use troop_gateway::{StepResult, TrialError, TriedRequest};
+use troop_api_types::routing::{StepResult, TriedRequest};
+use troop_gateway::TrialError;
 use troop_plugin_api::{Action, Reply};
 use troop_router::ExplainRequest;
 
@@ -34,7 +35,7 @@ fn steps(tried: &TriedRequest) -> Vec<(&str, &StepResult)> {
     tried
         .steps
         .iter()
-        .map(|step| (step.phase, &step.result))
+        .map(|step| (&*step.phase, &step.result))
         .collect()
 }
 

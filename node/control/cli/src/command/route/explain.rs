@@ -3,11 +3,12 @@
 
 use std::io::Write;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
+use troop_api_types::routing::{Explanation, NamedRecord, Step, StepResult, TriedRequest};
 
 use crate::args::ExplainArgs;
-use crate::columns::{Column, print, render};
-use crate::command::token::rows;
+use crate::columns::{Column, render};
 use crate::error::CommandError;
 
 const ROUTES: [Column; 4] = [
@@ -23,6 +24,14 @@ const STEPS: [Column; 4] = [
     ("MS", "ms"),
     ("RESULT", "result"),
 ];
+
+/// The result of the command.
+#[derive(Deserialize)]
+struct Explained {
+    #[serde(flatten)]
+    explanation: Explanation,
+    sent: Option<TriedRequest>,
+}
 
 pub(super) fn run(args: ExplainArgs, output: &mut dyn Write) -> Result<(), CommandError> {
     let ExplainArgs {
@@ -43,86 +52,65 @@ pub(super) fn run(args: ExplainArgs, output: &mut dyn Write) -> Result<(), Comma
         request["body"] = json!(data);
         explained["sent"] = target.post("/troop/try", &request)?;
     }
-    let text = |document: &Value| match &document["sent"] {
-        Value::Null => table(document),
-        sent => format!("{}\n{}", table(document), sent_text(sent)),
+    let text = |Explained { explanation, sent }: &Explained| match sent {
+        None => table(explanation),
+        Some(sent) => format!("{}\n{}", table(explanation), sent_text(sent)),
     };
-    print(target.output, &explained, text, output)
+    target.print(&explained, text, output)
 }
 
 /// The response, and the steps that led to it in their order.
-fn sent_text(sent: &Value) -> String {
-    let steps: Vec<Value> = rows(sent, "steps").iter().map(step).collect();
-    let response = match &sent["response"]["status"] {
-        Value::Null => format!("no response: {}", sent["error"].as_str().unwrap_or_default()),
-        status => {
-            // The last that responded. Without one, it was the gateway.
-            let responded = rows(sent, "steps")
-                .iter()
-                .rfind(|step| step["result"] == "responded");
-            let by = responded.map_or_else(|| "the gateway".to_owned(), name);
-            format!("response {status} from {by}")
+fn sent_text(sent: &TriedRequest) -> String {
+    let steps: Vec<Value> = sent.steps.iter().map(step).collect();
+    let response = match &sent.response {
+        None => format!("no response: {}", sent.error.as_deref().unwrap_or_default()),
+        Some(response) => {
+            let by = sent.responder().map(|at| sent.steps[at].name());
+            format!(
+                "response {} from {}",
+                response.status,
+                by.as_deref().unwrap_or("the gateway")
+            )
         }
     };
     format!(
         "{response} after {} ms\n\n{}",
-        ms(&sent["took_us"]),
+        ms(sent.took_us),
         render(&STEPS, &steps)
     )
 }
 
-fn step(step: &Value) -> Value {
-    let result = match step["result"].as_str().unwrap_or_default() {
-        "responded" => format!("responded {}", step["status"]),
-        "failed" => format!("failed: {}", step["error"].as_str().unwrap_or_default()),
-        other => other.to_owned(),
+fn step(step: &Step) -> Value {
+    let result = match &step.result {
+        StepResult::Continued => "continued".to_owned(),
+        StepResult::Responded { status } => format!("responded {status}"),
+        StepResult::Failed { error } => format!("failed: {error}"),
+        StepResult::Unfinished => "unfinished".to_owned(),
     };
-    json!({ "step": name(step), "phase": step["phase"], "ms": ms(&step["took_us"]), "result": result })
+    json!({ "step": step.name(), "phase": step.phase, "ms": ms(step.took_us), "result": result })
 }
 
-fn name(step: &Value) -> String {
-    match (step["plugin"].as_str(), step["address"].as_str()) {
-        (Some(plugin), _) => plugin.to_owned(),
-        (None, Some(address)) => format!("the service at {address}"),
-        (None, None) => "the service".to_owned(),
-    }
-}
-
-fn ms(us: &Value) -> String {
-    format!("{:.2}", us.as_f64().unwrap_or_default() / 1e3)
+fn ms(us: u64) -> String {
+    format!("{:.2}", us as f64 / 1e3)
 }
 
 /// The matching route first, then lower-priority matches, then near misses.
-fn table(document: &Value) -> String {
-    let found = &document["route"];
-    if found.is_null() && rows(document, "routes").is_empty() {
+fn table(explanation: &Explanation) -> String {
+    if explanation.routes.is_empty() {
         return "there are no routes\n".to_owned();
     }
-    let lines: Vec<Value> = rows(document, "routes")
-        .iter()
-        .map(|route| {
-            let service = &route["service"];
-            let service_name = if service["name"].is_null() {
-                &service["id"]
-            } else {
-                &service["name"]
-            };
-            json!({"id": route["id"], "name": route["name"], "service": service_name, "result": result(route, found)})
-        })
-        .collect();
-    render(&ROUTES, &lines)
-}
-
-fn result(route: &Value, found: &Value) -> String {
-    let misses = route["misses"].as_array().map_or(&[][..], Vec::as_slice);
-    if route["id"] == *found {
-        "found".to_owned()
-    } else if misses.is_empty() {
-        "matches, outranked".to_owned()
-    } else {
-        let fields: Vec<&str> = misses.iter().filter_map(Value::as_str).collect();
-        format!("{} do not match", fields.join(", "))
-    }
+    let rows = explanation.routes.iter().map(|route| {
+        let result = if explanation.route == Some(route.id) {
+            "found".to_owned()
+        } else if route.misses.is_empty() {
+            "matches, outranked".to_owned()
+        } else {
+            format!("{} do not match", route.misses.join(", "))
+        };
+        let service = route.service.as_ref().map(NamedRecord::name_or_id);
+        json!({"id": route.id, "name": route.name, "service": service, "result": result})
+    });
+    render(&ROUTES, &rows.collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -131,20 +119,19 @@ mod tests {
 
     #[test]
     fn the_table_shows_the_match_and_why_the_others_are_not() {
-        let document = json!({"route": "r1", "routes": [
-            {"id": "r1", "name": "a", "service": {"id": "s1", "name": "shop"}, "misses": []},
-            {"id": "r2", "name": null, "service": {"id": "s2", "name": null}, "misses": []},
-            {"id": "r3", "name": null, "service": null, "misses": ["hosts", "paths"]},
+        let [r1, r2, r3, s1, s2] = [1, 2, 3, 4, 5].map(|n| format!("0000000{n}-1111-4111-8111-111111111111"));
+        let table = |document: &Value| table(&Explanation::deserialize(document).unwrap());
+        let document = json!({"route": r1, "routes": [
+            {"id": r1, "name": "a", "service": {"id": s1, "name": "shop"}, "misses": []},
+            {"id": r2, "name": null, "service": {"id": s2, "name": null}, "misses": []},
+            {"id": r3, "name": null, "service": null, "misses": ["hosts", "paths"]},
         ]});
         let text = table(&document);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 4, "{text}");
+        assert!(lines[1].starts_with(&r1) && lines[1].ends_with("found"), "{text}");
         assert!(
-            lines[1].starts_with("r1") && lines[1].ends_with("found"),
-            "{text}"
-        );
-        assert!(
-            lines[2].contains("s2") && lines[2].ends_with("matches, outranked"),
+            lines[2].contains(&s2) && lines[2].ends_with("matches, outranked"),
             "{text}"
         );
         assert!(lines[3].ends_with("hosts, paths do not match"), "{text}");
@@ -156,14 +143,17 @@ mod tests {
 
     #[test]
     fn the_last_step_that_responded_made_the_response() {
-        let step = |plugin: Option<&str>, phase: &str, result: &str| json!({"plugin": plugin, "address": "127.0.0.1:80", "phase": phase, "took_us": 1_250, "result": result, "status": 200});
+        let step = |plugin: Option<&str>, phase: &str, result: &str| json!({"plugin": plugin, "address": "127.0.0.1:80", "phase": phase, "started_us": 0, "took_us": 1_250, "result": result, "status": 200});
+        let sent_text = |sent: &Value| sent_text(&TriedRequest::deserialize(sent).unwrap());
         let mut steps = vec![
             step(Some("key-auth"), "access", "continued"),
             step(None, "service", "responded"),
             step(Some("cors"), "header_filter", "continued"),
         ];
         let text = |steps: &[Value]| {
-            sent_text(&json!({"response": {"status": 200}, "took_us": 2_000, "steps": steps}))
+            sent_text(
+                &json!({"response": {"status": 200, "headers": [], "body": "", "is_cut": false}, "took_us": 2_000, "steps": steps}),
+            )
         };
         let by_service = text(&steps);
         assert!(
