@@ -14,3 +14,4 @@ pub mod members;
 pub mod plugins;
 pub mod routing;
 pub mod search;
+pub mod targets;

@@ -5,7 +5,7 @@ use httpdate::fmt_http_date;
 use maud::{Markup, html};
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
-use troop_api_types::history::Operation;
+use troop_api_types::{history::Operation, targets::HealthState};
 
 /// What a change did with a record.
 pub(crate) fn operation(operation: Operation) -> Markup {
@@ -25,13 +25,14 @@ pub(crate) fn planned(operation: Operation) -> Markup {
     }
 }
 
-/// Health of a target as the Admin API names it; null if a node does not answer.
-pub(crate) fn health(health: &Value) -> Markup {
-    match health.as_str() {
-        Some("HEALTHY") => html! { span.badge.good { "healthy" } },
-        Some("HEALTHCHECKS_OFF") => html! { span.badge { "not checked" } },
-        Some("DNS_ERROR") => html! { span.badge.bad { "name not found" } },
-        Some(other) => html! { span.badge.bad { (other.to_lowercase()) } },
+/// Health of a target; `None` if a node does not answer.
+pub(crate) fn health(health: Option<HealthState>) -> Markup {
+    match health {
+        Some(HealthState::Healthy) => html! { span.badge.good { "healthy" } },
+        Some(HealthState::HealthchecksOff) => html! { span.badge { "not checked" } },
+        Some(HealthState::DnsError) => html! { span.badge.bad { "name not found" } },
+        Some(HealthState::Unhealthy) => html! { span.badge.bad { "unhealthy" } },
+        Some(HealthState::Mixed) => html! { span.badge.bad { "mixed" } },
         None => html! { span.badge { "no answer" } },
     }
 }

@@ -2,7 +2,7 @@
 //! zero: it gets no new requests and finishes those it has.
 
 use crate::{
-    admin_api::{Refused, escape},
+    admin_api::{self, Refused, escape},
     badges::health,
     json::{rows, sorted, text},
     page_request::{Page, PageError, PageRequest, PageResult, Reply, Section},
@@ -12,6 +12,7 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use troop_api_types::targets::{HealthState, TargetPage, TargetWithHealth};
 
 const UPSTREAMS_PER_PAGE: usize = 20;
 const TARGETS_SHOWN: usize = 100;
@@ -136,7 +137,8 @@ async fn page(request: &PageRequest, refusal: Refusal<'_>) -> PageResult {
             text(&upstream["id"])
         );
         let health = request.api.find(&path).await?;
-        Ok::<_, Refused>(health.map(|health| (upstream, sorted(health))))
+        let health: Option<TargetPage> = health.map(sorted).map(admin_api::typed).transpose()?;
+        Ok::<_, Refused>(health.map(|health| (upstream, health)))
     }));
     let health: Vec<Option<_>> = health.await.into_iter().collect::<Result<_, _>>()?;
     let health: Vec<_> = health.into_iter().flatten().collect();
@@ -151,7 +153,7 @@ async fn page(request: &PageRequest, refusal: Refusal<'_>) -> PageResult {
         }
         // A fresh copy would not have the error, nor what was typed.
         div #targets data-live[refusal.is_none()] data-every="5" { @for (upstream, health) in &health {
-            (section(request, &nodes, upstream, rows(health, "data"), refusal))
+            (section(request, &nodes, upstream, &health.data, refusal))
         } }
         div.row {
             @if request.api.may_write() { a.button.quiet href="/entities/upstreams/new" { "New upstream" } }
@@ -168,7 +170,7 @@ fn section(
     request: &PageRequest,
     nodes: &BTreeMap<String, String>,
     upstream: &Value,
-    targets: &[Value],
+    targets: &[TargetWithHealth],
     refusal: Refusal<'_>,
 ) -> Markup {
     let (id, name, place) = (text(&upstream["id"]), text(&upstream["name"]), place(request));
@@ -189,7 +191,7 @@ fn section(
             } }
             @if targets.len() == TARGETS_SHOWN { p.hint { "The first " (TARGETS_SHOWN) " targets." } }
         }
-        @if may_write && targets.iter().any(|target| target["health"] == "HEALTHCHECKS_OFF") {
+        @if may_write && targets.iter().any(|target| target.health == HealthState::HealthchecksOff) {
             (without_checks(&id, &place))
         }
         @if let Some(refused) = refused { p.field-error role="alert" { (reason(refused)) } }
@@ -245,19 +247,14 @@ fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: boo
 fn row(
     nodes: &BTreeMap<String, String>,
     (upstream, place): (&str, &str),
-    target: &Value,
+    target: &TargetWithHealth,
     may_write: bool,
 ) -> Markup {
-    let address = |action: &str| {
-        format!(
-            "/targets/{upstream}/{}/{action}{place}",
-            escape(&text(&target["id"]))
-        )
-    };
-    let name = text(&target["target"]);
-    let is_drained = target["weight"] == 0;
-    let has_checks = target["health"] != "HEALTHCHECKS_OFF";
-    let mark = if target["health"] == "HEALTHY" {
+    let address = |action: &str| format!("/targets/{upstream}/{}/{action}{place}", escape(&target.id));
+    let name = &target.target;
+    let is_drained = target.weight == 0;
+    let has_checks = target.health != HealthState::HealthchecksOff;
+    let mark = if target.health == HealthState::Healthy {
         "unhealthy"
     } else {
         "healthy"
@@ -267,14 +264,14 @@ fn row(
             th scope="row" { (name) }
             td data-label="Weight" {
                 @if may_write { form.row.tight method="post" action=(address("weight")) {
-                    input.small name="weight" value=(target["weight"]) inputmode="numeric" aria-label=(format!("Weight of {name}"));
+                    input.small name="weight" value=(target.weight) inputmode="numeric" aria-label=(format!("Weight of {name}"));
                     button.quiet { "Set" }
                     @if is_drained { span.badge.warn { "drained" } }
                 } }
-                @else { (target["weight"]) @if is_drained { " " span.badge.warn { "drained" } } }
+                @else { (target.weight) @if is_drained { " " span.badge.warn { "drained" } } }
             }
-            td data-label="Health" { (health(&target["health"])) }
-            td data-label="As the nodes see it" { (views(nodes, &target["cluster"]["nodes"])) }
+            td data-label="Health" { (health(Some(target.health))) }
+            td data-label="As the nodes see it" { (views(nodes, &target.cluster.nodes)) }
             td data-label="Actions" { @if may_write { div.row.tight {
                 form method="post" action=(address("weight")) {
                     input type="hidden" name="weight" value=(if is_drained { WEIGHT } else { 0 });
@@ -290,20 +287,16 @@ fn row(
 }
 
 /// One word if all nodes agree.
-fn views(nodes: &BTreeMap<String, String>, views: &Value) -> Markup {
-    let views: Vec<(&str, &Value)> = views
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(id, health)| (id.as_str(), health))
-        .collect();
-    let agree = views.windows(2).all(|pair| pair[0].1 == pair[1].1);
+fn views(nodes: &BTreeMap<String, String>, views: &BTreeMap<String, Option<HealthState>>) -> Markup {
+    let agree = views
+        .values()
+        .zip(views.values().skip(1))
+        .all(|(one, next)| one == next);
     html! {
         @if agree && (nodes.is_empty() || views.len() == nodes.len()) { "all agree" }
         @else if nodes.is_empty() { "they differ" }
         @else { @for (id, name) in nodes {
-            @let view = views.iter().find(|(own, _)| own == id).map(|(_, health)| *health);
-            div { (name) " " (health(view.unwrap_or(&Value::Null))) }
+            div { (name) " " (health(views.get(id).copied().flatten())) }
         } }
     }
 }
@@ -340,7 +333,7 @@ mod tests {
         let nodes: BTreeMap<String, String> = [("1", "a"), ("2", "b")]
             .map(|(id, name)| (id.into(), name.into()))
             .into();
-        let shown = |found: Value| views(&nodes, &found).into_string();
+        let shown = |found: Value| views(&nodes, &serde_json::from_value(found).unwrap()).into_string();
         assert_eq!(shown(json!({"1": "HEALTHY", "2": "HEALTHY"})), "all agree");
         let differing = shown(json!({"1": "HEALTHY", "2": "UNHEALTHY"}));
         assert!(
@@ -349,7 +342,8 @@ mod tests {
             "{differing}"
         );
         assert!(shown(json!({"1": "HEALTHY"})).contains("b <span class=\"badge\">no answer"));
-        let unnamed = |found: Value| views(&BTreeMap::new(), &found).into_string();
+        let unnamed =
+            |found: Value| views(&BTreeMap::new(), &serde_json::from_value(found).unwrap()).into_string();
         assert_eq!(unnamed(json!({"1": "HEALTHY", "2": "HEALTHY"})), "all agree");
         assert_eq!(unnamed(json!({"1": "HEALTHY", "2": "UNHEALTHY"})), "they differ");
     }

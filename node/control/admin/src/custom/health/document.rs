@@ -5,11 +5,9 @@
 use crate::node::traits::{AddressHealth, HostHealth, NodeHealthView, UpstreamHealth, Weights};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
+use troop_api_types::targets::{ClusterHealth, HealthState};
 use troop_catalog::Found;
 use troop_schema::Record;
-
-/// The summary when nodes disagree.
-const MIXED: &str = "MIXED";
 
 /// The health of the targets of one upstream, as this node and the others see it. It is made once for a page: each may
 /// know thousands of targets.
@@ -50,7 +48,7 @@ impl<'a> TargetHealth<'a> {
 
     pub(super) fn added_to(&self, mut target: Record) -> Record {
         let host = self.seen.as_ref().and_then(|seen| seen.find(&target));
-        target.insert("health".into(), json!(health_text(host)));
+        target.insert("health".into(), json!(health_state(host)));
         if let Some((seen, host)) = host {
             target.insert(
                 "data".into(),
@@ -58,7 +56,7 @@ impl<'a> TargetHealth<'a> {
             );
         }
         if let Some(views) = &self.views {
-            let state = |hosts: &HostsByName<'_>| health_text(hosts.find(&target));
+            let state = |hosts: &HostsByName<'_>| health_state(hosts.find(&target));
             let states = views
                 .iter()
                 .map(|(node, hosts)| (*node, hosts.as_ref().map(state)));
@@ -69,14 +67,14 @@ impl<'a> TargetHealth<'a> {
     }
 }
 
-fn health_text(host: Option<(&UpstreamHealth, &HostHealth)>) -> &'static str {
+fn health_state(host: Option<(&UpstreamHealth, &HostHealth)>) -> HealthState {
     match host {
-        Some((_, host)) if host.dns.is_err() => "DNS_ERROR",
-        Some((seen, _)) if !seen.checks_on => "HEALTHCHECKS_OFF",
+        Some((_, host)) if host.dns.is_err() => HealthState::DnsError,
+        Some((seen, _)) if !seen.checks_on => HealthState::HealthchecksOff,
         // Kong: one healthy address is enough.
-        Some((_, host)) if host.addresses.iter().any(|address| address.healthy) => "HEALTHY",
-        Some(_) => "UNHEALTHY",
-        None => "HEALTHCHECKS_OFF",
+        Some((_, host)) if host.addresses.iter().any(|address| address.healthy) => HealthState::Healthy,
+        Some(_) => HealthState::Unhealthy,
+        None => HealthState::HealthchecksOff,
     }
 }
 
@@ -90,9 +88,9 @@ fn bracketed(host: &str) -> String {
 
 fn address_row(address: &AddressHealth, checks_on: bool) -> Value {
     let health = match (checks_on, address.healthy) {
-        (false, _) => "HEALTHCHECKS_OFF",
-        (true, true) => "HEALTHY",
-        (true, false) => "UNHEALTHY",
+        (false, _) => HealthState::HealthchecksOff,
+        (true, true) => HealthState::Healthy,
+        (true, false) => HealthState::Unhealthy,
     };
     json!({ "ip": address.ip.to_string(), "port": address.port, "weight": address.weight, "health": health })
 }
@@ -119,11 +117,11 @@ pub(super) fn of_upstream(
     seen: Option<&UpstreamHealth>,
     views: Option<&[NodeHealthView]>,
 ) -> Map<String, Value> {
-    let balancer = balancer_health_text(seen);
+    let balancer = balancer_health_state(seen);
     let health = if seen.is_some_and(|seen| seen.checks_on) {
         balancer
     } else {
-        "HEALTHCHECKS_OFF"
+        HealthState::HealthchecksOff
     };
     let plain = |address: &AddressHealth| {
         let ip = address.ip.to_string();
@@ -149,16 +147,16 @@ pub(super) fn of_upstream(
     Map::from_iter([("data".to_owned(), data), ("next".to_owned(), Value::Null)])
 }
 
-fn balancer_health_text(seen: Option<&UpstreamHealth>) -> &'static str {
+fn balancer_health_state(seen: Option<&UpstreamHealth>) -> HealthState {
     if seen.is_some_and(|seen| seen.healthy) {
-        "HEALTHY"
+        HealthState::Healthy
     } else {
-        "UNHEALTHY"
+        HealthState::Unhealthy
     }
 }
 
-fn balancer_states(views: &[NodeHealthView]) -> Vec<(u64, Option<&'static str>)> {
-    let state = |seen: &UpstreamHealth| balancer_health_text(Some(seen));
+fn balancer_states(views: &[NodeHealthView]) -> Vec<(u64, Option<HealthState>)> {
+    let state = |seen: &UpstreamHealth| balancer_health_state(Some(seen));
     let states = views
         .iter()
         .map(|view| (view.node, view.health.as_ref().map(state)));
@@ -166,19 +164,19 @@ fn balancer_states(views: &[NodeHealthView]) -> Vec<(u64, Option<&'static str>)>
 }
 
 /// `nodes` lists the health per node; it is null for a node that did not respond.
-fn merge(states: Vec<(u64, Option<&'static str>)>) -> Value {
+fn merge(states: Vec<(u64, Option<HealthState>)>) -> Value {
     let mut health = states.iter().filter_map(|(_, state)| *state);
     let first = health.next();
     let health = match first {
         Some(first) if health.all(|state| state == first) => Some(first),
-        Some(_) => Some(MIXED),
+        Some(_) => Some(HealthState::Mixed),
         None => None,
     };
-    let nodes: Map<String, Value> = states
+    let nodes = states
         .into_iter()
-        .map(|(node, state)| (node.to_string(), json!(state)))
+        .map(|(node, state)| (node.to_string(), state))
         .collect();
-    json!({ "health": health, "nodes": nodes })
+    json!(ClusterHealth { health, nodes })
 }
 
 #[cfg(test)]

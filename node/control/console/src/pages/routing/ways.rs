@@ -1,7 +1,7 @@
 //! What requests meet behind a route: plugins, the service, and its targets with their health.
 
 use crate::{
-    admin_api::{AdminApi, Refused, escape},
+    admin_api::{AdminApi, Refused, escape, typed},
     badges::health,
     json::{name_of, rows, text},
     service_url,
@@ -9,6 +9,7 @@ use crate::{
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use std::collections::HashMap;
+use troop_api_types::targets::TargetWithHealth;
 
 /// All plugins are read to find those for all requests. If there are more than this, the page may miss some.
 const PLUGINS_READ: usize = 1_000;
@@ -28,7 +29,7 @@ struct Backend {
     service: Value,
     plugins: Vec<Value>,
     /// If its host is an upstream.
-    targets: Vec<Value>,
+    targets: Vec<TargetWithHealth>,
 }
 
 impl<'a> Ways<'a> {
@@ -124,7 +125,10 @@ impl Backend {
                 api,
                 &format!("/upstreams/{host}/health?size={}", TARGETS_SHOWN + 1),
             )
-            .await?,
+            .await?
+            .into_iter()
+            .map(typed)
+            .collect::<Result<_, _>>()?,
             service: record,
         })
     }
@@ -143,7 +147,7 @@ impl Backend {
         html! {
             @if self.targets.is_empty() { div { "–" } }
             @for target in self.targets.iter().take(TARGETS_SHOWN) {
-                div { (text(&target["target"])) " " @if target["weight"] == 0 { span.badge.warn { "drained" } } @else { (health(&target["health"])) } }
+                div { (target.target) " " @if target.weight == 0 { span.badge.warn { "drained" } } @else { (health(Some(target.health))) } }
             }
             @if self.targets.len() > TARGETS_SHOWN { a href=(format!("/targets?upstream={}", escape(&text(&self.service["host"])))) { "All" } }
         }
