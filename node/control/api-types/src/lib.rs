@@ -10,6 +10,7 @@ pub mod certificates;
 pub mod changes;
 pub mod encryption;
 pub mod history;
+pub mod import;
 pub mod members;
 pub mod plugins;
 pub mod routing;

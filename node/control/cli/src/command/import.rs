@@ -14,7 +14,12 @@ pub(super) fn run(args: &ImportArgs, output: &mut dyn Write) -> Result<(), Comma
         progress.show(&format!("copying {entity}: {count} so far"));
     })?;
     drop(progress);
-    print(args.target.output, &report.document(), |_| report.text(), output)?;
+    print(
+        args.target.output,
+        &serde_json::json!(report.document()),
+        |_| report.text(),
+        output,
+    )?;
     match report.not_taken() {
         0 => Ok(()),
         count => Err(CommandError::Incomplete { count }),

@@ -3,6 +3,7 @@
 use crate::columns;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use troop_api_types::import::{EntityCounts, ImportReport, RefusedRecord, SkippedCollection};
 use troop_schema::Record;
 use troop_stdx::escaped;
 
@@ -34,7 +35,7 @@ pub(super) struct EntityReport {
     created: usize,
     changed: usize,
     unchanged: usize,
-    refused: Vec<Value>,
+    refused: Vec<RefusedRecord>,
     refused_active_plugins: Vec<RefusedPlugin>,
 }
 
@@ -54,26 +55,32 @@ impl EntityReport {
                             .into_owned(),
                     });
                 }
-                self.refused.push(json!({
-                    "entity": self.entity,
-                    "id": record.get("id"),
-                    "name": name(record),
-                    "reason": reason,
-                }));
+                self.refused.push(RefusedRecord {
+                    entity: self.entity.to_owned(),
+                    id: record.get("id").and_then(Value::as_str).map(str::to_owned),
+                    name: name(record).map(str::to_owned),
+                    reason,
+                });
             }
         }
     }
 
-    fn row(&self) -> Value {
-        json!({
-            "entity": self.entity,
-            "found": self.found,
-            "created": self.created,
-            "changed": self.changed,
-            "unchanged": self.unchanged,
-            "refused": self.refused.len(),
-        })
+    fn row(&self) -> EntityCounts {
+        EntityCounts {
+            entity: self.entity.to_owned(),
+            found: self.found,
+            created: self.created,
+            changed: self.changed,
+            unchanged: self.unchanged,
+            refused: self.refused.len(),
+        }
     }
+}
+
+/// `routes ID (NAME)`
+fn heading(record: &RefusedRecord) -> String {
+    let [id, name] = [&record.id, &record.name].map(|text| escaped(text.as_deref().unwrap_or("-")));
+    format!("{} {id} ({name})", record.entity)
 }
 
 /// A readable name of the record. Never a key or a secret.
@@ -136,16 +143,8 @@ impl Report {
 
     /// One line for each of the first records that were not copied.
     pub fn not_copied(&self) -> Vec<String> {
-        let refused = self.refused().take(SHOWN_MAX).map(|record| {
-            let cell = |member| columns::cell(record.get(member));
-            format!(
-                "{} {} ({}): {}",
-                cell("entity"),
-                cell("id"),
-                cell("name"),
-                cell("reason")
-            )
-        });
+        let refused = self.refused().take(SHOWN_MAX);
+        let refused = refused.map(|record| format!("{}: {}", heading(record), escaped(&record.reason)));
         let skipped = self.skipped.iter();
         let skipped = skipped.map(|(path, count)| format!("{count} of {path}, which troop does not support"));
         refused.chain(skipped).collect()
@@ -154,10 +153,7 @@ impl Report {
     /// Plugins that were not copied although they are enabled, each with the reason. What they protected would be open,
     /// unless it was not copied either.
     pub fn refused_active_plugins(&self) -> Vec<&str> {
-        let refused: BTreeSet<&str> = self
-            .refused()
-            .filter_map(|record| record["id"].as_str())
-            .collect();
+        let refused: BTreeSet<&str> = self.refused().filter_map(|record| record.id.as_deref()).collect();
         let plugins = self
             .entities
             .iter()
@@ -179,19 +175,18 @@ impl Report {
     }
 
     /// As `troop import --output json` prints it.
-    pub fn document(&self) -> Value {
-        let skipped = self
-            .skipped
-            .iter()
-            .map(|(path, count)| json!({ "path": path, "records": count }));
-        json!({
-            "from": self.from,
-            "version": self.version,
-            "dry_run": self.dry_run,
-            "entities": self.seen().map(EntityReport::row).collect::<Vec<_>>(),
-            "refused": self.refused().collect::<Vec<_>>(),
-            "not_taken": skipped.collect::<Vec<_>>(),
-        })
+    pub fn document(&self) -> ImportReport {
+        let skipped = self.skipped.iter().cloned();
+        ImportReport {
+            from: self.from.clone(),
+            version: self.version.clone(),
+            dry_run: self.dry_run,
+            entities: self.seen().map(EntityReport::row).collect(),
+            refused: self.refused().cloned().collect(),
+            not_taken: skipped
+                .map(|(path, records)| SkippedCollection { path, records })
+                .collect(),
+        }
     }
 
     fn seen(&self) -> impl Iterator<Item = &EntityReport> {
@@ -200,7 +195,7 @@ impl Report {
             .filter(|entity_report| entity_report.found > 0)
     }
 
-    fn refused(&self) -> impl Iterator<Item = &Value> {
+    fn refused(&self) -> impl Iterator<Item = &RefusedRecord> {
         self.entities
             .iter()
             .flat_map(|entity_report| &entity_report.refused)
@@ -209,7 +204,7 @@ impl Report {
     pub(crate) fn text(&self) -> String {
         let verb = if self.dry_run { "would be copied" } else { "copied" };
         let mut text = format!("{verb} from {}\n\n", self.origin());
-        let rows: Vec<Value> = self.seen().map(EntityReport::row).collect();
+        let rows: Vec<Value> = self.seen().map(|entity| json!(entity.row())).collect();
         text.push_str(&columns::render(
             &[
                 ("ENTITY", "entity"),
@@ -221,15 +216,12 @@ impl Report {
             ],
             &rows,
         ));
-        let refused: Vec<&Value> = self.refused().collect();
+        let refused: Vec<_> = self.refused().collect();
         for record in refused.iter().take(SHOWN_MAX) {
-            let cell = |member| columns::cell(record.get(member));
             text.push_str(&format!(
-                "\nrefused: {} {} ({})\n    {}\n",
-                cell("entity"),
-                cell("id"),
-                cell("name"),
-                cell("reason")
+                "\nrefused: {}\n    {}\n",
+                heading(record),
+                escaped(&record.reason)
             ));
         }
         if refused.len() > SHOWN_MAX {

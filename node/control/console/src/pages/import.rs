@@ -3,15 +3,14 @@
 
 use crate::{
     admin_api::Refused,
-    json::{rows, text},
     page_request::{Page, PageRequest, PageResult, Section},
     service_url, titles,
 };
 use http::{Method, StatusCode};
 use maud::{Markup, html};
-use serde_json::Value;
-use std::{borrow::Cow, time::Duration};
+use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking};
+use troop_api_types::import::ImportReport;
 use troop_cli::import_from_api;
 
 /// A role that may see these may do everything.
@@ -62,7 +61,7 @@ fn is_dry(request: &PageRequest) -> bool {
 }
 
 /// The report, or why there is none.
-async fn import(request: &PageRequest) -> Result<Result<Value, String>, Refused> {
+async fn import(request: &PageRequest) -> Result<Result<ImportReport, String>, Refused> {
     match request.api.get(NEEDED).await {
         Err(refused) if refused.status == StatusCode::FORBIDDEN => {
             return Ok(Err("Only the role admin may do this.".to_owned()));
@@ -89,18 +88,11 @@ async fn import(request: &PageRequest) -> Result<Result<Value, String>, Refused>
     })
 }
 
-fn kind(entity: &Value) -> Cow<'static, str> {
-    let schema = entity.as_str().unwrap_or_default();
-    titles::many(schema, schema)
-}
-
-fn shown(report: &Value) -> Markup {
-    let is_dry = report["dry_run"] == true;
-    let entities = rows(report, "entities");
-    let refused = rows(report, "refused");
+fn shown(report: &ImportReport) -> Markup {
+    let (is_dry, entities, refused) = (report.dry_run, &report.entities, &report.refused);
     html! {
         div #report .card {
-            h2 { @if is_dry { "This would be copied" } @else { "Copied" } " from Kong " (text(&report["version"])) }
+            h2 { @if is_dry { "This would be copied" } @else { "Copied" } " from Kong " (report.version) }
             @if entities.is_empty() { p { "It has no entities." } }
             @else {
                 div.scroll { table {
@@ -109,8 +101,8 @@ fn shown(report: &Value) -> Markup {
                         th.number scope="col" { "Already here" } th.number scope="col" { "Refused" }
                     } }
                     tbody { @for row in entities { tr {
-                        th scope="row" { (kind(&row["entity"])) }
-                        @for name in ["found", "created", "changed", "unchanged", "refused"] { td.number { (row[name]) } }
+                        th scope="row" { (titles::many(&row.entity, &row.entity)) }
+                        @for count in [row.found, row.created, row.changed, row.unchanged, row.refused] { td.number { (count) } }
                     } } }
                 } }
                 @if is_dry { button name="copy" value="1" { "Copy it" } }
@@ -120,12 +112,12 @@ fn shown(report: &Value) -> Markup {
         @if !refused.is_empty() { div.error role="alert" {
             "These cannot be copied:"
             ul { @for record in refused.iter().take(REFUSED_SHOWN) { li {
-                (text(&record["entity"])) " " (text(if record["name"].is_null() { &record["id"] } else { &record["name"] })) ": " (text(&record["reason"]))
+                (record.entity) " " (record.name.as_deref().or(record.id.as_deref()).unwrap_or("–")) ": " (record.reason)
             } } }
             @if refused.len() > REFUSED_SHOWN { "… and " (refused.len() - REFUSED_SHOWN) " more." }
         } }
-        @for skipped in rows(report, "not_taken") {
-            p.hint { (skipped["records"]) " of " code { (text(&skipped["path"])) } " are left out: troop does not support them." }
+        @for skipped in &report.not_taken {
+            p.hint { (skipped.records) " of " code { (skipped.path) } " are left out: troop does not support them." }
         }
     }
 }
