@@ -1,6 +1,7 @@
 //! `troop route explain`: which route a request matches, and why the others do not; with `--send` also what each
 //! plugin does with it.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use serde::Deserialize;
@@ -42,11 +43,7 @@ pub(super) fn run(args: ExplainArgs, output: &mut dyn Write) -> Result<(), Comma
         data,
         target,
     } = args;
-    let headers: Vec<String> = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}"))
-        .collect();
-    let mut request = json!({"method": method, "url": url, "headers": headers});
+    let mut request = json!({"method": method, "url": url, "headers": header_member(&headers, send)});
     let mut explained = target.post("/troop/explain", &request)?;
     if send {
         request["body"] = json!(data);
@@ -57,6 +54,19 @@ pub(super) fn run(args: ExplainArgs, output: &mut dyn Write) -> Result<(), Comma
         Some(sent) => format!("{}\n{}", table(explanation), sent_text(sent)),
     };
     target.print(&explained, text, output)
+}
+
+/// An object, which is all that 4d2ff84 reads, unless it would lose a repeated name or the order in which the headers
+/// are sent.
+fn header_member(headers: &[(String, String)], send: bool) -> Value {
+    let by_name: BTreeMap<_, _> = headers.iter().cloned().collect();
+    if !send && by_name.len() == headers.len() {
+        return json!(by_name);
+    }
+    headers
+        .iter()
+        .map(|(name, value)| format!("{name}:{value}"))
+        .collect()
 }
 
 /// The response, and the steps that led to it in their order.
@@ -116,6 +126,16 @@ fn table(explanation: &Explanation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn headers_are_an_object_unless_that_loses_something() {
+        let headers =
+            [("b", "1"), ("a", "2"), ("b", "3")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(header_member(&[], false), json!({}));
+        assert_eq!(header_member(&headers[..2], false), json!({"a": "2", "b": "1"}));
+        assert_eq!(header_member(&headers[..2], true), json!(["b:1", "a:2"]));
+        assert_eq!(header_member(&headers, false), json!(["b:1", "a:2", "b:3"]));
+    }
 
     #[test]
     fn the_table_shows_the_match_and_why_the_others_are_not() {
