@@ -8,6 +8,7 @@ pub mod access;
 pub mod backups;
 pub mod certificates;
 pub mod changes;
+pub mod cluster;
 pub mod encryption;
 pub mod history;
 pub mod import;
