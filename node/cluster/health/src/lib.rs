@@ -1,0 +1,23 @@
+//! Decides whether a node and its cluster are well. [`verdict`] is a pure function of [`Observations`]; the status,
+//! the probes, the metrics, `troop top` and the console only show its result.
+//!
+//! A node judges what only it can see ([`own_reasons`]) and sends the result to the others in its [`SelfReport`].
+
+mod agreement;
+pub mod clocks;
+mod network;
+mod observations;
+mod own;
+mod reason;
+#[cfg(test)]
+mod tests;
+mod tolerance;
+pub mod traffic;
+mod verdict;
+
+pub use observations::{
+    Contact, DiskSpace, Exclusion, Freshness, Link, Node, Observations, OtherCluster, OwnState, ProgramState,
+    Report, SelfReport, StateDigest,
+};
+pub use own::own_reasons;
+pub use verdict::{members, sentences, verdict, warnings};

@@ -1,0 +1,128 @@
+//! Nodes that cannot be reached, links that are down or slow, and nodes that do not get the log. Each direction of a
+//! link is judged by itself.
+
+use crate::{
+    observations::{Link, Node, Observations},
+    reason::{Details, reason},
+};
+use troop_api_types::cluster::{MemberRole, Reason, ReasonCode as Code};
+
+/// Members call each other twice a second, and try a failed connection again after a second.
+pub(crate) const LINK_SILENCE_MAX_MS: u64 = 3_000;
+/// No two places on earth are further apart than 400 ms.
+const ROUND_TRIP_MAX_MS: f64 = 500.0;
+
+pub(crate) fn reasons(seen: &Observations) -> Vec<Reason> {
+    let mut reasons: Vec<Reason> = seen.nodes.iter().filter_map(|node| silent(seen, node)).collect();
+    for from in seen.members() {
+        for to in seen.members() {
+            reasons.extend(
+                from.link_to(to.id)
+                    .and_then(|link| judge_link(seen, from, to, link)),
+            );
+        }
+    }
+    let has_quorum = seen.anybody_has_quorum();
+    for (node, report) in seen.reports() {
+        // Its own reason says why.
+        if is_broken(node) {
+            continue;
+        }
+        let name = &node.name;
+        if node.id != seen.me && has_quorum && report.own.has_quorum == Some(false) {
+            let message = format!("{name} has no contact with the leader, and gets no changes");
+            let fix = "Check the network between them; its log names the members that it cannot reach";
+            reasons.push(reason(Code::NoLeader, message, fix).about(node.id));
+        } else if report.applied_index < seen.settled_index && !node.says(Code::CatchingUp) {
+            let entries = seen.settled_index - report.applied_index;
+            let seconds = Observations::SETTLED_AFTER.as_secs();
+            let message = format!("{name} lacks {entries} log entries that are older than {seconds} s");
+            let fix =
+                "If that lasts, its line, disk or processor is too slow; `troop node list` shows its lag";
+            reasons.push(reason(Code::NodeBehind, message, fix).about(node.id));
+        }
+    }
+    reasons
+}
+
+/// It responds, but takes no entries.
+pub(crate) fn is_broken(node: &Node) -> bool {
+    let codes = [
+        Code::StoreStopped,
+        Code::DiskHanging,
+        Code::Superseded,
+        Code::Removed,
+    ];
+    codes.into_iter().any(|code| node.says(code))
+}
+
+/// Whether a member that does not answer this node has answered another one since.
+pub(crate) fn answers_others(seen: &Observations, node: &Node) -> bool {
+    let own = seen.node(seen.me).and_then(|me| me.link_to(node.id));
+    if own.is_some_and(|link| link.silent_ms < LINK_SILENCE_MAX_MS) {
+        // It may have ended a moment ago, and the others have not noticed.
+        return false;
+    }
+    let others = seen.members().filter(|other| other.id != seen.me);
+    let mut links = others.filter_map(|other| other.link_to(node.id));
+    links.any(|link| link.round_trip_ms.is_some() && link.silent_ms < LINK_SILENCE_MAX_MS / 2)
+}
+
+fn silent(seen: &Observations, node: &Node) -> Option<Reason> {
+    if !node.is_silent() {
+        return None;
+    }
+    let (id, name) = (node.id, &node.name);
+    let remove = format!("Start it, or if it is lost for good, run `troop node remove {id}`");
+    let (code, message, fix) = match node.role {
+        MemberRole::Edge => (
+            Code::EdgeDetached,
+            format!("{name} does not respond: this edge follows no member that can be reached"),
+            remove,
+        ),
+        _ if answers_others(seen, node) => return None,
+        MemberRole::Learner => (
+            Code::MemberUnreachable,
+            format!("{name} does not respond"),
+            remove,
+        ),
+        MemberRole::Voter => (
+            Code::MemberUnreachable,
+            format!("{name} does not respond"),
+            if seen.anybody_has_quorum() {
+                format!(
+                    "Start it, or if it is lost for good, let a new node join and run `troop node replace {id} NEW`"
+                )
+            } else {
+                "Start it".to_owned()
+            },
+        ),
+    };
+    Some(reason(code, message, fix).about(id))
+}
+
+fn judge_link(seen: &Observations, from: &Node, to: &Node, link: &Link) -> Option<Reason> {
+    let Some(round_trip_ms) = link.round_trip_ms else {
+        let runs = match to.report() {
+            // This node has just reached it, and others may not have tried since its start.
+            Some(report) => from.id != seen.me && report.own.uptime_ms >= LINK_SILENCE_MAX_MS,
+            None => to.is_silent() && answers_others(seen, to),
+        };
+        let message = format!("{} cannot reach {}, which runs", from.name, to.name);
+        let fix = format!("Open the way from {} to {}", from.name, to.address);
+        let is_down = runs && link.silent_ms >= LINK_SILENCE_MAX_MS && !is_broken(from);
+        return is_down.then(|| reason(Code::LinkDown, message, fix).between(from.id, to.id));
+    };
+    let is_slow = |ms: f64| ms > ROUND_TRIP_MAX_MS;
+    // Once for both directions.
+    let back = to.link_to(from.id).and_then(|back| back.round_trip_ms);
+    if !is_slow(round_trip_ms) || (to.id < from.id && back.is_some_and(is_slow)) {
+        return None;
+    }
+    let message = format!(
+        "a round trip between {} and {} takes {round_trip_ms:.0} ms",
+        from.name, to.name
+    );
+    let fix = "Check the line and the load of both machines. A node that stays so far away should be an edge";
+    Some(reason(Code::LinkSlow, message, fix).between(from.id, to.id))
+}

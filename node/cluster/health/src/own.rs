@@ -1,0 +1,207 @@
+//! The reasons that a node finds in its own state. Their messages say "this node"; others put its name before them.
+
+use crate::{
+    clocks,
+    observations::{Exclusion, Freshness, OtherCluster, OwnState, ProgramState},
+    reason::{Details, reason},
+};
+use std::time::Duration;
+use troop_api_types::cluster::{
+    Check::{Live, Ready, Writable},
+    Reason, ReasonCode as Code,
+};
+
+/// Every write waits for a sync. Rotating disks take 10 ms, busy network volumes 100.
+const SYNC_MAX: Duration = Duration::from_millis(500);
+/// Certificates are renewed months before they expire, so something prevents it.
+const CERTIFICATE_LEFT_MIN: Duration = Duration::from_secs(30 * 24 * 3_600);
+
+pub fn own_reasons(own: &OwnState) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    reasons.extend(membership(own));
+    reasons.extend(freshness(&own.freshness));
+    reasons.extend(disk_time(own));
+    reasons.extend(disk_space(own));
+    reasons.extend(other_claims(own));
+    reasons.extend(own.clock_ahead_ms.and_then(|ms| clocks::wrong(ms, "its source")));
+    if own
+        .certificate_left
+        .is_some_and(|left| left < CERTIFICATE_LEFT_MIN)
+    {
+        reasons.push(reason(
+            Code::NodeCertificateExpiring,
+            "the certificate of this node expires soon and was not renewed: the log has the reason",
+            "Try `troop cert renew`",
+        ));
+    }
+    let not_promoted = own.not_promoted.iter();
+    let not_promoted = not_promoted.map(|why| format!("this node is not promoted to a voter: {why}"));
+    reasons.extend(not_promoted.map(|message| reason(Code::NotPromoted, message, "")));
+    reasons.extend(program(&own.program));
+    reasons
+}
+
+fn membership(own: &OwnState) -> Option<Reason> {
+    Some(match (own.exclusion, &own.stopped) {
+        (Some(Exclusion::Recovery), _) => reason(
+            Code::Superseded,
+            "`troop recover` has continued the cluster without this node, which takes no more changes; the proxy serves its last configuration",
+            "Save changes that were made here since with `troop config export --local`. Then stop this node, empty its data directory, and let it join the recovered one",
+        )
+        .failing(&[Ready, Writable]),
+        (Some(Exclusion::Absence), _) => reason(
+            Code::Removed,
+            "this node was removed from the cluster because it did not respond for dead_node_timeout; the proxy serves its last configuration",
+            "Stop it, empty its data directory, and start it with --join and a token from `troop token create`",
+        )
+        .failing(&[Writable]),
+        (None, Some(why)) => reason(
+            Code::StoreStopped,
+            format!("the store has stopped: {why}; the proxy serves its last configuration"),
+            "Fix the cause, then restart the node",
+        )
+        .failing(&[Live, Writable]),
+        (None, None) => return None,
+    })
+}
+
+fn freshness(freshness: &Freshness) -> Option<Reason> {
+    if freshness.is_catching_up {
+        let message = "this node has started and is catching up with the cluster";
+        return Some(reason(Code::CatchingUp, message, "Wait with `troop health --wait`").failing(&[Ready]));
+    }
+    let limit = freshness.staleness_max?;
+    let message = match freshness.confirmed_ago {
+        Some(age) if age <= limit => return None,
+        Some(age) => format!(
+            "the cluster last confirmed the configuration of this node {} s ago, and ready_max_staleness is {} s",
+            age.as_secs(),
+            limit.as_secs()
+        ),
+        None => "the cluster has not confirmed the configuration of this node since its start, and ready_max_staleness is set"
+            .to_owned(),
+    };
+    Some(
+        reason(
+            Code::Stale,
+            message,
+            "Restore its link to the leader, or the quorum",
+        )
+        .failing(&[Ready]),
+    )
+}
+
+impl Freshness {
+    /// Whether it lets the node be ready.
+    pub fn is_enough(&self) -> bool {
+        freshness(self).is_none()
+    }
+}
+
+fn disk_time(own: &OwnState) -> Option<Reason> {
+    if let Some(age) = own.disk_hangs_for {
+        let message = format!(
+            "a write to the disk of this node has hung for {} s",
+            age.as_secs()
+        );
+        let fix = "Repair the disk, or replace the node with `troop node replace`";
+        return Some(reason(Code::DiskHanging, message, fix).failing(&[Writable]));
+    }
+    let sync = own.sync.filter(|sync| *sync > SYNC_MAX)?;
+    let message = format!("a sync of the disk takes {} ms", sync.as_millis());
+    let fix = "Move the data directory to a faster disk, or one that others use less";
+    Some(reason(Code::DiskSlow, message, fix))
+}
+
+fn disk_space(own: &OwnState) -> Option<Reason> {
+    let disk = own.disk_space.filter(|disk| disk.is_short)?;
+    let (free, reserve) = (disk.free_bytes >> 20, disk.reserve_bytes >> 20);
+    Some(reason(
+        if disk.is_full {
+            Code::DiskFull
+        } else {
+            Code::DiskShort
+        },
+        format!(
+            "the disk is nearly full: {free} MiB free; below {reserve} MiB (disk_reserve) a leader accepts only deletes"
+        ),
+        "Free some space",
+    ))
+}
+
+/// Who else claims to be this node or this cluster.
+fn other_claims(own: &OwnState) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if own.is_called_by_strangers {
+        let lost = reason(
+            Code::LostDirectory,
+            "this node created a new, empty cluster, but nodes of another cluster call it: if it was a member there, its data directory was lost",
+            "Stop it, empty its data directory, and start it with --join and a token of that cluster",
+        );
+        reasons.push(lost.failing(&[Ready]));
+    }
+    if let Some(other) = &own.other_cluster {
+        reasons.push(other.reason());
+    }
+    for (id, address) in &own.former_members {
+        reasons.push(reason(
+            Code::FormerMemberRuns,
+            format!("node {id} at {address}, which `troop recover` has removed, still runs with the old configuration"),
+            "Stop it. To use the machine again, empty its data directory and let it join",
+        ));
+    }
+    if let Some(address) = &own.duplicate_at {
+        reasons.push(reason(
+            Code::DuplicateProcess,
+            format!(
+                "a second process, at {address}, used a copy of this node's data directory and was refused"
+            ),
+            "Start it with an empty --data-dir",
+        ));
+    }
+    if own.is_diverged {
+        reasons.push(reason(
+            Code::EdgeDiverged,
+            "this edge serves changes that the cluster has lost",
+            "Restart it to get the cluster's configuration",
+        ));
+    }
+    reasons
+}
+
+impl OtherCluster {
+    pub fn reason(&self) -> Reason {
+        let found = reason(
+            Code::OtherCluster,
+            format!(
+                "this node was restored from a snapshot and is a cluster of its own, but {} in join belongs to another cluster",
+                self.address
+            ),
+            "Restore on one node only: stop the others, empty their data directories, and let them join it. If that is a node of the lost cluster, stop it",
+        );
+        found.failing(if self.has_precedence { &[Ready] } else { &[] })
+    }
+}
+
+fn program(program: &ProgramState) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if program.is_draining {
+        reasons.push(reason(Code::Draining, "this node is draining", "").failing(&[Ready]));
+    }
+    if let Some(failure) = &program.backup_failure {
+        reasons.push(reason(
+            Code::BackupFailed,
+            format!("the last backup failed: {failure}"),
+            "Check backup_target on this node",
+        ));
+    }
+    reasons.extend(program.expiring_files.as_deref().map(expiring));
+    let others = program.warnings.iter();
+    reasons.extend(others.map(|warning| reason(Code::NodeWarning, warning, "")));
+    reasons
+}
+
+pub(crate) fn expiring(certificates: &str) -> Reason {
+    let message = format!("certificates expire soon or have expired, replace them: {certificates}");
+    reason(Code::CertificatesExpiring, message, "")
+}

@@ -1,0 +1,343 @@
+//! Verdicts for a cluster that is well but for one thing.
+
+use crate::*;
+use std::time::Duration;
+use troop_api_types::cluster::{MemberRole, ReasonCode as Code};
+
+/// `voters` that work, as node 1 sees them. Node 2 leads.
+fn cluster(voters: u64) -> Observations {
+    let node = |id: u64| {
+        let link = |to| Link {
+            to,
+            round_trip_ms: Some(300.0),
+            silent_ms: 400,
+        };
+        let own = SelfReport {
+            has_quorum: Some(true),
+            uptime_ms: 60_000,
+            links: (1..=voters).filter(|to| *to != id).map(link).collect(),
+            ..SelfReport::default()
+        };
+        Node {
+            id,
+            name: format!("n{id}"),
+            contact: Contact::Reported(Report {
+                served_revision: 9,
+                applied_index: 9,
+                clock_ahead_ms: Some(0),
+                own,
+                ..Report::default()
+            }),
+            ..Node::default()
+        }
+    };
+    Observations {
+        me: 1,
+        leader: Some(voters.min(2)),
+        has_quorum: true,
+        nodes: (1..=voters).map(node).collect(),
+        settled_index: 9,
+        ..Observations::default()
+    }
+}
+
+fn report(seen: &mut Observations, id: u64) -> &mut Report {
+    match &mut seen.nodes[id as usize - 1].contact {
+        Contact::Reported(report) => report,
+        other => panic!("node {id} is {other:?}"),
+    }
+}
+
+fn set_link(seen: &mut Observations, from: u64, to: u64, round_trip_ms: Option<f64>) {
+    for link in report(seen, from)
+        .own
+        .links
+        .iter_mut()
+        .filter(|link| link.to == to)
+    {
+        link.round_trip_ms = round_trip_ms;
+        link.silent_ms = round_trip_ms.map_or(8_000, |_| 400);
+    }
+}
+
+fn kill(seen: &mut Observations, id: u64) {
+    seen.nodes[id as usize - 1].contact = Contact::Silent;
+    let others: Vec<u64> = seen.reports().map(|(node, _)| node.id).collect();
+    for from in others {
+        set_link(seen, from, id, None);
+    }
+}
+
+fn set_state(seen: &mut Observations, id: u64, state: OwnState) {
+    report(seen, id).own.reasons = own_reasons(&state);
+}
+
+fn hanging() -> OwnState {
+    OwnState {
+        disk_hangs_for: Some(Duration::from_secs(4)),
+        ..OwnState::default()
+    }
+}
+
+/// `passed`: the first letters of the checks that pass. A node of 0 is the cluster.
+#[track_caller]
+fn check(seen: &Observations, tolerates: Option<i32>, passed: &str, reasons: &[(Code, u64)]) {
+    let found = verdict(seen);
+    let checks = [('l', found.live), ('r', found.ready), ('w', found.writable)];
+    let letters: String = checks
+        .iter()
+        .filter(|check| check.1)
+        .map(|check| check.0)
+        .collect();
+    let named = found
+        .reasons
+        .iter()
+        .map(|reason| (reason.code, reason.node.unwrap_or_default()));
+    let named: Vec<_> = named.collect();
+    assert_eq!(
+        (found.tolerates, &*letters, &*named),
+        (tolerates, passed, reasons),
+        "{found:#?}"
+    );
+}
+
+#[test]
+fn a_cluster_that_spans_continents_is_well() {
+    check(&cluster(1), Some(0), "lrw", &[]);
+    check(&cluster(2), Some(0), "lrw", &[(Code::TwoVoters, 0)]);
+    check(&cluster(3), Some(1), "lrw", &[]);
+    check(&cluster(5), Some(2), "lrw", &[]);
+    assert_eq!(
+        verdict(&cluster(5)).summary,
+        "the cluster tolerates 2 failures: 5 of 5 voters work"
+    );
+}
+
+#[test]
+fn each_dead_voter_lowers_the_tolerance() {
+    let mut seen = cluster(3);
+    kill(&mut seen, 3);
+    check(&seen, Some(0), "lrw", &[(Code::MemberUnreachable, 3)]);
+    assert!(
+        verdict(&seen).reasons[0]
+            .fix
+            .contains("`troop node replace 3 NEW`")
+    );
+    kill(&mut seen, 2);
+    (seen.leader, seen.has_quorum) = (None, false);
+    report(&mut seen, 1).own.has_quorum = Some(false);
+    let reasons = [
+        (Code::NoQuorum, 0),
+        (Code::MemberUnreachable, 2),
+        (Code::MemberUnreachable, 3),
+    ];
+    check(&seen, Some(-1), "lr", &reasons);
+}
+
+#[test]
+fn a_member_that_has_just_ended_is_not_taken_for_a_cut_link() {
+    let mut seen = cluster(3);
+    seen.nodes[2].contact = Contact::Silent;
+    check(&seen, Some(0), "lrw", &[(Code::MemberUnreachable, 3)]);
+}
+
+#[test]
+fn voters_that_were_not_asked_are_not_counted_or_blamed() {
+    let mut seen = cluster(3);
+    seen.nodes[2].contact = Contact::NotAsked;
+    check(&seen, None, "lrw", &[]);
+}
+
+#[test]
+fn a_link_that_is_down_in_one_direction_is_named_with_both_ends() {
+    let mut seen = cluster(3);
+    set_link(&mut seen, 2, 3, None);
+    check(&seen, Some(1), "lrw", &[(Code::LinkDown, 2)]);
+    assert_eq!(verdict(&seen).reasons[0].peer, Some(3));
+    report(&mut seen, 3).own.has_quorum = Some(false);
+    check(&seen, Some(0), "lrw", &[(Code::LinkDown, 2), (Code::NoLeader, 3)]);
+    // After its start, the others have not tried yet.
+    report(&mut seen, 3).own.uptime_ms = 200;
+    check(&seen, Some(0), "lrw", &[(Code::NoLeader, 3)]);
+}
+
+#[test]
+fn a_follower_that_hears_the_leader_and_cannot_call_it_is_not_writable() {
+    let mut seen = cluster(3);
+    seen.leader_reply = Some(Err("no reply".into()));
+    check(&seen, Some(1), "lr", &[(Code::LeaderUnreachable, 1)]);
+    seen.leader_reply = None;
+    seen.nodes[1].contact = Contact::Silent;
+    set_link(&mut seen, 1, 2, None);
+    check(
+        &seen,
+        Some(1),
+        "lr",
+        &[(Code::LeaderUnreachable, 1), (Code::LinkDown, 1)],
+    );
+}
+
+#[test]
+fn a_slow_line_is_named_once_and_so_is_a_node_behind_a_thin_one() {
+    let mut seen = cluster(3);
+    set_link(&mut seen, 2, 3, Some(900.0));
+    set_link(&mut seen, 3, 2, Some(910.0));
+    report(&mut seen, 3).applied_index = 4;
+    check(
+        &seen,
+        Some(1),
+        "lrw",
+        &[(Code::NodeBehind, 3), (Code::LinkSlow, 2)],
+    );
+}
+
+#[test]
+fn a_voter_whose_disk_hangs_counts_as_failed() {
+    let mut seen = cluster(3);
+    set_state(&mut seen, 3, hanging());
+    check(&seen, Some(0), "lrw", &[(Code::DiskHanging, 3)]);
+    set_state(&mut seen, 2, hanging());
+    let reasons = [
+        (Code::DiskHanging, 2),
+        (Code::DiskHanging, 3),
+        (Code::NoQuorum, 0),
+    ];
+    check(&seen, Some(-1), "lr", &reasons);
+    let mut seen = cluster(3);
+    set_state(&mut seen, 1, hanging());
+    check(&seen, Some(0), "lr", &[(Code::DiskHanging, 1)]);
+}
+
+#[test]
+fn nobody_is_writable_while_the_leader_is_full_or_commits_nothing() {
+    let full = OwnState {
+        disk_space: Some(DiskSpace {
+            is_short: true,
+            is_full: true,
+            ..DiskSpace::default()
+        }),
+        ..OwnState::default()
+    };
+    let mut seen = cluster(3);
+    set_state(&mut seen, 3, full);
+    check(&seen, Some(1), "lrw", &[(Code::DiskFull, 3)]);
+    seen.leader = Some(3);
+    check(&seen, Some(1), "lr", &[(Code::DiskFull, 3), (Code::DiskFull, 3)]);
+    let mut seen = cluster(3);
+    seen.commits_stalled_for = Duration::from_secs(4);
+    check(&seen, Some(1), "lr", &[(Code::CommitsStalled, 0)]);
+}
+
+#[test]
+fn only_a_store_that_failed_calls_for_a_restart() {
+    for (exclusion, passed, code) in [
+        (None, "r", Code::StoreStopped),
+        (Some(Exclusion::Absence), "lr", Code::Removed),
+        (Some(Exclusion::Recovery), "l", Code::Superseded),
+    ] {
+        let state = OwnState {
+            stopped: Some("why".into()),
+            exclusion,
+            ..OwnState::default()
+        };
+        let mut seen = cluster(3);
+        set_state(&mut seen, 3, state.clone());
+        check(&seen, Some(0), "lrw", &[(code, 3)]);
+        let mut seen = cluster(3);
+        set_state(&mut seen, 1, state);
+        check(&seen, Some(0), passed, &[(code, 1)]);
+    }
+}
+
+#[test]
+fn the_time_of_the_cluster_is_that_of_a_majority() {
+    const DAY: i64 = 86_400_000;
+    for (clocks, voters, agreed) in [
+        (vec![0], 1, Some(0)),
+        (vec![0, DAY, DAY + 20], 3, Some(DAY + 20)),
+        (vec![0, -DAY, 30], 3, Some(30)),
+        (vec![0, DAY], 3, None),
+        (vec![0, DAY, 2 * DAY], 3, None),
+        (vec![0, 10], 5, None),
+    ] {
+        assert_eq!(clocks::of_majority(clocks.clone(), voters), agreed, "{clocks:?}");
+    }
+    // The observer itself is a day ahead.
+    let mut seen = cluster(3);
+    for id in [2, 3] {
+        report(&mut seen, id).clock_ahead_ms = Some(-DAY);
+    }
+    check(&seen, Some(1), "lrw", &[(Code::ClockWrong, 1)]);
+    let message = "n1: its clock is 86400 s ahead of that of most voters";
+    assert_eq!(verdict(&seen).reasons[0].message, message);
+}
+
+#[test]
+fn only_states_at_one_revision_are_compared() {
+    for (states, named) in [
+        ([(7, 1), (7, 2), (7, 1)], vec![2]),
+        ([(7, 1), (7, 2), (8, 3)], vec![1, 2]),
+        ([(7, 1), (8, 2), (9, 3)], vec![]),
+    ] {
+        let mut seen = cluster(3);
+        for (id, (revision, digest)) in (1..).zip(states) {
+            let digest = vec![digest];
+            report(&mut seen, id).state = Some(StateDigest { revision, digest });
+        }
+        let reasons: Vec<_> = named.into_iter().map(|id| (Code::StateDiffers, id)).collect();
+        check(&seen, Some(1), "lrw", &reasons);
+    }
+}
+
+#[test]
+fn nodes_with_different_router_flavors_are_named() {
+    let mut seen = cluster(5);
+    for (id, flavor) in [(1, "traditional"), (2, "expressions"), (4, "traditional")] {
+        report(&mut seen, id).own.router_flavor = Some(flavor.into());
+    }
+    check(&seen, Some(2), "lrw", &[(Code::FlavorsDiffer, 0)]);
+    assert!(
+        verdict(&seen).reasons[0]
+            .message
+            .contains("expressions (n2), traditional (n1, n4);")
+    );
+}
+
+#[test]
+fn a_node_that_a_wait_for_all_has_left_out_is_not_connected_until_it_has_caught_up() {
+    let mut seen = cluster(3);
+    report(&mut seen, 3).served_revision = 8;
+    for (completed, expected) in [(8, [true; 3]), (9, [true, true, false])] {
+        seen.completed_revision = completed;
+        let connected: Vec<bool> = members(&seen).iter().map(|member| member.connected).collect();
+        assert_eq!(connected, expected);
+    }
+}
+
+#[test]
+fn hundreds_of_detached_edges_are_counted_and_cost_no_tolerance() {
+    let mut seen = cluster(3);
+    seen.nodes.extend((100..400).map(|id| Node {
+        id,
+        role: MemberRole::Edge,
+        contact: Contact::Silent,
+        ..Node::default()
+    }));
+    let found = verdict(&seen);
+    assert_eq!((found.tolerates, found.reasons.len()), (Some(1), 300));
+    let told = sentences(&found.reasons);
+    assert_eq!(told.len(), 11);
+    assert!(
+        told[10].starts_with("290 more with the code edge_detached"),
+        "{told:?}"
+    );
+}
+
+#[test]
+fn the_manual_explains_every_code() {
+    let page = include_str!("../../../../docs/src/reference/verdict.md");
+    for code in Code::ALL {
+        let row = format!("| `{}` | {} |", code.as_str(), code.severity().as_str());
+        assert!(page.contains(&row), "{row}");
+    }
+}

@@ -1,0 +1,107 @@
+//! Joins all reasons into the verdict, and says of each node how it stands.
+
+use crate::{
+    agreement, clocks, network,
+    observations::{Node, Observations},
+    own,
+    reason::Details,
+    tolerance::{self, Tolerance},
+};
+use troop_api_types::cluster::{
+    Check, MemberRole, MemberStatus, NodeId, Reason, ReasonCode, Severity, Verdict,
+};
+
+/// Sentences with one code. A site with hundreds of edges may be cut off.
+const SENTENCES_PER_CODE_MAX: usize = 10;
+
+pub fn verdict(seen: &Observations) -> Verdict {
+    let tolerance = Tolerance::of(seen);
+    let mut reasons: Vec<Reason> = tolerance::not_writable(seen, tolerance).into_iter().collect();
+    reasons.extend(tolerance::two_voters(seen));
+    reasons.extend(reported(seen));
+    reasons.extend(network::reasons(seen));
+    reasons.extend(clocks::reasons(seen));
+    reasons.extend(agreement::reasons(seen));
+    reasons.extend(seen.expiring_certificates.as_deref().map(own::expiring));
+    reasons.sort_by_key(|reason| (reason.severity, reason.code));
+    let passes = |check| reasons.iter().all(|reason| !reason.fails.contains(&check));
+    Verdict {
+        tolerates: tolerance.map(|tolerance| tolerance.failures),
+        summary: tolerance::summary(tolerance),
+        live: passes(Check::Live),
+        ready: passes(Check::Ready),
+        writable: passes(Check::Writable),
+        reasons,
+    }
+}
+
+/// What the nodes say about themselves. Only those of this node fail its checks; all others begin with a name.
+fn reported(seen: &Observations) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    for (node, report) in seen.reports() {
+        for reason in &report.own.reasons {
+            let mut reason = reason.clone().about(node.id);
+            if node.id != seen.me || reason.fails.is_empty() {
+                reason.message = format!("{}: {}", node.name, reason.message);
+                reason.fails.clear();
+            }
+            reasons.push(reason);
+        }
+    }
+    reasons
+}
+
+pub fn members(seen: &Observations) -> Vec<MemberStatus> {
+    let newest = seen.reports().map(|(_, report)| report.last_log_index).max();
+    let me = seen.node(seen.me);
+    let status = |node: &Node| {
+        let report = node.report();
+        MemberStatus {
+            id: node.id,
+            name: node.name.clone(),
+            address: report
+                .and_then(|report| report.address.as_ref())
+                .unwrap_or(&node.address)
+                .clone(),
+            role: node.role,
+            served_revision: report.map(|report| report.served_revision),
+            lag: report.map(|report| newest.unwrap_or_default().saturating_sub(report.applied_index)),
+            router_flavor: report.and_then(|report| report.own.router_flavor.clone()),
+            feature_level: report.map(|report| report.feature_level),
+            connected: report.is_some_and(|report| report.served_revision >= seen.completed_revision),
+            round_trip_ms: report.and_then(|report| match node.role {
+                MemberRole::Edge => report.own.source_round_trip_ms,
+                MemberRole::Voter | MemberRole::Learner => me?.link_to(node.id)?.round_trip_ms,
+            }),
+            sync_ms: report.and_then(|report| report.own.sync_ms),
+        }
+    };
+    seen.nodes.iter().map(status).collect()
+}
+
+/// What a check of node `me` tells besides its result: all about that node, and what has failed elsewhere. Not who has
+/// lost the leader: for a second after each election, that is still said of everybody.
+pub fn warnings(verdict: &Verdict, me: NodeId) -> Vec<String> {
+    let is_told = |reason: &&Reason| {
+        let has_failed = reason.severity == Severity::Error && reason.code != ReasonCode::NoLeader;
+        reason.node == Some(me) || has_failed
+    };
+    let told: Vec<Reason> = verdict.reasons.iter().filter(is_told).cloned().collect();
+    sentences(&told)
+}
+
+/// Reasons for people. Of many with one code, the first ones are told and the others counted.
+pub fn sentences(reasons: &[Reason]) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for alike in reasons.chunk_by(|one, other| one.code == other.code) {
+        sentences.extend(alike.iter().take(SENTENCES_PER_CODE_MAX).map(Reason::sentence));
+        if let Some(next) = alike.get(SENTENCES_PER_CODE_MAX) {
+            sentences.push(format!(
+                "{} more with the code {}: `troop status --output json` has all",
+                alike.len() - SENTENCES_PER_CODE_MAX,
+                next.code.as_str()
+            ));
+        }
+    }
+    sentences
+}
