@@ -50,10 +50,6 @@ impl AdminNode {
     pub fn config_warnings(&self) -> Vec<String> {
         self.metrics.gateway.warnings()
     }
-
-    pub fn certificate_warning(&self) -> Option<String> {
-        self.metrics.certificates.warning_of_node()
-    }
 }
 
 /// The effective value of a setting, as text.

@@ -35,14 +35,14 @@ impl CertificateExpiry {
         write(all, text);
     }
 
-    /// About the certificates that all nodes have.
-    pub fn warning_of_cluster(&self) -> Option<String> {
-        expiring(self.gateway.certificates(), now_ms() / 1_000).map(sentence)
+    /// Of the certificates that all nodes have, as a list.
+    pub fn expiring_in_configuration(&self) -> Option<String> {
+        expiring(self.gateway.certificates(), now_ms() / 1_000)
     }
 
-    /// About those in files.
-    pub fn warning_of_node(&self) -> Option<String> {
-        expiring(self.in_files(), now_ms() / 1_000).map(sentence)
+    /// Of those in files.
+    pub fn expiring_in_files(&self) -> Option<String> {
+        expiring(self.in_files(), now_ms() / 1_000)
     }
 
     /// Runs until the node stops.
@@ -91,10 +91,6 @@ fn warned_from_s(own: &ServedCertificate) -> u64 {
     let (start_s, end_s) = (own.validity_s.start, own.validity_s.end);
     let lasts_s = end_s.saturating_sub(start_s);
     end_s.saturating_sub(before_s.min(lasts_s / LATE_PART))
-}
-
-fn sentence(certificates: String) -> String {
-    format!("certificates expire soon or have expired, replace them: {certificates}")
 }
 
 /// The certificates that someone has to look after, as a list; `None` if there are none.

@@ -127,7 +127,7 @@ fn admin(
     catalog: &Arc<Catalog>,
     shutdown: &Shutdown,
 ) -> Arc<Admin> {
-    let admin_cluster = AdminCluster::new(Arc::clone(cluster), store.applied(), None, shutdown.clone());
+    let admin_cluster = AdminCluster::new(Arc::clone(cluster), store.applied(), shutdown.clone());
     Admin::new(AdminParts {
         store: store.clone(),
         catalog: Arc::clone(catalog).into(),

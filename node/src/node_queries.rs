@@ -1,13 +1,18 @@
 //! Answers queries of other nodes.
 
-use crate::{admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, flavor_check::FLAVOR};
+use crate::{
+    admin_node::AdminNode, backup_duty::SCHEDULES_BACKUPS, certificate_expiry::CertificateExpiry,
+    flavor_check::FLAVOR,
+};
 use std::sync::Arc;
 use troop_admin::NodeInfo;
 use troop_backup::Backups;
 use troop_cluster::cluster::QueryHandler;
 use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
+use troop_health::ProgramState;
 use troop_plugins::ClusterCounters;
+use troop_runtime::Shutdown;
 use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
@@ -29,6 +34,8 @@ pub struct NodeQueries {
     pub flavor: Flavor,
     pub backups: Arc<Backups>,
     pub encryption: Arc<Rewriter>,
+    pub certificates: Arc<CertificateExpiry>,
+    pub shutdown: Shutdown,
 }
 
 impl QueryHandler for NodeQueries {
@@ -47,16 +54,24 @@ impl QueryHandler for NodeQueries {
         }
     }
 
-    fn warnings(&self) -> Vec<String> {
+    fn state(&self) -> ProgramState {
         let errors = self.node_info.plugin_errors().into_iter();
-        errors
+        let warnings = errors
             .map(|(plugin, error)| {
                 format!("the latest version of the uploaded plugin '{plugin}' cannot be used here: {error}")
             })
             .chain(self.node_info.config_warnings())
-            .chain(self.backups.warning())
-            .chain(self.encryption.warning())
-            .chain(self.node_info.certificate_warning())
-            .collect()
+            .chain(self.encryption.warning());
+        ProgramState {
+            is_draining: self.shutdown.is_draining(),
+            router_flavor: Some(self.flavor.as_str().to_owned()),
+            backup_failure: self.backups.last_failure(),
+            expiring_files: self.certificates.expiring_in_files(),
+            warnings: warnings.collect(),
+        }
+    }
+
+    fn expiring_certificates(&self) -> Option<String> {
+        self.certificates.expiring_in_configuration()
     }
 }

@@ -323,6 +323,9 @@ pub struct NodeReport {
     /// Fingerprints of the keys with which the node can read an encrypted configuration.
     #[prost(string, repeated, tag = "13")]
     pub encryption_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the node concludes about itself, and its links, as JSON. Empty in versions that have only `warnings`.
+    #[prost(bytes = "bytes", tag = "15")]
+    pub observation: ::prost::bytes::Bytes,
 }
 /// Certificates are named by their SHA-256.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -585,6 +588,9 @@ pub struct EdgeReport {
     /// As in NodeReport.
     #[prost(string, repeated, tag = "9")]
     pub encryption_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in NodeReport.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub observation: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowReply {

@@ -90,12 +90,9 @@ fn the_status_names_a_dead_voter_and_what_the_cluster_still_tolerates() {
     with_cluster_and(3, &[], |cluster| {
         cluster.node_mut(3).kill();
         let said = cluster.node(1).run_command(&["status"]).expecting(0).stdout;
-        let warning = said
-            .lines()
-            .find(|line| line.starts_with("warning: voters that do not respond"));
-        assert!(warning.is_some_and(|line| line.contains("node-3. ")), "{said}");
+        assert!(said.contains("warning: node-3 does not respond. "), "{said}");
         let alone = cluster.node(1).run_command(&["status", "--local"]).expecting(0);
-        assert!(!alone.stdout.contains("do not respond"), "{alone:?}");
+        assert!(!alone.stdout.contains("not respond"), "{alone:?}");
     });
 }
 

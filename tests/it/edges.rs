@@ -284,10 +284,17 @@ fn an_edge_follows_a_member_that_it_reaches_only_at_the_address_in_join() {
     let mut edge = Node::new("edge", &[]);
     edge.set_join(&host.addresses().peer.to_string(), &token);
     edge.start();
-    edge.wait_healthy();
+    edge.wait_answering();
     wait_listed(&host, edge.id());
     host.admin().publish("a", origin.address(), "/a");
     edge.fetch("/a").expecting(200);
+    edge.run_command(&["health", "ready", "--wait"]).expecting(0);
+    // It sends changes to the address that the leader advertises.
+    let refused = edge.run_command(&["health", "writable"]).expecting(1);
+    assert!(
+        refused.stderr.contains("cannot send changes to the leader"),
+        "{refused:?}"
+    );
 }
 
 #[test]

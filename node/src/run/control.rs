@@ -48,10 +48,10 @@ impl Control<'_> {
             flavor: settings.router_flavor,
             backups: Arc::clone(&self.backups),
             encryption: Arc::clone(&self.member.encryption),
+            certificates: Arc::clone(&self.proxy.certificates),
+            shutdown: self.process.shutdown.clone(),
         }));
-        cluster
-            .wait_ready_if_only_voter(settings.ready_max_staleness.get())
-            .await;
+        cluster.wait_ready_if_only_voter().await;
 
         let catalog = self.plugins.all.catalog();
         let (admin, status_api) = apis(
@@ -90,12 +90,10 @@ impl Control<'_> {
         let admin_cluster = AdminCluster::new(
             Arc::clone(&self.member.cluster),
             self.proxy.served.clone(),
-            self.process.settings.ready_max_staleness.get(),
             self.process.shutdown.clone(),
         );
         admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&self.backups))));
         admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&self.member.encryption))));
-        admin_cluster.set_certificates(Arc::clone(&self.proxy.certificates));
         admin_cluster
     }
 

@@ -370,14 +370,14 @@ impl Backups {
         attempt.failure.clone().filter(|_| is_newest)
     }
 
-    /// For `troop status`.
-    pub fn warning(&self) -> Option<String> {
+    /// Why the last backup failed, and which one is the newest.
+    pub fn last_failure(&self) -> Option<String> {
         let last = self.last().ok().flatten();
         let reason = self.failure(last.as_ref())?;
         let newest = last.map_or("There is none yet".to_owned(), |last| {
             format!("The newest one is {}", last.name)
         });
-        Some(format!("the last backup failed: {reason}. {newest}"))
+        Some(format!("{reason}. {newest}"))
     }
 
     pub fn report(&self, text: &mut Exposition) {

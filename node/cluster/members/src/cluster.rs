@@ -10,8 +10,9 @@ use crate::{
     fingerprint::Fingerprint,
     freshness_marks::Freshness,
     listen::ConnectionOrigin,
-    other_cluster::OtherCluster,
+    missing_edges::MissingEdges,
     process::{Duplicate, Process},
+    sightings::Sightings,
     silent_members::SilentMembers,
     writer::Writer,
 };
@@ -23,15 +24,14 @@ use std::{
 use tokio::{runtime::Handle, sync::watch};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use troop_health::{OtherCluster, ProgramState};
 use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
-use troop_raft_store::{Connector, DiskSpace, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
+use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
 use troop_stdx::clock::now_ms;
 use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
 
 /// Longest one cluster management call to another node may take.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Certificates are renewed months before they expire, so something prevents it.
-const EXPIRY_WARNING_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// A call of a foreign node counts for this long: they retry at least every second.
 const FOREIGN_CONNECTION_RECENT: Duration = Duration::from_secs(5);
 
@@ -59,9 +59,14 @@ pub trait QueryHandler: Send + Sync + 'static {
     /// Returns none when this node does not know the subject.
     fn handle(&self, subject: &str, payload: &[u8]) -> Option<Vec<u8>>;
 
-    /// Problems of this node that an operator should fix, as sentences.
-    fn warnings(&self) -> Vec<String> {
-        Vec::new()
+    /// What the other parts of this node contribute to the verdict. Asked often.
+    fn state(&self) -> ProgramState {
+        ProgramState::default()
+    }
+
+    /// Certificates of the configuration that are due to be replaced, as a list.
+    fn expiring_certificates(&self) -> Option<String> {
+        None
     }
 }
 
@@ -86,6 +91,8 @@ pub struct Cluster {
     pub(crate) callers: Callers,
     pub(crate) edges: Edges,
     pub(crate) silent_members: SilentMembers,
+    pub(crate) missing_edges: MissingEdges,
+    pub(crate) sightings: Sightings,
     pub(crate) freshness: Freshness,
     pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
     foreign_connection: Mutex<Option<Instant>>,
@@ -126,6 +133,8 @@ impl Cluster {
             callers: Callers::default(),
             edges: Edges::default(),
             silent_members: SilentMembers::default(),
+            missing_edges: MissingEdges::default(),
+            sightings: Sightings::new(),
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
@@ -218,7 +227,7 @@ impl Cluster {
 
     /// Whether this looks like a member that lost its data directory and created a new cluster instead of
     /// joining: it is alone, was never configured, and nodes of another cluster call it.
-    pub fn seems_lost(&self) -> bool {
+    pub(crate) fn seems_lost(&self) -> bool {
         let last = *self
             .foreign_connection
             .lock()
@@ -276,6 +285,7 @@ impl Cluster {
     pub(crate) fn report(&self) -> wire::NodeReport {
         let status = self.store.status();
         let summary = self.store.summary().unwrap_or_default();
+        let (warnings, observation) = crate::reports::encode(&self.self_report());
         wire::NodeReport {
             node_id: self.node_id(),
             served_revision: self.served().map_or(0, |served| served.borrow().get()),
@@ -286,7 +296,8 @@ impl Cluster {
             chain: Bytes::copy_from_slice(&summary.chain.to_le_bytes()),
             clock_ms: now_ms(),
             disk_is_short: self.store.disk_space().is_some_and(|disk| disk.is_short()),
-            warnings: self.warnings(),
+            warnings,
+            observation,
             feature_level: KNOWN_LEVEL,
             certificate: Some(self.certificate_report()),
             encryption_keys: self.encryption_keys(),
@@ -312,45 +323,6 @@ impl Cluster {
             expires_at_ms: validity.end,
             file_format: self.file_format(&identity),
         }
-    }
-
-    /// Whether this node would refuse writes as the leader.
-    pub fn disk_is_full(&self) -> bool {
-        self.store.disk_space().is_some_and(|disk| disk.is_full())
-    }
-
-    /// Problems on this node that an operator should fix, as sentences.
-    pub fn warnings(&self) -> Vec<String> {
-        let copy = self.duplicate_seen_at().map(|address| {
-            format!(
-                "a second process, at {address}, used a copy of this node's data directory and was refused; start it with an empty --data-dir"
-            )
-        });
-        let disk = self.store.disk_space().filter(DiskSpace::is_short);
-        let disk = disk.map(|disk| {
-            let (free, reserve) = (disk.free_bytes >> 20, disk.reserve_bytes >> 20);
-            format!("the disk is nearly full: {free} MiB free; below {reserve} MiB (disk_reserve) a leader accepts only deletes")
-        });
-        let diverged = self.edges.is_diverged().then(|| {
-            "this edge serves changes that the cluster has lost: restart it to get the cluster's configuration".to_owned()
-        });
-        let left_ms = self.certificate_expires_at_ms().saturating_sub(now_ms());
-        let expiring = (left_ms < EXPIRY_WARNING_MS).then(|| {
-            "the certificate of this node expires soon and was not renewed: the log has the reason".to_owned()
-        });
-        let other_cluster = self.other_cluster.borrow().as_ref().map(OtherCluster::advice);
-        let not_promoted = self.store.observations().not_promoted;
-        let not_promoted =
-            not_promoted.map(|reason| format!("this node is not promoted to a voter: {reason}"));
-        let others = self.query_handler().map(|handler| handler.warnings());
-        disk.into_iter()
-            .chain(copy)
-            .chain(diverged)
-            .chain(expiring)
-            .chain(other_cluster)
-            .chain(not_promoted)
-            .chain(others.into_iter().flatten())
-            .collect()
     }
 }
 

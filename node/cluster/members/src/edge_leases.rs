@@ -3,7 +3,7 @@
 //! below it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
@@ -88,6 +88,14 @@ impl Edges {
         leases.retain(|_, lease| lease.at.elapsed() < LEASE);
         let reports = leases.values().flat_map(|lease| &lease.reports);
         merged(reports.cloned())
+    }
+
+    /// Their ids, in ascending order.
+    pub(crate) fn live_ids(&self) -> Vec<u64> {
+        let leases = locked(&self.leases);
+        let live = leases.values().filter(|lease| lease.at.elapsed() < LEASE);
+        let ids = live.flat_map(|lease| &lease.reports).map(|report| report.node_id);
+        ids.collect::<BTreeSet<u64>>().into_iter().collect()
     }
 
     pub(crate) fn reported(&self) -> watch::Receiver<u64> {

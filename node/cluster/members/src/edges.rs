@@ -83,6 +83,10 @@ impl Cluster {
                 out.behind.push(edge.node_id);
             }
         }
+        if out.complete && scope == WaitScope::All {
+            // Those that were left out do not count as connected until they serve it.
+            self.sightings.record_completed(revision.get());
+        }
         out
     }
 
@@ -136,13 +140,15 @@ impl Cluster {
 
     /// This edge's state for the node that it follows.
     pub(crate) fn edge_report(&self) -> wire::EdgeReport {
+        let (warnings, observation) = crate::reports::encode(&self.self_report());
         wire::EdgeReport {
             node_id: self.node_id(),
             address: self.advertise.clone(),
             source: self.edges.path().first().copied().unwrap_or_default(),
             served_revision: self.served().map_or(0, |served| served.borrow().get()),
             applied_index: self.store.status().applied_index,
-            warnings: self.warnings(),
+            warnings,
+            observation,
             feature_level: KNOWN_LEVEL,
             certificate: Some(self.certificate_report()),
             encryption_keys: self.encryption_keys(),

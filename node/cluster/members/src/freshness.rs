@@ -18,35 +18,20 @@ const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Why the configuration that this node serves is too old for clients.
-    ///
-    /// # Errors
-    /// The reason, for operators.
-    pub fn check_freshness(&self, staleness_max: Option<Duration>) -> Result<(), String> {
+    /// How recent the configuration is that this node serves.
+    pub(crate) fn freshness(&self) -> troop_health::Freshness {
         let served = self.served().map(|served| *served.borrow());
         let needed = self.freshness.caught_up.get();
-        if needed.is_none_or(|needed| served < Some(*needed)) {
-            return Err("this node has started and is catching up with the cluster".to_owned());
-        }
-        let Some(limit) = staleness_max else {
-            return Ok(());
-        };
-        match self.freshness.confirmed_at().map(|at| at.elapsed()) {
-            Some(age) if age <= limit => Ok(()),
-            Some(age) => Err(format!(
-                "the cluster last confirmed the configuration of this node {} s ago, and ready_max_staleness is {} s",
-                age.as_secs(),
-                limit.as_secs()
-            )),
-            None => Err(
-                "the cluster has not confirmed the configuration of this node since its start, and ready_max_staleness is set"
-                    .to_owned(),
-            ),
+        troop_health::Freshness {
+            is_catching_up: needed.is_none_or(|needed| served < Some(*needed)),
+            staleness_max: self.freshness.staleness_max.get().copied().flatten(),
+            confirmed_ago: self.freshness.confirmed_at().map(|at| at.elapsed()),
         }
     }
 
-    /// Finds out what [`Cluster::check_freshness`] needs. With a limit, it runs until the store stops.
+    /// Finds out what [`Cluster::freshness`] needs. With a limit, it runs until the store stops.
     pub async fn watch_freshness(&self, staleness_max: Option<Duration>) {
+        self.freshness.staleness_max.get_or_init(|| staleness_max);
         tokio::select! {
             _ = self.apply_latest() => {}
             () = self.until_alone() => tracing::warn!("no leader was found after the start; the stored configuration may be outdated"),
@@ -65,7 +50,7 @@ impl Cluster {
     }
 
     /// The only voter needs nobody but its own log, so whoever can reach its APIs may expect it to be ready.
-    pub async fn wait_ready_if_only_voter(&self, staleness_max: Option<Duration>) {
+    pub async fn wait_ready_if_only_voter(&self) {
         let members = self.store.members();
         if self.is_edge()
             || members
@@ -75,7 +60,7 @@ impl Cluster {
             return;
         }
         let ready = async {
-            while self.check_freshness(staleness_max).is_err() {
+            while !self.freshness().is_enough() {
                 sleep(LOOK_PAUSE).await;
             }
         };

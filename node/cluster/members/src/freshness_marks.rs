@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 use troop_store::Revision;
 
@@ -10,6 +10,8 @@ use troop_store::Revision;
 pub(crate) struct Freshness {
     /// The revision with which this node had caught up after its start, or gave up.
     pub(crate) caught_up: OnceLock<Revision>,
+    /// `ready_max_staleness`
+    pub(crate) staleness_max: OnceLock<Option<Duration>>,
     /// This node serves all that the cluster had at this time. Only with a limit.
     confirmed_at: Mutex<Option<Instant>>,
 }

@@ -9,7 +9,8 @@
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `restored_twice` | creating, joining and recovering a cluster |
-//! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`divergence`], [`clocks`] | the running cluster |
+//! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`] | the running cluster |
+//! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `silent_members`, `start_anew` | nodes that follow the log without being members |
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
@@ -31,7 +32,6 @@ pub mod current_identity;
 pub mod data_dir;
 mod dead_nodes;
 mod discovery;
-pub mod divergence;
 pub mod durable;
 mod edge_leases;
 mod edge_service;
@@ -48,7 +48,9 @@ pub mod listen;
 pub mod maintenance;
 pub mod member_records;
 pub mod members;
-mod other_cluster;
+mod missing_edges;
+mod observe;
+mod own_state;
 pub mod peer;
 mod peer_names;
 pub mod port;
@@ -56,11 +58,13 @@ mod process;
 pub mod query;
 pub mod recover;
 mod register;
+mod reports;
 pub mod require_member;
 mod restored_twice;
 pub mod retention;
 pub mod secret;
 pub mod service;
+mod sightings;
 mod silent_members;
 mod source;
 mod start_anew;
@@ -73,4 +77,5 @@ pub mod token;
 pub mod tokens;
 pub mod trust;
 pub mod voters;
+mod watch;
 pub mod writer;

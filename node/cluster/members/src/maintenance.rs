@@ -10,6 +10,7 @@ use crate::{
     restored_twice, state_log,
     token::Role,
     voters::{CAUGHT_UP_ENTRIES, VOTERS_MAX, VoterChange},
+    watch,
 };
 use std::{
     collections::{BTreeSet, HashMap},
@@ -48,11 +49,12 @@ struct Maintenance {
     silent_since: HashMap<u64, Instant>,
 }
 
-/// Runs until Raft stops or this node leaves the cluster. Members that do not respond for `dead_node_timeout`
+/// Runs until this node leaves the cluster. Members that do not respond for `dead_node_timeout`
 /// are removed, if it is not zero.
 pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     // Beside each other: without a quorum, a check of the other nodes takes long.
     tokio::join!(
+        watch::run(&cluster),
         state_log::run(&cluster),
         absent_edges::run(&cluster),
         restored_twice::run(&cluster),

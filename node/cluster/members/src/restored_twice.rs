@@ -8,7 +8,6 @@ use crate::{
     connect,
     discovery::{PROBE_TIMEOUT, addresses_of},
     member_records::{self, FIRST_NODE_ID},
-    other_cluster::OtherCluster,
     tls,
 };
 use futures_util::future::join_all;
@@ -16,6 +15,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
+use troop_health::OtherCluster;
 use troop_proto::peer::{self as wire, admit_client::AdmitClient};
 use troop_store::{Revision, Store, read};
 
@@ -45,7 +45,7 @@ pub(crate) async fn run(cluster: &Cluster) {
             let found = cluster.find_other_cluster(is_unused).await;
             let before = cluster.other_cluster.send_replace(found.clone());
             if let Some(other) = found.filter(|_| before.is_none()) {
-                tracing::error!("{}", other.advice());
+                tracing::error!("{}", other.reason().sentence());
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -54,15 +54,6 @@ pub(crate) async fn run(cluster: &Cluster) {
 }
 
 impl Cluster {
-    /// What to do, if this node is one of several restored ones and must get no clients.
-    pub fn restored_twice(&self) -> Option<String> {
-        let other = self.other_cluster.borrow();
-        other
-            .as_ref()
-            .filter(|other| other.has_precedence)
-            .map(OtherCluster::advice)
-    }
-
     async fn find_other_cluster(&self, is_unused: bool) -> Option<OtherCluster> {
         let answers = join_all(self.join.iter().map(|name| self.answers_behind(name)))
             .await

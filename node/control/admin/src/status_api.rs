@@ -97,7 +97,7 @@ impl StatusApi {
             ("/status/ready", &Method::POST) => self.drain(request),
             ("/status/live", &Method::GET) => response_of("live", self.parts.cluster.health().await.live),
             ("/status/writable", &Method::GET) => {
-                response_of("writable", self.parts.cluster.health().await.writable)
+                response_of("writable", self.parts.cluster.confirmed_health().await.writable)
             }
             ("/status/dns", &Method::GET) => Err(ApiError::other(
                 StatusCode::NOT_IMPLEMENTED,

@@ -13,8 +13,9 @@ use crate::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
 use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken, NewLeader};
+use std::time::Duration;
+use troop_api_types::cluster::{ListedNode, NodeHealth, NodeList};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/status", Needs::AllEntities, handler!(status))
@@ -50,7 +51,7 @@ const USES_MAX: u64 = 1_000;
 
 async fn status(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let status = api.cluster.status(request.options.local).await?;
-    Ok(response::ok(&status_document(&status)))
+    Ok(response::ok(&json!(status)))
 }
 
 /// Two nodes at one revision have the same state if and only if they have the same digest, and reached it by
@@ -64,119 +65,20 @@ async fn digest(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     })))
 }
 
-fn status_document(status: &ClusterStatus) -> Value {
-    json!({
-        "id": status.id,
-        "name": status.name,
-        "role": status.role.as_str(),
-        "leader": status.leader,
-        "quorum": status.quorum,
-        "term": status.term,
-        "last_log_index": status.last_log_index,
-        "applied_index": status.applied_index,
-        "served_revision": status.served_revision,
-        "feature_level": status.feature_level,
-        "members": status.members.iter().map(member_document).collect::<Vec<_>>(),
-        "warnings": all_warnings(status),
-    })
-}
-
-fn all_warnings(status: &ClusterStatus) -> Vec<String> {
-    let quorum = (!status.quorum).then(|| {
-        "no quorum: the configuration cannot be changed; the proxies continue with the current one".to_owned()
-    });
-    let mut warnings: Vec<String> = quorum
-        .into_iter()
-        .chain(two_voters_warning(&status.members))
-        .collect();
-    warnings.extend(status.warnings.iter().cloned());
-    warnings.extend(flavor_warning(&status.members));
-    warnings.extend(level_warning(status));
-    warnings
-}
-
-/// Nodes of different versions are normal during an upgrade, and not for long.
-fn level_warning(status: &ClusterStatus) -> Option<String> {
-    if status.allows_downgrade {
-        return Some(format!(
-            "the cluster is prepared for an older version and stays at feature level {}; `troop downgrade --cancel` ends that",
-            status.feature_level
-        ));
+fn listed(status: &ClusterStatus, member: &MemberStatus) -> ListedNode {
+    ListedNode {
+        member: member.clone(),
+        leader: status.leader == Some(member.id),
     }
-    let is_old = |member: &&MemberStatus| member.feature_level == Some(status.feature_level);
-    let has_newer = status
-        .members
-        .iter()
-        .any(|member| member.feature_level > Some(status.feature_level));
-    let old: Vec<&str> = status
-        .members
-        .iter()
-        .filter(is_old)
-        .map(|member| &*member.name)
-        .collect();
-    (has_newer && !old.is_empty()).then(|| {
-        format!(
-            "new features wait until these nodes are upgraded: {}",
-            old.join(", ")
-        )
-    })
-}
-
-/// Two voters are worse than one: the loss of either stops every change.
-fn two_voters_warning(members: &[MemberStatus]) -> Option<String> {
-    let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
-    (voters.count() == 2).then(|| {
-        "there are two voters: when either is lost, the configuration cannot be changed. Join a third node, or remove one".to_owned()
-    })
-}
-
-fn flavor_warning(members: &[MemberStatus]) -> Option<String> {
-    let mut by_flavor: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for member in members {
-        if let Some(flavor) = member.router_flavor.as_deref() {
-            by_flavor.entry(flavor).or_default().push(&member.name);
-        }
-    }
-    if by_flavor.len() < 2 {
-        return None;
-    }
-    let groups = by_flavor.iter();
-    let groups: Vec<String> = groups
-        .map(|(flavor, names)| format!("{flavor} ({})", names.join(", ")))
-        .collect();
-    Some(format!(
-        "nodes differ in router_flavor: {}; they route requests differently and refuse each other's routes",
-        groups.join(", ")
-    ))
-}
-
-fn member_document(member: &MemberStatus) -> Value {
-    json!({
-        "id": member.id,
-        "name": member.name,
-        "address": member.address,
-        "role": member.role.as_str(),
-        "served_revision": member.served_revision,
-        "lag": member.lag,
-        "router_flavor": member.router_flavor,
-        "feature_level": member.feature_level,
-    })
-}
-
-fn node_document(status: &ClusterStatus, member: &MemberStatus) -> Value {
-    let mut document = member_document(member);
-    document["leader"] = json!(status.leader == Some(member.id));
-    document
 }
 
 async fn nodes(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let status = api.cluster.status(request.options.local).await?;
-    let nodes: Vec<Value> = status
-        .members
-        .iter()
-        .map(|member| node_document(&status, member))
-        .collect();
-    Ok(response::ok(&json!({ "nodes": nodes, "quorum": status.quorum })))
+    let nodes = status.members.iter().map(|member| listed(&status, member));
+    Ok(response::ok(&json!(NodeList {
+        nodes: nodes.collect(),
+        quorum: Some(status.quorum),
+    })))
 }
 
 async fn node(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -187,7 +89,7 @@ async fn node(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .iter()
         .find(|member| member.id == id)
         .ok_or_else(|| unknown_node(request))?;
-    Ok(response::ok(&node_document(&status, member)))
+    Ok(response::ok(&json!(listed(&status, member))))
 }
 
 async fn remove_node(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -285,65 +187,26 @@ async fn revoke_token(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn health(api: &ApiContext, _: &ApiRequest) -> ApiResult {
-    let health = api.cluster.health().await;
-    let (status, mut document) = match health.reason() {
-        None => (StatusCode::OK, json!({ "healthy": true })),
-        Some(reason) => {
-            let document = json!({
-                "healthy": false,
-                "reason": reason,
-                "ready": health.ready.is_ok(),
-                "writable": health.writable.is_ok(),
-                "live": health.live.is_ok(),
-            });
-            (StatusCode::SERVICE_UNAVAILABLE, document)
-        }
+    let health = api.cluster.confirmed_health().await;
+    let reason = health.reason().map(str::to_owned);
+    let passes = |check: &Result<(), String>| reason.is_some().then_some(check.is_ok());
+    let others = health
+        .warnings
+        .iter()
+        .filter(|warning| Some(*warning) != reason.as_ref());
+    let document = NodeHealth {
+        healthy: Some(reason.is_none()),
+        ready: passes(&health.ready),
+        writable: passes(&health.writable),
+        live: passes(&health.live),
+        warnings: others.cloned().collect(),
+        reason: reason.clone(),
     };
-    if !health.warnings.is_empty() {
-        document["warnings"] = json!(health.warnings);
-    }
-    Ok(response::json(status, &document))
+    let status = reason.map_or(StatusCode::OK, |_| StatusCode::SERVICE_UNAVAILABLE);
+    Ok(response::json(status, &json!(document)))
 }
 
 async fn stop(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     api.cluster.stop();
     Ok(response::message(StatusCode::ACCEPTED, "draining, then stopping"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(flavors: &[Option<&str>], expected: Option<&str>) {
-        let member = |(at, flavor): (usize, &Option<&str>)| MemberStatus {
-            id: at as u64,
-            name: format!("n{at}"),
-            address: String::new(),
-            role: MemberRole::Voter,
-            served_revision: None,
-            lag: None,
-            router_flavor: flavor.map(str::to_owned),
-            feature_level: None,
-        };
-        let members: Vec<MemberStatus> = flavors.iter().enumerate().map(member).collect();
-        assert_eq!(flavor_warning(&members).as_deref(), expected, "{flavors:?}");
-    }
-
-    #[test]
-    fn nodes_with_different_router_flavors_are_named() {
-        check(&[], None);
-        check(&[Some("expressions"), None, Some("expressions")], None);
-        check(
-            &[
-                Some("traditional"),
-                Some("expressions"),
-                None,
-                Some("traditional"),
-            ],
-            Some(
-                "nodes differ in router_flavor: expressions (n1), traditional (n0, n3); \
-                 they route requests differently and refuse each other's routes",
-            ),
-        );
-    }
 }

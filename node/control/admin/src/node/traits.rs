@@ -11,12 +11,13 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use thiserror::Error;
 use tokio::sync::watch;
 use troop_api_types::routing::TriedRequest;
+use troop_api_types::cluster::{Check, Verdict};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_schema::PluginSchema;
 use troop_store::Revision;
 use uuid::Uuid;
 
-pub type NodeId = u64;
+pub use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeId, NodeRole};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitScope {
@@ -41,96 +42,6 @@ pub trait Serving: Send + Sync + 'static {
 
     /// Waits until the nodes of `scope` serve `revision`, at most `within`.
     fn wait(&self, revision: Revision, scope: WaitScope, within: Duration) -> BoxFuture<'_, Served>;
-}
-
-/// State of this node's Raft core.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeRole {
-    Leader,
-    Follower,
-    Candidate,
-    Learner,
-    /// It follows the log without being a member.
-    Edge,
-    Stopped,
-}
-
-impl NodeRole {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            NodeRole::Leader => "leader",
-            NodeRole::Follower => "follower",
-            NodeRole::Candidate => "candidate",
-            NodeRole::Learner => "learner",
-            NodeRole::Edge => "edge",
-            NodeRole::Stopped => "stopped",
-        }
-    }
-}
-
-/// Role of a node in the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberRole {
-    Voter,
-    Learner,
-    /// It follows the log without being a member.
-    Edge,
-}
-
-impl MemberRole {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            MemberRole::Voter => "voter",
-            MemberRole::Learner => "learner",
-            MemberRole::Edge => "edge",
-        }
-    }
-
-    pub fn from_word(word: &str) -> Option<Self> {
-        match word {
-            "voter" => Some(MemberRole::Voter),
-            "learner" => Some(MemberRole::Learner),
-            "edge" => Some(MemberRole::Edge),
-            _ => None,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterStatus {
-    pub id: NodeId,
-    pub name: String,
-    pub role: NodeRole,
-    pub leader: Option<NodeId>,
-    pub term: u64,
-    pub last_log_index: u64,
-    pub applied_index: u64,
-    pub served_revision: u64,
-    /// Features of newer levels are not used yet.
-    pub feature_level: u32,
-    /// The level does not rise, because the cluster is prepared for an older version.
-    pub allows_downgrade: bool,
-    /// All members and edges, this node included.
-    pub members: Vec<MemberStatus>,
-    /// Whether the configuration can be changed from here: a follower has contact to its leader, a leader to
-    /// its quorum.
-    pub quorum: bool,
-    /// Warnings of the members, each beginning with the member's name.
-    pub warnings: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberStatus {
-    pub id: NodeId,
-    pub name: String,
-    pub address: String,
-    pub role: MemberRole,
-    pub served_revision: Option<u64>,
-    /// Entries it is behind the leader's log, when that is known.
-    pub lag: Option<u64>,
-    pub router_flavor: Option<String>,
-    /// The newest feature level that it knows.
-    pub feature_level: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +111,13 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Transfers leadership to a node, or to the most up-to-date voter; returns the new leader.
     fn transfer_leader(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<NodeId, ControlError>>;
 
+    /// From what this node knows.
     fn health(&self) -> BoxFuture<'_, Health>;
+
+    /// The same after a call to the leader, which may take seconds. For those who ask whether they can write.
+    fn confirmed_health(&self) -> BoxFuture<'_, Health> {
+        self.health()
+    }
 
     /// None while the node starts.
     fn backups(&self) -> Option<Arc<dyn Backups>> {
@@ -231,6 +148,20 @@ impl Health {
         live: Ok(()),
         warnings: Vec::new(),
     };
+
+    pub fn of(verdict: &Verdict, warnings: Vec<String>) -> Self {
+        let check = |check| {
+            verdict
+                .failure(check)
+                .map_or(Ok(()), |reason| Err(reason.sentence()))
+        };
+        Health {
+            ready: check(Check::Ready),
+            writable: check(Check::Writable),
+            live: check(Check::Live),
+            warnings,
+        }
+    }
 
     /// The most severe reason.
     pub fn reason(&self) -> Option<&str> {

@@ -364,20 +364,24 @@ async fn status_and_nodes_have_their_documented_fields() {
         "role",
         "served_revision",
         "term",
+        "verdict",
         "warnings",
     ];
     assert_eq!(fields(&status), expected);
     let nodes = test_admin.get("/troop/nodes").await.body;
     let expected = [
         "address",
+        "connected",
         "feature_level",
         "id",
         "lag",
         "leader",
         "name",
         "role",
+        "round_trip_ms",
         "router_flavor",
         "served_revision",
+        "sync_ms",
     ];
     assert_eq!(fields(&nodes["nodes"][0]), expected);
     assert_eq!(test_admin.get("/troop/nodes/1").await.body, nodes["nodes"][0]);

@@ -104,6 +104,8 @@ impl ClusterControl for SingleNode {
                 .known_level
                 .lock()
                 .expect("invariant: no thread panics while holding the lock"),
+            connected: true,
+            ..MemberStatus::default()
         };
         let status = ClusterStatus {
             id: ME,
@@ -114,11 +116,11 @@ impl ClusterControl for SingleNode {
             last_log_index: revision,
             applied_index: revision,
             served_revision: revision,
-            feature_level: 2,
-            allows_downgrade: false,
+            feature_level: Some(2),
             members: vec![member],
             quorum: true,
             warnings: Vec::new(),
+            verdict: None,
         };
         Box::pin(async move { Ok(status) })
     }

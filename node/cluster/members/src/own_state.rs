@@ -1,0 +1,65 @@
+//! What this node can see of itself, and its report of that to the others.
+
+use crate::cluster::Cluster;
+use std::time::Duration;
+use troop_health::{DiskSpace, Link, OwnState, SelfReport, own_reasons};
+use troop_raft_store::{MemberObservation, Observations};
+use troop_stdx::clock::now_ms;
+
+impl Cluster {
+    pub(crate) fn self_report(&self) -> SelfReport {
+        let measured = self.store.observations();
+        let own = self.own_state(&measured);
+        let link = |member: &MemberObservation| Link {
+            to: member.id,
+            round_trip_ms: member.round_trip.map(milliseconds),
+            silent_ms: member.silent_for.as_millis() as u64,
+        };
+        SelfReport {
+            reasons: own_reasons(&own),
+            has_quorum: Some(self.store.status().quorum),
+            uptime_ms: self.sightings.uptime().as_millis() as u64,
+            sync_ms: own.sync.map(milliseconds),
+            router_flavor: own.program.router_flavor,
+            links: measured.members.iter().map(link).collect(),
+            edges: (!self.is_edge()).then(|| self.edges.live_ids()),
+            source_round_trip_ms: None,
+        }
+    }
+
+    fn own_state(&self, measured: &Observations) -> OwnState {
+        let disk_space = self.store.disk_space().map(|disk| DiskSpace {
+            free_bytes: disk.free_bytes,
+            reserve_bytes: disk.reserve_bytes,
+            is_short: disk.is_short(),
+            is_full: disk.is_full(),
+        });
+        let certificate_left_ms = self.certificate_expires_at_ms().saturating_sub(now_ms());
+        let other_cluster = self.other_cluster.borrow().clone();
+        OwnState {
+            stopped: self.store.status().stopped,
+            exclusion: None,
+            freshness: self.freshness(),
+            disk_space,
+            sync: measured.disk.sync,
+            disk_hangs_for: measured.disk.hangs().then_some(measured.disk.pending_for),
+            clock_ahead_ms: None,
+            certificate_left: Some(Duration::from_millis(certificate_left_ms)),
+            is_called_by_strangers: self.seems_lost(),
+            other_cluster,
+            former_members: Vec::new(),
+            duplicate_at: self.duplicate_seen_at(),
+            is_diverged: self.edges.is_diverged(),
+            not_promoted: measured.not_promoted.clone(),
+            program: self
+                .query_handler()
+                .map(|handler| handler.state())
+                .unwrap_or_default(),
+        }
+    }
+}
+
+/// With one decimal.
+fn milliseconds(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e4).round() / 10.0
+}

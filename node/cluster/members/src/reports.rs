@@ -1,0 +1,72 @@
+//! Reports between their form on the wire and that which the verdict reads.
+
+use bytes::Bytes;
+use troop_api_types::cluster::Reason;
+use troop_health::{Report, SelfReport, StateDigest};
+use troop_proto::peer as wire;
+use troop_store::feature_level::FIRST_LEVEL;
+
+/// The fields `warnings`, for earlier releases, and `observation`.
+pub(crate) fn encode(own: &SelfReport) -> (Vec<String>, Bytes) {
+    let json = serde_json::to_vec(own).expect("invariant: numbers and texts are JSON");
+    (own.reasons.iter().map(Reason::sentence).collect(), json.into())
+}
+
+fn decode(warnings: Vec<String>, observation: &[u8]) -> SelfReport {
+    serde_json::from_slice(observation).unwrap_or_else(|_| {
+        let reason = |message| Reason {
+            message,
+            ..Reason::default()
+        };
+        SelfReport {
+            reasons: warnings.into_iter().map(reason).collect(),
+            ..SelfReport::default()
+        }
+    })
+}
+
+pub(crate) fn of_member(report: wire::NodeReport, clock_ahead_ms: Option<i64>) -> Report {
+    // A store that cannot be read reports no revision.
+    let state = (report.applied_revision > 0).then(|| StateDigest {
+        revision: report.applied_revision,
+        digest: [report.digest, report.chain].concat(),
+    });
+    Report {
+        served_revision: report.served_revision,
+        applied_index: report.applied_index,
+        last_log_index: report.last_log_index,
+        feature_level: report.feature_level.max(FIRST_LEVEL),
+        state,
+        clock_ahead_ms,
+        address: None,
+        own: decode(report.warnings, &report.observation),
+    }
+}
+
+pub(crate) fn of_edge(report: wire::EdgeReport) -> Report {
+    Report {
+        served_revision: report.served_revision,
+        applied_index: report.applied_index,
+        last_log_index: report.applied_index,
+        feature_level: report.feature_level,
+        state: None,
+        clock_ahead_ms: None,
+        address: Some(report.address),
+        own: decode(report.warnings, &report.observation),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_api_types::cluster::ReasonCode;
+
+    #[test]
+    fn problems_of_older_and_newer_releases_are_not_lost() {
+        let newer = br#"{"new": 1, "reasons": [{"code": "new", "severity": "new", "message": "it is hot"}]}"#;
+        for own in [decode(vec!["it is hot".into()], b""), decode(Vec::new(), newer)] {
+            let found: Vec<_> = own.reasons.iter().map(|one| (one.code, &*one.message)).collect();
+            assert_eq!(found, [(ReasonCode::NodeWarning, "it is hot")]);
+        }
+    }
+}

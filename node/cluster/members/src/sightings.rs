@@ -1,0 +1,125 @@
+//! What a node remembers of the others between two questions, so that probes and metrics need not call anybody.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+use troop_health::{Contact, Observations, Report};
+
+/// A report stands for its member for this long: two rounds may fail on a busy machine.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(4);
+/// That the leader did not reply counts for this long, unless it does before.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) struct Sightings {
+    started: Instant,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Default)]
+struct Seen {
+    /// Of each member: when it last replied or was first asked, and its reply.
+    members: BTreeMap<u64, (Instant, Option<Report>)>,
+    /// The last entry that any member had applied, at each round that is not settled yet.
+    applied: VecDeque<(Instant, u64)>,
+    settled_index: u64,
+    completed_revision: u64,
+    leader_failure: Option<(Instant, String)>,
+}
+
+impl Sightings {
+    pub(crate) fn new() -> Self {
+        Sightings {
+            started: Instant::now(),
+            seen: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Takes the replies of all members.
+    pub(crate) fn record(&self, replies: Vec<(u64, Option<Report>)>, now: Instant) {
+        let mut seen = self.seen();
+        let applied = replies
+            .iter()
+            .filter_map(|(_, report)| Some(report.as_ref()?.applied_index));
+        seen.applied.push_back((now, applied.max().unwrap_or_default()));
+        while let Some((at, index)) = seen.applied.front().copied()
+            && now.duration_since(at) >= Observations::SETTLED_AFTER
+        {
+            seen.settled_index = index;
+            seen.applied.pop_front();
+        }
+        let mut before = std::mem::take(&mut seen.members);
+        for (id, report) in replies {
+            let kept = before.remove(&id).filter(|_| report.is_none());
+            seen.members.insert(id, kept.unwrap_or((now, report)));
+        }
+    }
+
+    pub(crate) fn contact(&self, id: u64, now: Instant) -> Contact {
+        match self.seen().members.get(&id) {
+            Some((at, _)) if now.duration_since(*at) >= REPORT_AGE_MAX => Contact::Silent,
+            Some((_, Some(report))) => Contact::Reported(report.clone()),
+            Some((_, None)) | None => Contact::NotAsked,
+        }
+    }
+
+    pub(crate) fn settled_index(&self) -> u64 {
+        self.seen().settled_index
+    }
+
+    /// A wait for all nodes is complete.
+    pub(crate) fn record_completed(&self, revision: u64) {
+        let mut seen = self.seen();
+        seen.completed_revision = seen.completed_revision.max(revision);
+    }
+
+    pub(crate) fn completed_revision(&self) -> u64 {
+        self.seen().completed_revision
+    }
+
+    pub(crate) fn record_leader_reply(&self, reply: &Result<(), String>) {
+        self.seen().leader_failure = reply.clone().err().map(|why| (Instant::now(), why));
+    }
+
+    pub(crate) fn leader_failure(&self) -> Option<String> {
+        let failure = self.seen().leader_failure.clone();
+        failure
+            .filter(|(at, _)| at.elapsed() < FAILURE_AGE_MAX)
+            .map(|(_, why)| why)
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_silent_after_several_rounds_and_an_entry_is_settled_after_five() {
+        let (sightings, start) = (Sightings::new(), Instant::now());
+        for second in 0..8 {
+            let now = start + Duration::from_secs(second);
+            let report = Report {
+                applied_index: 100 + second,
+                ..Report::default()
+            };
+            let dying = (second < 2).then(Report::default);
+            sightings.record(vec![(1, Some(report)), (2, dying), (3, None)], now);
+            let is_silent = |id| matches!(sightings.contact(id, now), Contact::Silent);
+            assert_eq!(
+                [1, 2, 3].map(is_silent),
+                [false, second >= 5, second >= 4],
+                "{second}"
+            );
+        }
+        assert_eq!(sightings.settled_index(), 102);
+    }
+}

@@ -1,0 +1,75 @@
+//! Each member asks all others for their reports, once a second. Edges do not: there may be thousands.
+
+use crate::{cluster::Cluster, member_records, reports, token::Role};
+use futures_util::future::join_all;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+use tonic::Status;
+use troop_health::Report;
+use troop_raft_store::MemberInfo;
+use troop_stdx::clock::now_ms;
+use troop_store::read;
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// A reply that took longer, as after a pause of the process, says too little about the clock in it.
+const CLOCK_ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
+
+/// Runs until this node leaves the cluster, also after its store has stopped.
+pub(crate) async fn run(cluster: &Cluster) {
+    while !cluster.has_departed() {
+        if !cluster.is_edge() {
+            cluster.ask_members().await;
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+}
+
+impl Cluster {
+    async fn ask_members(&self) {
+        let members = self.store.members();
+        let ask = async |member: &MemberInfo| (member.id, self.timed_report_of(member).await.ok());
+        let replies = join_all(members.iter().map(ask)).await;
+        self.record_edges(&replies);
+        self.sightings.record(replies, Instant::now());
+    }
+
+    fn record_edges(&self, replies: &[(u64, Option<Report>)]) {
+        let Ok(nodes) = read(&*self.store, |view| member_records::nodes(view)) else {
+            return;
+        };
+        let edges = nodes.iter().filter(|node| node.row.role == Role::Edge);
+        let listed: Vec<u64> = edges.map(|node| node.id).collect();
+        let mut found = BTreeMap::new();
+        for (member, report) in replies {
+            let Some(report) = report else { continue };
+            match &report.own.edges {
+                Some(edges) => found.extend(edges.iter().map(|edge| (*edge, *member))),
+                // An earlier release does not say which it has: it may have any.
+                None => {
+                    for edge in &listed {
+                        found.entry(*edge).or_insert(*member);
+                    }
+                }
+            }
+        }
+        self.missing_edges.record(&listed, &found, Instant::now());
+    }
+
+    /// The report of a member, with its clock compared to that of this node.
+    pub(crate) async fn timed_report_of(&self, member: &MemberInfo) -> Result<Report, Status> {
+        let asked = Instant::now();
+        let report = self.report_of(member).await?;
+        let ahead_ms = clock_ahead_ms(report.clock_ms, asked.elapsed());
+        Ok(reports::of_member(report, ahead_ms))
+    }
+}
+
+/// How far a clock is ahead of this machine's, by a reply that has just arrived.
+pub(crate) fn clock_ahead_ms(clock_ms: u64, round_trip: Duration) -> Option<i64> {
+    let own_ms = now_ms().saturating_sub(round_trip.as_millis() as u64 / 2);
+    clock_ms
+        .checked_signed_diff(own_ms)
+        .filter(|_| round_trip <= CLOCK_ROUND_TRIP_MAX)
+}
