@@ -65,7 +65,7 @@ fn top_shows_the_traffic_of_every_node_and_who_does_not_answer() {
             .node(1)
             .run_command(&["top", "--once", "--interval", "100ms"]);
         let text = text.expecting(0).stdout;
-        assert!(text.contains("! node-3 does not answer"), "{text}");
+        assert!(text.contains("! node-3 does not respond"), "{text}");
     });
 }
 

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::str::FromStr;
 
-use serde_json::Value;
+use troop_api_types::cluster::NodeList;
 
 use crate::error::CommandError;
 use crate::target_args::Target;
@@ -24,15 +24,16 @@ impl NodeName {
     pub(crate) fn to_id(&self, target: &Target) -> Result<u64, CommandError> {
         match self.0.parse() {
             Ok(id) => Ok(id),
-            Err(_) => find(&self.0, &target.get("/troop/nodes")?).map_err(CommandError::Usage),
+            Err(_) => {
+                find(&self.0, &target.parse(&target.get("/troop/nodes")?)?).map_err(CommandError::Usage)
+            }
         }
     }
 }
 
-fn find(name: &str, list: &Value) -> Result<u64, String> {
-    let nodes = list["nodes"].as_array().into_iter().flatten();
-    let named = nodes.filter(|node| node["name"] == name);
-    let ids: Vec<u64> = named.filter_map(|node| node["id"].as_u64()).collect();
+fn find(name: &str, list: &NodeList) -> Result<u64, String> {
+    let named = list.nodes.iter().filter(|node| node.member.name == name);
+    let ids: Vec<u64> = named.map(|node| node.member.id).collect();
     match ids[..] {
         [id] => Ok(id),
         [] => Err(format!(

@@ -101,13 +101,13 @@ fn check(args: &[&str], response: (u16, &'static str), sent: &str, code: u8, out
     );
 }
 
-const STATUS: &str = r#"{"id":1,"name":"blue","role":"voter","leader":1,"term":3,"last_log_index":12,
-"applied_index":12,"served_revision":11,"feature_level":2,"members":[
+const STATUS: &str = r#"{"id":1,"name":"blue","role":"leader","leader":1,"quorum":true,"term":3,"last_log_index":12,
+"applied_index":12,"served_revision":11,"feature_level":2,"verdict":{"summary":"it is well"},"members":[
 {"id":1,"name":"blue","address":"10.0.0.1:7443","role":"voter","served_revision":11,"lag":0}]}"#;
 
 #[test]
 fn status_is_a_summary_and_a_table_of_members() {
-    let text = "node      blue (id 1), voter\nterm      3, led by this node\n\
+    let text = "verdict   it is well\nnode      blue (id 1), leader\nterm      3, led by this node\n\
                 revision  serves 11, applied 12, log ends at 12\nfeatures  level 2\n\n\
                 ID  NAME  ADDRESS        ROLE   SERVES  LAG\n \
                 1  blue  10.0.0.1:7443  voter      11    0\n";
@@ -217,9 +217,8 @@ fn tokens_are_listed_and_revoked_by_id() {
 #[test]
 fn nodes_are_listed_and_removed_by_id() {
     let response = r#"{"nodes":[{"id":7,"name":"red","address":"b:1","role":"learner","leader":false,
-                     "served_revision":null,"lag":null}]}"#;
-    let text =
-        "ID  NAME  ADDRESS  ROLE     LEADS  SERVES  LAG\n 7  red   b:1      learner  no     -       -\n";
+                     "served_revision":null,"lag":null,"round_trip_ms":80.5}]}"#;
+    let text = "ID  NAME  ADDRESS  ROLE     LEADS  SERVES  LAG  RTT MS  SYNC MS\n 7  red   b:1      learner  no     -       -      80.5  -\n";
     check(
         &["node", "list"],
         (200, response),

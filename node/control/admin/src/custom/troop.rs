@@ -13,9 +13,9 @@ use crate::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
-use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken, NewLeader};
 use std::time::Duration;
 use troop_api_types::cluster::{ListedNode, NodeHealth, NodeList};
+use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken, NewLeader};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/status", Needs::AllEntities, handler!(status))

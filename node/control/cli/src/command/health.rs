@@ -1,11 +1,13 @@
 //! `troop health`: the health of a node as an exit code. A node without a quorum still serves its clients, so
 //! supervisors check `live` only. Of several nodes, each must pass.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
+use troop_api_types::cluster::NodeHealth;
 
 use super::status::warnings;
 use crate::args::{HealthCheck, Target};
@@ -16,15 +18,9 @@ use crate::exit;
 
 /// Pause between two checks of a wait.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The last check of a wait has this long, so that the error is the node's reason and not a timeout.
-const RESPONSE_TIME_MIN: Duration = Duration::from_secs(2);
-
-/// The checks, the most severe first: field of the response, and exit code.
-const CHECKS: [(HealthCheck, &str, u8); 3] = [
-    (HealthCheck::Live, "live", exit::NOT_LIVE),
-    (HealthCheck::Ready, "ready", exit::NOT_READY),
-    (HealthCheck::Writable, "writable", exit::FAILED),
-];
+/// The last check of a wait has this long, so that the error is the node's reason and not a timeout. The node waits
+/// 2.5 seconds for its leader.
+const RESPONSE_TIME_MIN: Duration = Duration::from_secs(4);
 
 pub(super) fn run(
     check: Option<HealthCheck>,
@@ -51,12 +47,13 @@ pub(super) fn run(
     };
     match checked {
         Ok(found) => {
-            let (mut healthy, found) = (json!({"healthy": true}), found.concat());
-            if !found.is_empty() {
-                healthy["warnings"] = found.into();
-            }
-            let text = |healthy: &Value| format!("healthy\n{}", warnings(healthy));
-            print(target.output, &healthy, text, output)
+            let healthy = NodeHealth {
+                healthy: Some(true),
+                warnings: without_repetitions(found.concat()),
+                ..NodeHealth::default()
+            };
+            let text = format!("healthy\n{}", warnings(&healthy.warnings));
+            print(target.output, &json!(healthy), |_| text, output)
         }
         Err(error) => {
             if let CommandError::Unhealthy { reason, .. } = &error {
@@ -68,39 +65,49 @@ pub(super) fn run(
     }
 }
 
+/// Several nodes tell of the same fault.
+fn without_repetitions(mut warnings: Vec<String>) -> Vec<String> {
+    let mut told = BTreeSet::new();
+    warnings.retain(|warning| told.insert(warning.clone()));
+    warnings
+}
+
 /// Returns the warnings of a node that passes the check.
-fn check_node(check: Option<HealthCheck>, node: &Target) -> Result<Vec<Value>, CommandError> {
+fn check_node(check: Option<HealthCheck>, node: &Target) -> Result<Vec<String>, CommandError> {
     let response = node.ask(HEALTH)?;
-    let document = node.read(&response.body)?;
-    if response.status != 200 && document.get("healthy").is_none() {
+    let health: NodeHealth = node.parse(&node.read(&response.body)?).unwrap_or_default();
+    if response.status == 200 {
+        return Ok(health.warnings);
+    }
+    if health.healthy.is_none() {
         // It says nothing about the node: the token is wrong, or it is the port of the proxy or of a Kong.
         return Err(node.error_of(&response));
     }
-    match code_of(check, response.status, &document) {
-        None => Ok(document["warnings"].as_array().cloned().unwrap_or_default()),
+    match code_of(check, &health) {
+        None => Ok(health.warnings),
         Some(code) => Err(CommandError::Unhealthy {
             address: node.admin().clone(),
-            reason: document["reason"]
-                .as_str()
-                .unwrap_or("no reason given")
-                .to_owned(),
+            reason: health.reason.unwrap_or_else(|| "no reason given".to_owned()),
             code,
         }),
     }
 }
 
-/// `None` when the check passes.
-fn code_of(check: Option<HealthCheck>, status: u16, document: &Value) -> Option<u8> {
-    if status == 200 {
-        return None;
-    }
-    let has_checks = CHECKS.iter().any(|(_, member, _)| document.get(member).is_some());
-    if !has_checks {
+/// For a node that is not healthy. `None` when the selected check passes.
+fn code_of(check: Option<HealthCheck>, health: &NodeHealth) -> Option<u8> {
+    // The most severe first.
+    let checks = [
+        (HealthCheck::Live, health.live, exit::NOT_LIVE),
+        (HealthCheck::Ready, health.ready, exit::NOT_READY),
+        (HealthCheck::Writable, health.writable, exit::FAILED),
+    ];
+    if checks.iter().all(|(_, passes, _)| passes.is_none()) {
         return Some(exit::FAILED);
     }
-    let mut selected = CHECKS
-        .iter()
+    let mut selected = checks
+        .into_iter()
         .filter(|(other, ..)| check.is_none_or(|check| check == *other));
-    let failed = selected.find(|(_, member, _)| document.get(member) == Some(&Value::Bool(false)));
-    failed.map(|(_, _, code)| *code)
+    selected
+        .find(|(_, passes, _)| *passes == Some(false))
+        .map(|(.., code)| code)
 }

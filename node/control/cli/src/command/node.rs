@@ -3,17 +3,17 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
+use troop_api_types::cluster::NodeList;
 use troop_api_types::members::{ChangedVoters, NewLeader};
 
 use super::status::scoped;
-use super::token::rows;
 use crate::args::{NodeCommand, Target};
 use crate::columns::{Column, print, render};
 use crate::confirm::confirm;
 use crate::error::CommandError;
 use crate::node_name::NodeName;
 
-const NODES: [Column; 7] = [
+const NODES: [Column; 9] = [
     ("ID", "id"),
     ("NAME", "name"),
     ("ADDRESS", "address"),
@@ -21,6 +21,8 @@ const NODES: [Column; 7] = [
     ("LEADS", "leader"),
     ("SERVES", "served_revision"),
     ("LAG", "lag"),
+    ("RTT MS", "round_trip_ms"),
+    ("SYNC MS", "sync_ms"),
 ];
 
 pub(super) fn run(
@@ -30,9 +32,10 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     match command {
         NodeCommand::List { local, target } => {
-            let nodes = target.get(&scoped("/troop/nodes", local))?;
-            target.warn_without_quorum(&nodes["quorum"], errors)?;
-            print(target.output, &nodes, list, output)
+            let document = target.get(&scoped("/troop/nodes", local))?;
+            let nodes: NodeList = target.parse(&document)?;
+            target.warn_without_quorum(&nodes.quorum.into(), errors)?;
+            print(target.output, &document, |_| list(&nodes), output)
         }
         NodeCommand::TransferLeader { id, target } => {
             let id = id.map(|node| node.to_id(&target)).transpose()?;
@@ -95,6 +98,7 @@ fn leads(new: &NewLeader) -> String {
     format!("node {} leads\n", new.leader)
 }
 
-fn list(document: &Value) -> String {
-    render(&NODES, rows(document, "nodes"))
+fn list(list: &NodeList) -> String {
+    let rows: Vec<Value> = list.nodes.iter().map(|node| json!(node)).collect();
+    render(&NODES, &rows)
 }

@@ -1,11 +1,13 @@
-//! `troop status`: the state of a node, and the lag of every member.
+//! `troop status`: the verdict of a node, its state, and the lag of every member.
 
 use std::io::Write;
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use troop_api_types::cluster::ClusterStatus;
+use troop_stdx::escaped;
 
 use crate::args::Target;
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 
 const MEMBERS: [Column; 6] = [
@@ -18,51 +20,51 @@ const MEMBERS: [Column; 6] = [
 ];
 
 pub(super) fn run(local: bool, target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
-    let status = target.get(&scoped("/troop/status", local))?;
-    print(target.output, &status, text, output)
+    let document = target.get(&scoped("/troop/status", local))?;
+    let status = target.parse(&document)?;
+    print(target.output, &document, |_| text(&status), output)
 }
 
 pub(super) fn scoped(path: &str, local: bool) -> String {
     format!("{path}{}", if local { "?consistency=local" } else { "" })
 }
 
-fn text(status: &Value) -> String {
-    let field = |name: &str| cell(status.get(name));
-    let members = status
-        .get("members")
-        .and_then(Value::as_array)
-        .cloned()
-        .unwrap_or_default();
+fn text(status: &ClusterStatus) -> String {
+    let verdict = status.verdict.iter();
+    let verdict: String = verdict
+        .map(|verdict| format!("verdict   {}\n", escaped(&verdict.summary)))
+        .collect();
+    let members: Vec<Value> = status.members.iter().map(|member| json!(member)).collect();
     format!(
-        "node      {} (id {}), {}\nterm      {}, {}\nrevision  serves {}, applied {}, log ends at {}\nfeatures  level {}\n\n{}{}",
-        field("name"),
-        field("id"),
-        field("role"),
-        field("term"),
+        "{verdict}node      {} (id {}), {}\nterm      {}, {}\nrevision  serves {}, applied {}, log ends at {}\nfeatures  level {}\n\n{}{}",
+        escaped(&status.name),
+        status.id,
+        status.role.as_str(),
+        status.term,
         leader(status),
-        field("served_revision"),
-        field("applied_index"),
-        field("last_log_index"),
-        field("feature_level"),
+        status.served_revision,
+        status.applied_index,
+        status.last_log_index,
+        status
+            .feature_level
+            .map_or("-".to_owned(), |level| level.to_string()),
         render(&MEMBERS, &members),
-        warnings(status)
+        warnings(&status.warnings)
     )
 }
 
-pub(super) fn warnings(status: &Value) -> String {
-    let warnings = status.get("warnings").and_then(Value::as_array);
-    let warnings = warnings.into_iter().flatten().filter_map(Value::as_str);
-    warnings
-        .map(|warning| format!("\nwarning: {warning}\n"))
-        .collect()
+pub(super) fn warnings(warnings: &[String]) -> String {
+    let lines = warnings
+        .iter()
+        .map(|warning| format!("\nwarning: {}\n", escaped(warning)));
+    lines.collect()
 }
 
-fn leader(status: &Value) -> String {
-    match status.get("leader") {
-        _ if status.get("quorum") == Some(&Value::Bool(false)) => "without a quorum".to_owned(),
-        None | Some(Value::Null | Value::Bool(false)) => "no leader known".to_owned(),
-        Some(Value::Bool(true)) => "led by this node".to_owned(),
-        leader if leader == status.get("id") => "led by this node".to_owned(),
-        leader => format!("led by {}", cell(leader)),
+fn leader(status: &ClusterStatus) -> String {
+    match status.leader {
+        _ if !status.quorum => "without a quorum".to_owned(),
+        None => "no leader known".to_owned(),
+        Some(leader) if leader == status.id => "led by this node".to_owned(),
+        Some(leader) => format!("led by {leader}"),
     }
 }

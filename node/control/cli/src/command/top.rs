@@ -47,7 +47,7 @@ pub(super) fn run(
 }
 
 fn sample(target: &Target) -> Result<Sample, CommandError> {
-    let status = target.get("/troop/status")?;
+    let status = target.parse(&target.get("/troop/status")?)?;
     let traffic = match target.get("/troop/traffic") {
         // An older node does not count it.
         Err(CommandError::Refused { status: 404, .. }) => Value::Null,

@@ -1,11 +1,12 @@
-//! What `top` shows: one row for each node, those that need attention first, and what is wrong with them.
+//! What `top` shows: one row for each node, those that need attention first, and the reasons of the verdict.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use serde_json::{Value, json};
+use troop_api_types::cluster::{ClusterStatus, MemberStatus};
 
-use crate::columns::{Column, cell, render_within};
+use crate::columns::{Column, render_within};
 use crate::command::token::rows;
 
 const COLUMNS: [Column; 10] = [
@@ -21,23 +22,16 @@ const COLUMNS: [Column; 10] = [
     ("CONNS", "connections"),
 ];
 
-/// Log entries that a node may be behind: it receives some thousand per second.
-const LAG_MAX: u64 = 1_000;
-/// Share of responses with a 5xx from which on a node needs attention, if there are [`ERRORS_MIN`] of them.
-const ERROR_SHARE_MAX: f64 = 0.01;
-const ERRORS_MIN: u64 = 5;
-
 /// The answers of a node at one time.
 pub(super) struct Sample {
     pub(super) at: Instant,
-    /// `/troop/status`
-    pub(super) status: Value,
+    pub(super) status: ClusterStatus,
     /// `/troop/traffic`; null if the node does not know it.
     pub(super) traffic: Value,
 }
 
 pub(super) struct Summary {
-    status: Value,
+    status: ClusterStatus,
     nodes: Vec<Value>,
     attention: Vec<String>,
 }
@@ -47,18 +41,24 @@ impl Summary {
         let seconds = now.at.saturating_duration_since(before.at).as_secs_f64();
         let (old, new) = (by_id(&before.traffic), by_id(&now.traffic));
         let mut nodes = Vec::new();
-        let mut attention = Vec::new();
-        for member in rows(&now.status, "members") {
-            let id = member["id"].as_u64().unwrap_or_default();
-            let traffic = Traffic::between(old.get(&id).copied(), new.get(&id).copied(), seconds);
-            let problem = problem(member, &traffic);
-            nodes.push((problem.is_none(), row(member, &now.status["leader"], &traffic)));
-            attention.extend(problem.map(|problem| format!("{} {problem}", cell(member.get("name")))));
+        let mut attention = now.status.warnings.clone();
+        for member in &now.status.members {
+            let traffic = Traffic::between(
+                old.get(&member.id).copied(),
+                new.get(&member.id).copied(),
+                seconds,
+            );
+            let failing = troop_health::traffic::problem(&member.name, traffic.requests, traffic.errors);
+            let is_well = failing.is_none() && !is_named(&now.status, member);
+            nodes.push((is_well, row(member, now.status.leader, &traffic)));
+            attention.extend(failing);
+            // An earlier release has no verdict that says so.
+            if now.status.verdict.is_none() && !member.responds() {
+                attention.push(format!("{} does not respond", member.name));
+            }
         }
         // A stable sort: otherwise the order is that of the members.
         nodes.sort_by_key(|(is_well, _)| *is_well);
-        let warnings = now.status["warnings"].as_array().into_iter().flatten();
-        attention.extend(warnings.filter_map(Value::as_str).map(str::to_owned));
         Summary {
             status: now.status.clone(),
             nodes: nodes.into_iter().map(|(_, node)| node).collect(),
@@ -68,9 +68,10 @@ impl Summary {
 
     pub(super) fn document(&self) -> Value {
         json!({
-            "leader": self.status["leader"],
-            "term": self.status["term"],
-            "quorum": self.status["quorum"],
+            "leader": self.status.leader,
+            "term": self.status.term,
+            "quorum": self.status.quorum,
+            "tolerates": self.status.verdict.as_ref().and_then(|verdict| verdict.tolerates),
             "nodes": self.nodes,
             "attention": self.attention,
         })
@@ -82,12 +83,14 @@ impl Summary {
             let rates = self.nodes.iter().filter_map(|node| node[member].as_f64());
             rounded(rates.sum())
         };
+        let verdict = self.status.verdict.as_ref();
         let mut text = format!(
-            "{} nodes, term {}, {} requests/s, {} errors/s\n\n",
+            "{} nodes, term {}, {} requests/s, {} errors/s\n{}\n",
             self.nodes.len(),
-            cell(self.status.get("term")),
+            self.status.term,
             sum("requests_per_second"),
-            sum("errors_per_second")
+            sum("errors_per_second"),
+            troop_stdx::escaped(verdict.map_or("", |verdict| &verdict.summary))
         );
         // Two lines above, the headings, an empty line and a line for messages.
         let room = height.map_or(usize::MAX, |height| height.saturating_sub(5));
@@ -135,8 +138,8 @@ fn by_id(traffic: &Value) -> BTreeMap<u64, &Value> {
 struct Traffic {
     requests_per_second: Option<Value>,
     errors_per_second: Option<Value>,
-    /// Share of the responses, if there were enough errors.
-    error_share: f64,
+    requests: u64,
+    errors: u64,
     p50_ms: Option<Value>,
     p99_ms: Option<Value>,
     connections: Option<u64>,
@@ -159,11 +162,8 @@ impl Traffic {
         Traffic {
             requests_per_second: rate(requests),
             errors_per_second: rate(errors),
-            error_share: if errors < ERRORS_MIN {
-                0.0
-            } else {
-                errors as f64 / requests.max(errors) as f64
-            },
+            requests,
+            errors,
             p50_ms: quantile_ms(&times, 0.5),
             p99_ms: quantile_ms(&times, 0.99),
             connections,
@@ -215,18 +215,13 @@ fn rounded(value: f64) -> Value {
     }
 }
 
-fn row(member: &Value, leader: &Value, traffic: &Traffic) -> Value {
-    let role = if !leader.is_null() && member["id"] == *leader {
-        json!("leader")
-    } else {
-        member["role"].clone()
-    };
+fn row(member: &MemberStatus, leader: Option<u64>, traffic: &Traffic) -> Value {
     json!({
-        "id": member["id"],
-        "name": member["name"],
-        "role": role,
-        "revision": member["served_revision"],
-        "lag": member["lag"],
+        "id": member.id,
+        "name": member.name,
+        "role": if leader == Some(member.id) { "leader" } else { member.role.as_str() },
+        "revision": member.served_revision,
+        "lag": member.lag,
         "requests_per_second": traffic.requests_per_second,
         "errors_per_second": traffic.errors_per_second,
         "p50_ms": traffic.p50_ms,
@@ -235,20 +230,10 @@ fn row(member: &Value, leader: &Value, traffic: &Traffic) -> Value {
     })
 }
 
-fn problem(member: &Value, traffic: &Traffic) -> Option<String> {
-    let lag = member["lag"].as_u64().unwrap_or_default();
-    if member["served_revision"].is_null() {
-        Some("does not answer".to_owned())
-    } else if lag > LAG_MAX {
-        Some(format!("is {lag} log entries behind"))
-    } else if traffic.error_share > ERROR_SHARE_MAX {
-        Some(format!(
-            "answers {:.0} % of the requests with a 5xx",
-            traffic.error_share * 100.0
-        ))
-    } else {
-        None
-    }
+/// Whether the verdict has a reason about this node.
+fn is_named(status: &ClusterStatus, member: &MemberStatus) -> bool {
+    let mut reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    !member.responds() || reasons.any(|reason| reason.node == Some(member.id))
 }
 
 #[cfg(test)]

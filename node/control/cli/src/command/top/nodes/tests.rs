@@ -2,22 +2,47 @@
 
 use std::time::Duration;
 
+use troop_api_types::cluster::{Reason, Verdict};
 use unicode_width::UnicodeWidthStr;
 
 use super::*;
 
-fn member(id: u64, lag: u64) -> Value {
-    json!({"id": id, "name": format!("gateway-{id}"), "address": "a:1", "role": "voter", "served_revision": 1_234_567, "lag": lag})
+fn member(id: u64, lag: u64) -> MemberStatus {
+    MemberStatus {
+        id,
+        name: format!("gateway-{id}"),
+        served_revision: Some(1_234_567),
+        lag: Some(lag),
+        ..MemberStatus::default()
+    }
 }
 
 fn traffic(id: u64, requests: u64, errors: u64, times: Value) -> Value {
     json!({"id": id, "traffic": {"requests": requests, "errors": errors, "connections": 7, "response_times_us": times}})
 }
 
-fn sample(at: Instant, members: Vec<Value>, traffic: Vec<Value>) -> Sample {
+/// The verdict names the members that lag.
+fn sample(at: Instant, members: Vec<MemberStatus>, traffic: Vec<Value>) -> Sample {
+    let lagging = members.iter().filter(|member| member.lag > Some(0));
+    let reason = |member: &MemberStatus| Reason {
+        node: Some(member.id),
+        message: format!("{} is behind", member.name),
+        ..Reason::default()
+    };
+    let reasons: Vec<Reason> = lagging.map(reason).collect();
     Sample {
         at,
-        status: json!({"id": 1, "leader": 1, "term": 4, "quorum": true, "members": members, "warnings": []}),
+        status: ClusterStatus {
+            leader: Some(1),
+            warnings: reasons.iter().map(Reason::sentence).collect(),
+            verdict: Some(Verdict {
+                summary: "the cluster tolerates 1 failure".into(),
+                reasons,
+                ..Verdict::default()
+            }),
+            members,
+            ..ClusterStatus::default()
+        },
         traffic: json!({"nodes": traffic}),
     }
 }
@@ -56,9 +81,7 @@ fn a_restarted_node_has_no_rates_until_the_next_sample() {
 #[test]
 fn nodes_that_need_attention_come_first_with_the_reason() {
     let at = Instant::now();
-    let mut silent = member(4, 0);
-    silent["served_revision"] = Value::Null;
-    let members = vec![member(1, 0), member(2, 5_000), member(3, 0), silent];
+    let members = vec![member(1, 0), member(2, 5_000), member(3, 0)];
     let traffic_of = |errors| {
         vec![
             traffic(1, 100 + errors, 1, json!([])),
@@ -73,14 +96,15 @@ fn nodes_that_need_attention_come_first_with_the_reason() {
         .iter()
         .map(|node| node["id"].clone())
         .collect();
-    assert_eq!(ids, [2, 3, 4, 1]);
+    assert_eq!(ids, [2, 3, 1]);
     let expected = [
-        "gateway-2 is 5000 log entries behind",
+        "gateway-2 is behind",
         "gateway-3 answers 100 % of the requests with a 5xx",
-        "gateway-4 does not answer",
     ];
     assert_eq!(document["attention"], json!(expected));
-    assert!(summary.text(None, None).contains("! gateway-4 does not answer\n"));
+    let text = summary.text(None, None);
+    assert!(text.contains("! gateway-2 is behind\n"), "{text}");
+    assert_eq!(text.lines().nth(1), Some("the cluster tolerates 1 failure"));
 }
 
 #[test]
