@@ -13,6 +13,7 @@ mod routing;
 mod search;
 mod start;
 mod targets;
+mod verdict;
 
 use crate::page_request::{PageError, PageRequest, PageResult, Reply};
 use http::Method;

@@ -1,28 +1,21 @@
-//! What needs attention, each with the way to mend it: warnings of the nodes, nodes that do not answer, and targets
-//! that get no requests.
+//! What needs attention, each with what to do: the reasons of the verdict, and targets that get no requests.
 
 use crate::{
     admin_api::{AdminApi, Refused},
     json::{counted, name_of, rows, text},
+    pages::verdict,
 };
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use serde_json::Value;
+use troop_api_types::cluster::ClusterStatus;
 
 /// The first page must be fast. The page of the targets has all.
 const UPSTREAMS_MAX: usize = 20;
 const TARGETS_MAX: usize = 100;
 
-pub(super) async fn section(api: &AdminApi, status: &Value) -> Result<Markup, Refused> {
-    let warnings = rows(status, "warnings")
-        .iter()
-        .map(|warning| html! { (text(warning)) });
-    let silent = rows(status, "members")
-        .iter()
-        .filter(|member| member["served_revision"].is_null());
-    let mut items: Vec<Markup> = warnings
-        .chain(silent.map(|member| silent_node(status, member)))
-        .collect();
+pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Markup, Refused> {
+    let warnings = status.warnings.iter();
+    let mut items: Vec<Markup> = warnings.map(|sentence| verdict::warning(sentence)).collect();
     items.extend(unhealthy_targets(api).await?);
     Ok(html! {
         section #attention data-live data-every="10" aria-label="What needs attention" {
@@ -30,20 +23,11 @@ pub(super) async fn section(api: &AdminApi, status: &Value) -> Result<Markup, Re
                 p.good { "Everything is in order." }
             } @else {
                 ul.attention { @for item in items { li { (item) } } }
+                @if !status.warnings.is_empty() { p { a href="/cluster" { "Manage the nodes" } } }
             }
+            (verdict::summary(status))
         }
     })
-}
-
-fn silent_node(status: &Value, member: &Value) -> Markup {
-    html! {
-        strong { (text(&member["name"])) } " does not respond. Start it again"
-        @if status["quorum"] == false {
-            ". If most nodes are lost permanently, stop one that is left and run " code { "troop recover" } " there."
-        } @else {
-            ", or " a href="/cluster" { "remove it" } " if it is lost permanently."
-        }
-    }
 }
 
 async fn unhealthy_targets(api: &AdminApi) -> Result<Vec<Markup>, Refused> {

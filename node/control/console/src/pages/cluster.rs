@@ -8,6 +8,7 @@ use crate::{
     badges::time_at,
     form::Form,
     page_request::{Page, PageError, PageRequest, PageResult, Reply, Section},
+    pages::verdict,
 };
 use http::Method;
 use maud::{Markup, html};
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use troop_api_types::{
     access::{AdminTokenList, RoleList},
     backups::BackupState,
+    cluster::ClusterStatus,
     members::JoinTokenList,
 };
 
@@ -122,7 +124,7 @@ async fn page(
             &nothing
         }
     };
-    let status = request.api.get("/troop/status").await?;
+    let status: ClusterStatus = request.api.get_as(verdict::STATUS).await?;
     let join_tokens: Option<JoinTokenList> = optional(request, "/troop/tokens").await;
     let admin_tokens: Option<AdminTokenList> = optional(request, "/troop/admin-tokens").await;
     let RoleList { roles } = optional(request, "/troop/admin-roles").await.unwrap_or_default();

@@ -2,20 +2,23 @@
 
 use crate::{
     graph::{graph, number, sparkline},
-    json::{rows, text},
     page_request::{Page, PageRequest, PageResult, Section},
-    pages::{attention, history::entries},
+    pages::{
+        attention,
+        history::entries,
+        verdict::{self, figure},
+    },
     schema::Kinds,
     traffic::Point,
 };
 use maud::{Markup, html};
-use serde_json::Value;
+use troop_api_types::cluster::{ClusterStatus, MemberStatus};
 use troop_api_types::history::HistoryPage;
 
 const CHANGES_SHOWN: usize = 8;
 
 pub(crate) async fn page(request: &PageRequest) -> PageResult {
-    let Some(status) = request.api.find("/troop/status").await? else {
+    let Some(status) = request.api.find_as::<ClusterStatus>(verdict::STATUS).await? else {
         return Ok(Page::new(Section::Overview, "Overview", for_some_entities()).into());
     };
     let history = format!("/troop/history?size={CHANGES_SHOWN}");
@@ -78,7 +81,7 @@ fn traffic(request: &PageRequest) -> Markup {
     }
 }
 
-fn nodes(request: &PageRequest, status: &Value) -> Markup {
+fn nodes(request: &PageRequest, status: &ClusterStatus) -> Markup {
     html! {
         h2 { "Nodes" }
         div.scroll { table.cards {
@@ -89,32 +92,27 @@ fn nodes(request: &PageRequest, status: &Value) -> Markup {
                 th.number scope="col" { "Requests/s" } th scope="col" { "Last hour" }
                 th.number scope="col" { "Errors/s" } th.number scope="col" { "p50 ms" } th.number scope="col" { "p99 ms" }
             } }
-            tbody { @for member in rows(status, "members") { (node(request, status, member)) } }
+            tbody { @for member in &status.members { (node(request, status, member)) } }
         } }
     }
 }
 
-fn node(request: &PageRequest, status: &Value, member: &Value) -> Markup {
-    let points = member["id"]
-        .as_u64()
-        .map(|id| request.traffic.points(Some(id)))
-        .unwrap_or_default();
+fn node(request: &PageRequest, status: &ClusterStatus, member: &MemberStatus) -> Markup {
+    let points = request.traffic.points(Some(member.id));
     let last = points.last().copied().flatten();
     let requests: Vec<Option<f64>> = points
         .iter()
         .map(|point| Some((*point)?.requests_per_second))
         .collect();
     let shown = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), number);
-    let is_leader = !status["leader"].is_null() && status["leader"] == member["id"];
-    let answers = member["served_revision"].is_u64();
     html! {
-        tr.silent[!answers] {
-            th scope="row" { (text(&member["name"])) }
-            td data-label="Role" { @if is_leader && answers { "leader" } @else { (text(&member["role"])) } @if !answers { " " span.badge.bad { "no answer" } } }
-            td.number data-label="Revision" { (text(&member["served_revision"])) }
-            td.number data-label="Behind" { (text(&member["lag"])) }
+        tr.silent[!member.responds()] {
+            th scope="row" { (member.name) }
+            td data-label="Role" { (verdict::role(status, member)) }
+            td.number data-label="Revision" { (figure(member.served_revision)) }
+            td.number data-label="Behind" { (figure(member.lag)) }
             td.number data-label="Requests/s" { (shown(last.map(|point| point.requests_per_second))) }
-            td data-label="Last hour" { (sparkline(&format!("Requests of {}", text(&member["name"])), &requests)) }
+            td data-label="Last hour" { (sparkline(&format!("Requests of {}", member.name), &requests)) }
             td.number data-label="Errors/s" { (shown(last.map(|point| point.errors_per_second))) }
             td.number data-label="p50 ms" { (shown(last.and_then(|point| point.p50_ms))) }
             td.number data-label="p99 ms" { (shown(last.and_then(|point| point.p99_ms))) }

@@ -3,77 +3,83 @@
 use crate::{
     badges::time_at,
     form::Form,
-    json::{rows, text},
+    pages::verdict::{self, figure},
 };
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus};
 use troop_api_types::members::{JoinToken, NewJoinToken};
 
 /// Flags for a second node on one machine, where the usual ports are taken.
 const BESIDE: &str = "--data-dir troop-2 --proxy-listen 127.0.0.1:8010 --admin-listen 127.0.0.1:8011 --status-listen 127.0.0.1:8017 \
                       --peer-listen 127.0.0.1:8018";
 
-pub(super) fn table(status: &Value) -> Markup {
-    let members = rows(status, "members");
+pub(super) fn table(status: &ClusterStatus) -> Markup {
     html! {
+        (verdict::summary(status))
+        @if !status.warnings.is_empty() {
+            ul.attention { @for sentence in &status.warnings { li { (verdict::warning(sentence)) } } }
+        }
         div.scroll { table.cards {
             thead { tr {
                 th scope="col" { "Node" } th scope="col" { "Address" } th scope="col" { "Role" }
                 th.number scope="col" title="The configuration that its proxy uses" { "Revision" }
-                th.number scope="col" title="Changes that it does not have yet" { "Behind" } th scope="col" { "Actions" }
+                th.number scope="col" title="Changes that it does not have yet" { "Behind" }
+                th.number scope="col" title="From this node; for an edge, to its source" { "Round trip ms" }
+                th.number scope="col" title="How long its disk takes to store a change" { "Sync ms" }
+                th scope="col" { "Actions" }
             } }
-            tbody { @for member in members { (row(status, member)) } }
+            tbody { @for member in &status.members { (row(status, member)) } }
         } }
-        @if members.len() > 1 { (votes(members)) }
+        @if status.members.len() > 1 { (votes(&status.members)) }
     }
 }
 
-fn answers(member: &Value) -> bool {
-    !member["served_revision"].is_null()
-}
-
-fn row(status: &Value, member: &Value) -> Markup {
-    let (is_leader, role) = (status["leader"] == member["id"], text(&member["role"]));
-    let (node, answers) = (text(&member["name"]), answers(member));
+fn row(status: &ClusterStatus, member: &MemberStatus) -> Markup {
+    let node = &member.name;
+    let may_lead = member.role == MemberRole::Voter && status.leader != Some(member.id) && member.responds();
     let button = |action: &str, name: &str, question: Option<String>| {
         html! {
             form method="post" action=(format!("/cluster/{action}")) {
-                input type="hidden" name="node" value=(member["id"]);
+                input type="hidden" name="node" value=(member.id);
                 button.quiet data-confirm=[question] aria-label=(format!("{name}: {node}")) { (name) }
             }
         }
     };
     html! {
-        tr.silent[!answers] {
-            th scope="row" { (node) " " small title="The number of this node, for commands" { "#" (member["id"]) } }
-            td data-label="Address" { (text(&member["address"])) }
-            td data-label="Role" { @if is_leader && answers { "leader" } @else { (role) } @if !answers { " " span.badge.bad { "no answer" } } }
-            td.number data-label="Revision" { (text(&member["served_revision"])) }
-            td.number data-label="Behind" { (text(&member["lag"])) }
+        tr.silent[!member.responds()] {
+            th scope="row" { (node) " " small title="The number of this node, for commands" { "#" (member.id) } }
+            td data-label="Address" { (member.address) }
+            td data-label="Role" { (verdict::role(status, member)) }
+            td.number data-label="Revision" { (figure(member.served_revision)) }
+            td.number data-label="Behind" { (figure(member.lag)) }
+            td.number data-label="Round trip ms" { (figure(member.round_trip_ms)) }
+            td.number data-label="Sync ms" { (figure(member.sync_ms)) }
             td data-label="Actions" { div.row.tight {
-                @if role == "voter" && !is_leader && answers { (button("lead", "Make leader", None)) }
+                @if may_lead { (button("lead", "Make leader", None)) }
                 // A cluster of one node would be gone.
-                @if rows(status, "members").len() > 1 { (button("remove", "Remove", Some(format!("Remove {node} permanently? It can only join again as a new node.")))) }
+                @if status.members.len() > 1 { (button("remove", "Remove", Some(format!("Remove {node} permanently? It can only join again as a new node.")))) }
             } }
         }
     }
 }
 
 /// Single changes would leave an even number of voters, so all are made at once.
-fn votes(members: &[Value]) -> Markup {
-    let candidates: Vec<&Value> = members
-        .iter()
-        .filter(|member| member["role"] == "voter" || member["role"] == "learner" && answers(member))
-        .collect();
+fn votes(members: &[MemberStatus]) -> Markup {
+    let candidates = members.iter().filter(|member| match member.role {
+        MemberRole::Voter => true,
+        MemberRole::Learner => member.responds(),
+        MemberRole::Edge => false,
+    });
     html! {
         details {
             summary { "Who votes" }
             form.card method="post" action="/cluster/voters" {
                 p.hint { "Changes need more than half of the voters. New nodes vote by themselves when that lets the cluster lose one node more. The number must be odd." }
                 div.row { @for member in candidates {
-                    @let votes = member["role"] == "voter";
-                    @if votes { input type="hidden" name="was" value=(member["id"]); }
-                    label.inline { input type="checkbox" name="vote" value=(member["id"]) checked[votes]; (text(&member["name"])) }
+                    @let votes = member.role == MemberRole::Voter;
+                    @if votes { input type="hidden" name="was" value=(member.id); }
+                    label.inline { input type="checkbox" name="vote" value=(member.id) checked[votes]; (member.name) }
                 } }
                 button.quiet { "Change" }
             }

@@ -1,0 +1,39 @@
+//! The status of the cluster, and how pages show its verdict.
+
+use maud::{Markup, html};
+use troop_api_types::cluster::{ClusterStatus, MemberStatus};
+
+pub(super) const STATUS: &str = "/troop/status";
+
+/// How many failures the cluster tolerates.
+pub(super) fn summary(status: &ClusterStatus) -> Markup {
+    html! { @if let Some(verdict) = &status.verdict { p.hint { "Verdict: " (verdict.summary) "." } } }
+}
+
+/// A reason, with the commands in it as code.
+pub(super) fn warning(sentence: &str) -> Markup {
+    html! { @for (at, part) in sentence.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+pub(super) fn role(status: &ClusterStatus, member: &MemberStatus) -> Markup {
+    html! {
+        @if status.leader == Some(member.id) && member.responds() { "leader" } @else { (member.role.as_str()) }
+        @if !member.responds() { " " span.badge.bad { "no answer" } }
+    }
+}
+
+/// A cell for a number that may be unknown.
+pub(super) fn figure(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "–".to_owned(), |value| value.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_in_a_warning_are_code_and_names_are_escaped() {
+        let shown = warning("<b> is lost: run `troop node remove 7`.").into_string();
+        assert_eq!(shown, "&lt;b&gt; is lost: run <code>troop node remove 7</code>.");
+    }
+}
