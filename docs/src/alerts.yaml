@@ -3,7 +3,7 @@
 groups:
   - name: troop
     rules:
-      # The cluster
+      # The cluster. The nodes judge it themselves, see reference/verdict.md.
       - alert: TroopNodeDown
         expr: up{job="troop"} == 0
         for: 1m
@@ -12,28 +12,50 @@ groups:
           summary: "{{ $labels.instance }} does not respond"
           description: "Start the node again. If it is lost for good, let a new one join."
       - alert: TroopNoQuorum
-        expr: max by (job) (troop_raft_quorum) == 0
+        expr: max by (job) (troop_health_check{check="writable"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The configuration of {{ $labels.job }} cannot be changed"
-          description: "There is no leader with a quorum. Start the voters that are down. The others go on proxying."
+          description: "`troop status` says why, usually that voters are down. The others go on proxying."
       - alert: TroopNodeCutOff
-        expr: troop_raft_quorum == 0 and on (job) max by (job) (troop_raft_quorum) == 1
+        expr: troop_health_reasons{code="no_quorum"} > 0 and on (job) max by (job) (troop_health_check{check="writable"}) == 1
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no contact with the leader"
           description: "It proxies with an old configuration. Its log names the members that it cannot reach."
       - alert: TroopStoreStopped
-        expr: sum without (role) (troop_raft_role) == 0
+        expr: troop_health_check{check="live"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The store of {{ $labels.instance }} has stopped"
           description: "`troop health` and the log say why. Fix the cause, then restart the node."
       - alert: TroopNodeBehind
-        expr: troop_served_revision < on (job) group_left () max by (job) (troop_served_revision offset 2m)
+        expr: max by (job) (troop_health_reasons{code="node_behind"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A member of {{ $labels.job }} does not keep up with the changes"
+          description: "`troop status` names it, and shows how far it is behind."
+      - alert: TroopFault
+        expr: max by (job, code) (troop_health_reasons{severity="error", code!~"no_quorum|store_stopped|disk_full|leader_unreachable"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has a fault: {{ $labels.code }}"
+          description: "`troop status` names the node, says what to do, and how many more failures the cluster tolerates."
+      - alert: TroopNeedsAttention
+        expr: max by (job, code) (troop_health_reasons{severity="warning", code!~"node_behind|disk_short|backup_failed|.*_expiring"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} needs attention: {{ $labels.code }}"
+          description: "`troop status` names the node, and says what to do."
+      # Members do not know how far edges are behind.
+      - alert: TroopEdgeBehind
+        expr: troop_served_revision < on (job) group_left () max by (job) (troop_served_revision offset 2m) and on (instance) troop_raft_role{role="edge"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:

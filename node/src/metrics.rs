@@ -6,6 +6,7 @@
 
 use crate::{certificate_expiry::CertificateExpiry, kong_metrics};
 use std::sync::Arc;
+use troop_api_types::cluster::{Check, MemberStatus, ReasonCode, Verdict};
 use troop_backup::Backups;
 use troop_cluster::cluster::Cluster;
 use troop_export::Exporter;
@@ -35,8 +36,10 @@ impl Metrics {
     pub fn read(&self) -> String {
         let mut text = Exposition::default();
         let counters = self.gateway.counters();
-        let is_writable = self.cluster.raft_status().quorum;
-        kong_metrics::write(&self.node, &counters, is_writable, &mut text);
+        let (verdict, members) = self.cluster.overview();
+        kong_metrics::write(&self.node, &counters, verdict.writable, &mut text);
+        write_verdict(&verdict, &mut text);
+        write_members(&members, &mut text);
         self.write_raft(&mut text);
         self.write_disk(&mut text);
         self.write_history(&mut text);
@@ -97,6 +100,47 @@ impl Metrics {
             .propagation
             .write(metric::PROPAGATION_SECONDS, text);
         config_metrics.build.write(metric::CONFIG_BUILD_SECONDS, text);
+    }
+}
+
+fn write_verdict(verdict: &Verdict, text: &mut Exposition) {
+    if let Some(failures) = verdict.tolerates {
+        text.number(metric::CLUSTER_FAILURES_TOLERATED, failures);
+    }
+    text.metric(metric::HEALTH_CHECK);
+    for check in Check::ALL {
+        text.sample(
+            &[("check", check.as_str())],
+            u8::from(verdict.failure(check).is_none()),
+        );
+    }
+    text.metric(metric::HEALTH_REASONS);
+    for code in ReasonCode::ALL {
+        let count = verdict
+            .reasons
+            .iter()
+            .filter(|reason| reason.code == *code)
+            .count();
+        text.sample(
+            &[("code", code.as_str()), ("severity", code.severity().as_str())],
+            count,
+        );
+    }
+}
+
+fn write_members(members: &[MemberStatus], text: &mut Exposition) {
+    for member in members {
+        let id = member.id.to_string();
+        let times = [
+            (metric::MEMBER_ROUND_TRIP_SECONDS, member.round_trip_ms),
+            (metric::MEMBER_SYNC_SECONDS, member.sync_ms),
+        ];
+        for (metric, time_ms) in times {
+            if let Some(time_ms) = time_ms {
+                text.metric(metric);
+                text.sample(&[("member", &id)], format_args!("{:.4}", time_ms / 1e3));
+            }
+        }
     }
 }
 

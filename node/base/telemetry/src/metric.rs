@@ -73,6 +73,17 @@ metrics! {
     /// Number of change events that this node keeps for clients that follow changes.
     HISTORY_EVENTS: Gauge = "troop_history_events";
 
+    /// Voters that may still fail without stopping changes, as this member sees it; negative without a working majority.
+    CLUSTER_FAILURES_TOLERATED: Gauge = "troop_cluster_failures_tolerated";
+    /// 1 if this node passes a health check, else 0.
+    HEALTH_CHECK: Gauge = "troop_health_check" ["check": "`live`, `ready`, `writable`"];
+    /// Number of reasons with this code in the verdict of this node. `troop status` prints them.
+    HEALTH_REASONS: Gauge = "troop_health_reasons" ["code": "see [the verdict](verdict.md#codes)", "severity": "`error`, `warning`"];
+    /// Round trip from this member to another one that responds, or from this edge to its source.
+    MEMBER_ROUND_TRIP_SECONDS: Gauge = "troop_member_round_trip_seconds" ["member": "the id of a node"];
+    /// Usual time of a sync of the log, on this node and on each member that responds.
+    MEMBER_SYNC_SECONDS: Gauge = "troop_member_sync_seconds" ["member": "the id of a node"];
+
     /// Raft role of this node: 1 for the current role, 0 for the others. All are 0 if Raft has stopped.
     RAFT_ROLE: Gauge = "troop_raft_role" ["role": "`leader`, `follower`, `candidate`, `learner`, `edge`"];
     /// 1 if this node knows the current leader, else 0.
