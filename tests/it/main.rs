@@ -89,5 +89,6 @@ mod unix_sockets;
 mod unknown_outcomes;
 mod unreachable_members;
 mod upgrades;
+mod verdict;
 mod voters;
 mod wrong_clocks;
