@@ -77,3 +77,34 @@ fn a_member_that_only_the_leader_cannot_reach_is_not_removed_as_dead() {
         links[leader - 1].cut_from(&[]);
     });
 }
+
+#[test]
+fn the_wait_for_all_nodes_is_not_complete_while_an_edge_may_be_changing_its_source() {
+    with_cluster(3, |cluster| {
+        let edge = cluster.join("edge");
+        let (id, source) = (cluster.node(edge).id(), source_of(cluster, edge));
+        let here = if source == 1 { 2 } else { 1 };
+        let admin = cluster.node(here).admin();
+        let lead = json!({"id": cluster.node(here).id()});
+        admin.post("/troop/leader", &lead).expecting(200);
+        let wait = |name: &str| {
+            let written = admin.post("/consumers?wait=all", &json!({ "username": name }));
+            written.expecting(201).required_header("X-Troop-Wait") == "complete"
+        };
+        let mut names = (0..).map(|n| format!("user-{n}"));
+        let mut wait_complete = || {
+            let complete = wait(&names.next().expect("a name"));
+            complete.then_some(()).ok_or("it is not")
+        };
+        eventually(DEADLINE, "the edge is waited for", &mut wait_complete);
+        // It is as slow to find another source as if the next one that it tries were out of reach.
+        cluster.node(edge).pause();
+        cluster.node_mut(source).kill();
+        let lost_at = Instant::now();
+        eventually(DEADLINE, "the edge is given up", &mut wait_complete);
+        assert!(lost_at.elapsed().as_secs() >= 9, "after {:?}", lost_at.elapsed());
+        let listed = cluster.node(here).member(id).expect("it is listed");
+        assert_eq!(listed["connected"], false);
+        cluster.node(edge).resume();
+    });
+}

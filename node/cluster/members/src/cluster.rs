@@ -13,7 +13,6 @@ use crate::{
     missing_edges::MissingEdges,
     process::{Duplicate, Process},
     sightings::Sightings,
-    silent_members::SilentMembers,
     writer::Writer,
 };
 use bytes::Bytes;
@@ -90,7 +89,6 @@ pub struct Cluster {
     pub(crate) duplicate: Mutex<Option<Duplicate>>,
     pub(crate) callers: Callers,
     pub(crate) edges: Edges,
-    pub(crate) silent_members: SilentMembers,
     pub(crate) missing_edges: MissingEdges,
     pub(crate) sightings: Sightings,
     pub(crate) freshness: Freshness,
@@ -132,7 +130,6 @@ impl Cluster {
             duplicate: Mutex::default(),
             callers: Callers::default(),
             edges: Edges::default(),
-            silent_members: SilentMembers::default(),
             missing_edges: MissingEdges::default(),
             sightings: Sightings::new(),
             freshness: Freshness::default(),

@@ -8,7 +8,7 @@ use crate::{
     token::Role,
 };
 use futures_util::future::join_all;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, edges_client::EdgesClient};
@@ -36,7 +36,7 @@ pub struct EdgeStatus {
 #[derive(Default)]
 struct EdgeReports {
     live: Vec<wire::EdgeReport>,
-    /// The ids of all others, if a member has just fallen silent: they may have followed it.
+    /// The ids of those whose source has just fallen silent.
     moving: Vec<u64>,
 }
 
@@ -107,8 +107,8 @@ impl Cluster {
     async fn edge_reports(&self, revision: u64, limit: Duration, alone: bool) -> EdgeReports {
         let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
         let edges = admitted.iter().filter(|node| node.row.role == Role::Edge);
-        let mut moving: Vec<u64> = edges.map(|node| node.id).collect();
-        if moving.is_empty() {
+        let listed: Vec<u64> = edges.map(|node| node.id).collect();
+        if listed.is_empty() {
             return EdgeReports::default();
         }
         let ask = |member: MemberInfo| async move {
@@ -124,13 +124,30 @@ impl Cluster {
         members.retain(|member| !alone && member.id != self.node_id());
         let others = join_all(members.into_iter().map(ask));
         let (own, others) = tokio::join!(self.edges.wait_served(revision, limit), others);
-        let replies = others.iter().map(|(id, edges)| (*id, edges.is_some()));
-        let may_move = self.silent_members.record(replies, Instant::now());
-        let others = others.into_iter().filter_map(|(_, edges)| edges).flatten();
         let me = self.is_edge().then(|| self.edge_report());
-        let live = merged(me.into_iter().chain(own).chain(others));
-        moving.retain(|id| may_move && live.binary_search_by_key(id, |edge| edge.node_id).is_err());
+        let mut replies = others;
+        replies.push((self.node_id(), Some(me.into_iter().chain(own).collect())));
+        let moving = if alone {
+            Vec::new()
+        } else {
+            self.moving_edges(&listed, &replies)
+        };
+        let live = merged(replies.into_iter().filter_map(|(_, edges)| edges).flatten());
         EdgeReports { live, moving }
+    }
+
+    /// `replies`: of each member, its edges if it has replied.
+    fn moving_edges(&self, listed: &[u64], replies: &[(u64, Option<Vec<wire::EdgeReport>>)]) -> Vec<u64> {
+        let (mut found, mut silent) = (BTreeMap::new(), Vec::new());
+        for (member, edges) in replies {
+            match edges {
+                Some(edges) => found.extend(edges.iter().map(|edge| (edge.node_id, *member))),
+                None => silent.push(*member),
+            }
+        }
+        let now = std::time::Instant::now();
+        self.missing_edges.record(listed, &found, now);
+        self.missing_edges.moving(&silent, now)
     }
 
     /// The edges below this node, for a caller that waits for them.

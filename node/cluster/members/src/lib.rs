@@ -12,7 +12,7 @@
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`] | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
-//! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `silent_members`, `start_anew` | nodes that follow the log without being members |
+//! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
 mod absent_edges;
@@ -65,7 +65,6 @@ pub mod retention;
 pub mod secret;
 pub mod service;
 mod sightings;
-mod silent_members;
 mod source;
 mod start_anew;
 mod start_files;
