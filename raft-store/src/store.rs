@@ -288,7 +288,7 @@ impl RaftStore {
     }
 
     /// Stops Raft because this node must not take part any more. The status has the reason.
-    pub(crate) async fn stop_because(&self, reason: String) {
+    pub async fn stop_because(&self, reason: String) {
         // The first reason is kept.
         let _ = self.own_reason.set(reason);
         self.stop().await;

@@ -1,5 +1,7 @@
 //! The removal of nodes that do not respond for `dead_node_timeout`.
 
+use crate::verdict::{probe, wait_named};
+use serde_json::json;
 use troop_tests::{
     cluster::{Cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
@@ -107,5 +109,43 @@ fn an_edge_without_any_member_says_how_to_save_the_configuration() {
             line.map(str::to_owned).ok_or(log)
         });
         assert!(said.contains("troop snapshot salvage"), "{said}");
+    });
+}
+
+#[test]
+fn a_member_that_was_cut_off_for_too_long_goes_on_serving_and_says_what_to_do() {
+    let origin = Origin::start("origin");
+    with_cluster_and(3, &[("dead_node_timeout", "10s")], |cluster| {
+        let voter = follower(cluster);
+        // It takes the vote.
+        cluster.join("voter");
+        let away = [voter, cluster.join("learner")];
+        let here = cluster.leader();
+        cluster.node(here).admin().publish("a", origin.address(), "/a");
+        let ids = away.map(|n| cluster.node(n).id());
+        for n in away {
+            cluster.node(n).pause();
+            cluster.exclude(n);
+        }
+        ids.iter().for_each(|id| cluster.wait_removed(here, *id));
+        for (n, id) in away.into_iter().zip(ids) {
+            cluster.node(n).resume();
+            eventually(DEADLINE, "it learns of its removal", || {
+                assert!(cluster.node_mut(n).is_running(), "the node has ended");
+                let log = cluster.node(n).log();
+                let knows = log.contains("did not respond for dead_node_timeout; the proxy serves");
+                knows.then_some(()).ok_or(log)
+            });
+            let node = cluster.node(n);
+            wait_named(node, "removed", Some(id));
+            assert_eq!(
+                ["live", "ready", "writable"].map(|check| probe(node, check)),
+                [200, 200, 503]
+            );
+            node.fetch("/a").expecting(200);
+            node.admin()
+                .post("/consumers", &json!({"username": "ann"}))
+                .expecting(503);
+        }
     });
 }

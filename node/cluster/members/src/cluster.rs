@@ -23,7 +23,7 @@ use std::{
 use tokio::{runtime::Handle, sync::watch};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use troop_health::{OtherCluster, ProgramState};
+use troop_health::{Exclusion, OtherCluster, ProgramState};
 use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
 use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
 use troop_stdx::clock::now_ms;
@@ -93,6 +93,8 @@ pub struct Cluster {
     pub(crate) sightings: Sightings,
     pub(crate) freshness: Freshness,
     pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
+    /// Why this node is no member any more, although it runs.
+    pub(crate) exclusion: watch::Sender<Option<Exclusion>>,
     foreign_connection: Mutex<Option<Instant>>,
     served: OnceLock<watch::Receiver<Revision>>,
     encryption_keys: OnceLock<Vec<String>>,
@@ -134,6 +136,7 @@ impl Cluster {
             sightings: Sightings::new(),
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
+            exclusion: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
             served: OnceLock::new(),
             encryption_keys: OnceLock::new(),
@@ -236,7 +239,9 @@ impl Cluster {
 
     /// The message of a refusal. If it says that this node was removed, this node leaves the cluster.
     pub(crate) fn check_refusal(&self, status: &tonic::Status) -> String {
-        if crate::require_member::says_removed(status) {
+        if let Some(exclusion) = crate::require_member::exclusion_in(status) {
+            self.exclude(exclusion);
+        } else if crate::require_member::says_removed(status) {
             self.leave(status.message());
         }
         status.message().to_owned()
@@ -244,6 +249,13 @@ impl Cluster {
 
     /// Records that this node was removed: it will not start from this directory again.
     pub(crate) fn leave(&self, reason: &str) {
+        self.mark_removed();
+        if self.depart(Departure::Removed) {
+            tracing::error!(reason, "this node no longer belongs to the cluster");
+        }
+    }
+
+    pub(crate) fn mark_removed(&self) {
         let me = self.identity.peer_identity();
         let removal = Removal {
             cluster_id: me.cluster_id,
@@ -252,9 +264,6 @@ impl Cluster {
         };
         if let Err(error) = self.dir.mark_removed(removal) {
             tracing::error!(%error, "cannot record that this node was removed; it may start again");
-        }
-        if self.depart(Departure::Removed) {
-            tracing::error!(reason, "this node no longer belongs to the cluster");
         }
     }
 

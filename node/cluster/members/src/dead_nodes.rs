@@ -1,6 +1,6 @@
 //! Removes members and edges that have not responded for `dead_node_timeout`, if that is set, and edges that are gone
 //! if new nodes need room. Only a leader with a quorum counts, so the time starts again with each leader. An edge
-//! that is removed in this way may return, see [`crate::absent_edges`].
+//! that is removed in this way may return, see [`crate::absent_edges`], and a member goes on serving.
 //!
 //! A dead voter goes when a waiting learner can take its place, or with as many others as leave an odd number of
 //! voters. So the last three voters stay, and the cluster never tolerates less than before.
@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+use troop_health::Exclusion;
 use troop_store::read;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -103,7 +104,7 @@ impl DeadNodes {
             if edges.iter().any(|edge| edge.id == id) {
                 report(&ids, cluster.set_absent(id).await);
             } else {
-                report(&ids, cluster.remove_as_leader(id).await);
+                report(&ids, cluster.remove_because(id, Some(Exclusion::Absence)).await);
             }
         }
         // One at a time first: each may be replaced by a learner.
@@ -114,7 +115,10 @@ impl DeadNodes {
                 ..VoterChange::default()
             };
             let ids = change.demote.clone();
-            match cluster.change_voters_as_leader(change).await {
+            match cluster
+                .change_voters_because(change, Some(Exclusion::Absence))
+                .await
+            {
                 // They would be too few, or an even number.
                 Err(MemberChangeError::Refused(_)) => {}
                 changed => return report(&ids, changed),

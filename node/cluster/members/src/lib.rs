@@ -11,7 +11,7 @@
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `restored_twice` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`] | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
-//! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`feature_levels`] | who votes, who is removed, what all nodes know |
+//! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
@@ -37,6 +37,7 @@ mod edge_leases;
 mod edge_service;
 pub mod edges;
 mod empty_node;
+mod exclusion;
 pub mod feature_levels;
 pub mod fingerprint;
 mod follow;

@@ -6,6 +6,7 @@ use crate::{
     absent_edges,
     cluster::Cluster,
     dead_nodes::DeadNodes,
+    exclusion,
     member_records::{self, Admitted},
     restored_twice, state_log,
     token::Role,
@@ -49,12 +50,13 @@ struct Maintenance {
     silent_since: HashMap<u64, Instant>,
 }
 
-/// Runs until this node leaves the cluster. Members that do not respond for `dead_node_timeout`
+/// Runs until it is dropped. Members that do not respond for `dead_node_timeout`
 /// are removed, if it is not zero.
 pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     // Beside each other: without a quorum, a check of the other nodes takes long.
     tokio::join!(
         watch::run(&cluster),
+        exclusion::run(&cluster),
         state_log::run(&cluster),
         absent_edges::run(&cluster),
         restored_twice::run(&cluster),

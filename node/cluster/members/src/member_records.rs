@@ -12,6 +12,7 @@ use crate::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use troop_health::Exclusion;
 use troop_store::{Key, Op, ReadView, Row, Space, ViewError, codec, frame::FrameError};
 
 /// Id of the first node.
@@ -107,11 +108,51 @@ pub fn tombstone_key(id: u64) -> Key {
     Key::system(REMOVED, &id.to_be_bytes())
 }
 
-/// Marks a node as removed. From then on all members refuse it.
-pub fn tombstone(id: u64, now_ms: u64) -> Op {
-    Op::Put {
-        key: tombstone_key(id),
-        value: Bytes::copy_from_slice(&now_ms.to_le_bytes()),
+/// The record of a removed node: the time, and after it the exclusion and the address, which earlier releases ignore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Tombstone {
+    /// Milliseconds since 1970.
+    pub(crate) at_ms: u64,
+    /// None if an operator has removed this very node.
+    pub(crate) exclusion: Option<Exclusion>,
+    /// Where it was, if it has to be told. Otherwise empty.
+    pub(crate) address: String,
+}
+
+impl Tombstone {
+    pub(crate) fn new(at_ms: u64, exclusion: Option<Exclusion>) -> Self {
+        Tombstone {
+            at_ms,
+            exclusion,
+            address: String::new(),
+        }
+    }
+
+    /// Marks a node as removed. From then on all members refuse it.
+    pub(crate) fn put(&self, id: u64) -> Op {
+        let mut value = self.at_ms.to_le_bytes().to_vec();
+        value.extend(self.exclusion.map(|exclusion| match exclusion {
+            Exclusion::Absence => b'a',
+            Exclusion::Recovery => b'r',
+        }));
+        value.extend(self.address.bytes());
+        Op::Put {
+            key: tombstone_key(id),
+            value: value.into(),
+        }
+    }
+
+    fn from_bytes(value: &[u8]) -> Self {
+        let (at_ms, rest) = value.split_first_chunk().unwrap_or((&[0; 8], &[]));
+        Tombstone {
+            at_ms: u64::from_le_bytes(*at_ms),
+            exclusion: match rest.first() {
+                Some(b'a') => Some(Exclusion::Absence),
+                Some(b'r') => Some(Exclusion::Recovery),
+                _ => None,
+            },
+            address: String::from_utf8_lossy(rest.get(1..).unwrap_or_default()).into_owned(),
+        }
     }
 }
 
@@ -157,6 +198,12 @@ fn admitted(key: Key, row: &Row) -> Result<Admitted, MemberRecordsError> {
 /// Whether a node was removed, as far as this node knows.
 pub fn is_removed(view: &dyn ReadView, id: u64) -> Result<bool, MemberRecordsError> {
     Ok(view.get(&tombstone_key(id))?.is_some())
+}
+
+pub(crate) fn tombstone(view: &dyn ReadView, id: u64) -> Result<Option<Tombstone>, MemberRecordsError> {
+    Ok(view
+        .get(&tombstone_key(id))?
+        .map(|row| Tombstone::from_bytes(&row.value)))
 }
 
 pub fn token(view: &dyn ReadView, id: &TokenId) -> Result<Option<(Row, TokenRow)>, MemberRecordsError> {

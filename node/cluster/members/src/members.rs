@@ -2,12 +2,13 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
-    member_records,
+    member_records::{self, Tombstone},
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{collections::BTreeSet, time::Duration};
 use thiserror::Error;
 use tokio::time::Instant;
+use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError, RaftStatus};
 use troop_stdx::clock::now_ms;
@@ -286,6 +287,15 @@ impl Cluster {
     /// Removes a node if this one leads. To remove itself it transfers leadership, and the new leader
     /// continues.
     pub(crate) async fn remove_as_leader(&self, id: u64) -> Result<(), MemberChangeError> {
+        self.remove_because(id, None).await
+    }
+
+    /// With an exclusion, the node is not told to exit.
+    pub(crate) async fn remove_because(
+        &self,
+        id: u64,
+        exclusion: Option<Exclusion>,
+    ) -> Result<(), MemberChangeError> {
         let votes = |member: &MemberInfo| member.id == id && member.voter;
         let _turn = if self.store.members().iter().any(votes) {
             Some(self.changing_voters.lock().await)
@@ -319,9 +329,9 @@ impl Cluster {
                 .map_err(|e| MemberChangeError::Unconfirmed(e.to_string()))?;
             return Err(MemberChangeError::NotLeader(self.store.status().leader));
         }
-        self.write_tombstone(id, row).await?;
+        self.write_tombstone(id, row, exclusion).await?;
         self.remove_member(id).await?;
-        if let Some(address) = address {
+        if let Some(address) = address.filter(|_| exclusion.is_none()) {
             self.notify_removed(id, &address).await;
         }
         Ok(())
@@ -365,9 +375,14 @@ impl Cluster {
     }
 
     /// Writes the tombstone. From then on all members refuse the node.
-    async fn write_tombstone(&self, id: u64, row: Option<troop_store::Key>) -> Result<(), MemberChangeError> {
+    async fn write_tombstone(
+        &self,
+        id: u64,
+        row: Option<troop_store::Key>,
+        exclusion: Option<Exclusion>,
+    ) -> Result<(), MemberChangeError> {
         let tombstone = member_records::tombstone_key(id);
-        let mut ops = vec![member_records::tombstone(id, now_ms())];
+        let mut ops = vec![Tombstone::new(now_ms(), exclusion).put(id)];
         // An edge may become absent, or return, at this moment.
         let mut rows = BTreeSet::from([member_records::absent_key(id), member_records::returned_key(id)]);
         rows.extend(row);

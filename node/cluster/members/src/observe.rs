@@ -42,6 +42,8 @@ impl Cluster {
         alone: bool,
         flavors: impl Future<Output = BTreeMap<u64, String>>,
     ) -> ClusterStatus {
+        // Nobody answers an excluded node.
+        let alone = alone || self.exclusion().is_some();
         // Before the reports, which are compared with them.
         let marks = (
             self.sightings.settled_index(),
@@ -99,7 +101,7 @@ impl Cluster {
         let now = Instant::now();
         let links = self.store.observations().members;
         let contact = |id, role| match role {
-            _ if self.is_edge() => Contact::NotAsked,
+            _ if self.is_edge() || self.exclusion().is_some() => Contact::NotAsked,
             MemberRole::Edge => match self.missing_edges.missing_for(id, now) {
                 Some(time) if time >= DETACHED_AFTER => Contact::Silent,
                 _ => Contact::NotAsked,

@@ -38,7 +38,7 @@ impl Cluster {
         let other_cluster = self.other_cluster.borrow().clone();
         OwnState {
             stopped: self.store.status().stopped,
-            exclusion: None,
+            exclusion: self.exclusion(),
             freshness: self.freshness(),
             disk_space,
             sync: measured.disk.sync,

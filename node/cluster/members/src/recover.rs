@@ -4,7 +4,7 @@
 use crate::{
     announce::{self, Found},
     identity::NodeIdentity,
-    member_records::{self, MemberRecordsError},
+    member_records::{self, MemberRecordsError, Tombstone},
     token::Role,
     writer::Writer,
 };
@@ -68,7 +68,7 @@ pub async fn remove_other_members(
         .map(|node| node.id)
         .chain(stopped.members.keys().copied().filter(|id| *id != me))
         .collect();
-    let tombstone = |id: &u64| member_records::tombstone(*id, now_ms());
+    let tombstone = |id: &u64| Tombstone::new(now_ms(), None).put(*id);
     let rows = others.map(|node| Op::Delete {
         key: node.key.clone(),
     });

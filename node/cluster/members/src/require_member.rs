@@ -7,12 +7,44 @@ use crate::{
     peer::PeerIdentity,
 };
 use std::sync::Arc;
-use tonic::{Code, Extensions, Request, Status};
+use tonic::{Code, Extensions, Request, Status, metadata::MetadataValue};
+use troop_health::Exclusion;
 use troop_raft_store::{AuthenticatedPeer, ClusterCheck};
 use troop_store::{Store, read};
 
 /// Reply to a removed node. The node compares the text, so it must not change.
 pub const REMOVED: &str = "this node was removed from the cluster";
+
+/// Metadata of that reply: why, unless an operator has removed this very node.
+const EXCLUSION: &str = "troop-exclusion";
+
+fn word_of(exclusion: Exclusion) -> &'static str {
+    match exclusion {
+        Exclusion::Absence => "absence",
+        Exclusion::Recovery => "recovery",
+    }
+}
+
+fn removal(exclusion: Option<Exclusion>) -> Status {
+    let mut refusal = Status::permission_denied(REMOVED);
+    if let Some(exclusion) = exclusion {
+        refusal
+            .metadata_mut()
+            .insert(EXCLUSION, MetadataValue::from_static(word_of(exclusion)));
+    }
+    refusal
+}
+
+/// Why the caller was removed, if a refusal says so. That of an earlier release does not.
+pub(crate) fn exclusion_in(refusal: &Status) -> Option<Exclusion> {
+    let word = refusal
+        .metadata()
+        .get(EXCLUSION)
+        .filter(|_| says_removed(refusal))?;
+    [Exclusion::Absence, Exclusion::Recovery]
+        .into_iter()
+        .find(|known| word == word_of(*known))
+}
 
 /// Whether a refusal says that the caller was removed.
 pub(crate) fn says_removed(refusal: &Status) -> bool {
@@ -62,14 +94,14 @@ impl ClusterCheck for RequireMember {
             )));
         }
         let removed = read(&*self.store, |view| {
-            member_records::is_removed(view, identity.node_id)
+            member_records::tombstone(view, identity.node_id)
         });
         match removed {
-            Ok(false) => Ok(AuthenticatedPeer {
+            Ok(None) => Ok(AuthenticatedPeer {
                 node_id: identity.node_id,
                 is_edge: identity.is_edge,
             }),
-            Ok(true) => Err(Status::permission_denied(REMOVED)),
+            Ok(Some(tombstone)) => Err(removal(tombstone.exclusion)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }

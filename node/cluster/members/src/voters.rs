@@ -6,13 +6,14 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
-    member_records::{self, Admitted, NodeRow},
+    member_records::{self, Admitted, NodeRow, Tombstone},
     members::MemberChangeError,
     token::Role,
 };
 use futures_util::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
+use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError};
 use troop_stdx::clock::now_ms;
@@ -233,6 +234,15 @@ impl Cluster {
     }
 
     pub(crate) async fn change_voters_as_leader(&self, change: VoterChange) -> Result<(), MemberChangeError> {
+        self.change_voters_because(change, None).await
+    }
+
+    /// With an exclusion, the nodes that leave are not told to exit.
+    pub(crate) async fn change_voters_because(
+        &self,
+        change: VoterChange,
+        exclusion: Option<Exclusion>,
+    ) -> Result<(), MemberChangeError> {
         let _turn = self.changing_voters.lock().await;
         let status = self.store.status();
         if status.leader != Some(self.node_id()) {
@@ -251,10 +261,10 @@ impl Cluster {
         if change.demote.contains(&self.node_id()) {
             return self.pass_leadership_on(&change, &states, &admitted).await;
         }
-        self.write_roles(&change, &admitted).await?;
+        self.write_roles(&change, &admitted, exclusion).await?;
         self.change_membership(&change).await?;
         tracing::info!(promoted = ?change.promote, demoted = ?change.demote, removed = change.remove, "changed who votes");
-        if change.remove {
+        if change.remove && exclusion.is_none() {
             let removed = members.iter().filter(|member| change.demote.contains(&member.id));
             join_all(removed.map(|member| self.notify_removed(member.id, &member.address))).await;
         }
@@ -319,7 +329,7 @@ impl Cluster {
                     promote: change.promote.clone(),
                     ..VoterChange::default()
                 };
-                self.write_roles(&promotion, admitted).await?;
+                self.write_roles(&promotion, admitted, None).await?;
                 self.change_membership(&promotion).await?;
                 *first
             }
@@ -335,6 +345,7 @@ impl Cluster {
         &self,
         change: &VoterChange,
         admitted: &[Admitted],
+        exclusion: Option<Exclusion>,
     ) -> Result<(), MemberChangeError> {
         let (mut guards, mut ops) = (Vec::new(), Vec::new());
         for Admitted { id, key, row } in admitted {
@@ -358,7 +369,7 @@ impl Cluster {
             });
         }
         let leaving = change.demote.iter().filter(|_| change.remove);
-        ops.extend(leaving.map(|id| member_records::tombstone(*id, now_ms())));
+        ops.extend(leaving.map(|id| Tombstone::new(now_ms(), exclusion).put(*id)));
         match self.writer.write(guards, ops).await {
             Ok(Outcome::Applied(_)) => Ok(()),
             Ok(Outcome::Refused { .. }) => Err(MemberChangeError::Unconfirmed(

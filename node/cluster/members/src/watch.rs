@@ -19,7 +19,7 @@ const CLOCK_ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
 /// Runs until this node leaves the cluster, also after its store has stopped.
 pub(crate) async fn run(cluster: &Cluster) {
     while !cluster.has_departed() {
-        if !cluster.is_edge() {
+        if !cluster.is_edge() && cluster.exclusion().is_none() {
             cluster.ask_members().await;
         }
         tokio::time::sleep(ROUND_PAUSE).await;
