@@ -85,6 +85,7 @@ mod third_parties;
 mod tidy;
 mod top;
 mod tracing;
+mod two_lines;
 mod unix_sockets;
 mod unknown_outcomes;
 mod unreachable_members;

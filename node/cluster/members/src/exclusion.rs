@@ -22,6 +22,10 @@ pub(crate) async fn run(cluster: &Cluster) {
         tracing::error!("{}", reason.sentence());
         cluster.store.stop_because(reason.message).await;
     }
+    // After a restart, the old side could elect a leader again while the recovered node is out of reach.
+    if exclusion == Some(Exclusion::Recovery) {
+        cluster.mark_removed();
+    }
 }
 
 impl Cluster {
@@ -30,6 +34,16 @@ impl Cluster {
     }
 
     pub(crate) fn exclude(&self, exclusion: Exclusion) {
+        // Nobody can have removed the only voter but the old side of its recovery, which it may call because of `join`.
+        let members = self.store.members();
+        let voters: Vec<u64> = members
+            .iter()
+            .filter(|member| member.voter)
+            .map(|member| member.id)
+            .collect();
+        if exclusion == Exclusion::Absence && voters == [self.node_id()] {
+            return;
+        }
         if !self.has_started() {
             return self.leave(REMOVED);
         }

@@ -8,7 +8,7 @@
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
-//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `restored_twice` | creating, joining and recovering a cluster |
+//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`] | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
@@ -41,6 +41,7 @@ mod exclusion;
 pub mod feature_levels;
 pub mod fingerprint;
 mod follow;
+mod former_members;
 mod freshness;
 mod freshness_marks;
 pub mod identity;

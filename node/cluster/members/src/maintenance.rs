@@ -6,7 +6,7 @@ use crate::{
     absent_edges,
     cluster::Cluster,
     dead_nodes::DeadNodes,
-    exclusion,
+    exclusion, former_members,
     member_records::{self, Admitted},
     restored_twice, state_log,
     token::Role,
@@ -57,6 +57,7 @@ pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
     tokio::join!(
         watch::run(&cluster),
         exclusion::run(&cluster),
+        former_members::run(&cluster),
         state_log::run(&cluster),
         absent_edges::run(&cluster),
         restored_twice::run(&cluster),

@@ -23,6 +23,7 @@ pub const MEMBER_RECORDS_MAX: usize = 4_096;
 const NODES: &str = "node";
 const REMOVED: &str = "removed";
 const ABSENT: &str = "absent";
+const RECOVERY: &str = "recovery";
 const TOKENS: &str = "token";
 pub(crate) const AUTHORITY: &str = "authority";
 
@@ -156,6 +157,18 @@ impl Tombstone {
     }
 }
 
+/// The last run of `troop recover`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recovery {
+    /// Random. The lost members may go on, or be recovered too, and have the same cluster id.
+    pub(crate) line: u32,
+    pub(crate) removed: Vec<u64>,
+}
+
+pub(crate) fn recovery_key() -> Key {
+    Key::system(RECOVERY, b"last")
+}
+
 pub fn token_key(id: &TokenId) -> Key {
     Key::system(TOKENS, id.as_bytes())
 }
@@ -170,7 +183,7 @@ pub fn is_of_this_cluster(key: &Key) -> bool {
     let system = Key::space(Space::System);
     let rest = key.strip_prefix(&system).unwrap_or_default();
     let table = rest.split(|byte| *byte == 0).next().unwrap_or_default();
-    [NODES, REMOVED, ABSENT, TOKENS, AUTHORITY]
+    [NODES, REMOVED, ABSENT, RECOVERY, TOKENS, AUTHORITY]
         .iter()
         .any(|own| own.as_bytes() == table)
 }
@@ -204,6 +217,19 @@ pub(crate) fn tombstone(view: &dyn ReadView, id: u64) -> Result<Option<Tombstone
     Ok(view
         .get(&tombstone_key(id))?
         .map(|row| Tombstone::from_bytes(&row.value)))
+}
+
+/// The members that `troop recover` has removed.
+pub(crate) fn former_members(view: &dyn ReadView) -> Result<Vec<(u64, Tombstone)>, MemberRecordsError> {
+    let Some(row) = view.get(&recovery_key())? else {
+        return Ok(Vec::new());
+    };
+    let recovery: Recovery = codec::unpack(&row.value)?;
+    let mut found = Vec::new();
+    for id in recovery.removed {
+        found.extend(tombstone(view, id)?.map(|tombstone| (id, tombstone)));
+    }
+    Ok(found)
 }
 
 pub fn token(view: &dyn ReadView, id: &TokenId) -> Result<Option<(Row, TokenRow)>, MemberRecordsError> {

@@ -47,7 +47,7 @@ impl Cluster {
             certificate_left: Some(Duration::from_millis(certificate_left_ms)),
             is_called_by_strangers: self.seems_lost(),
             other_cluster,
-            former_members: Vec::new(),
+            former_members: self.sightings.former_members(),
             duplicate_at: self.duplicate_seen_at(),
             is_diverged: self.edges.is_diverged(),
             not_promoted: measured.not_promoted.clone(),

@@ -1,19 +1,22 @@
 //! Disaster recovery of the last node of a cluster: membership records. The lost members get tombstones like
-//! removed nodes. If one of them comes back it is refused and exits, and cannot form the old majority again.
+//! removed nodes. If one of them comes back it is refused. If enough of them have formed the old majority again
+//! before, they stop taking changes, see [`crate::former_members`].
 
 use crate::{
     announce::{self, Found},
+    former_members,
     identity::NodeIdentity,
-    member_records::{self, MemberRecordsError, Tombstone},
+    member_records::{self, MemberRecordsError, Recovery, Tombstone},
     token::Role,
     writer::Writer,
 };
 use std::{collections::BTreeSet, sync::Arc};
 use thiserror::Error;
 use tokio::runtime::Handle;
+use troop_health::Exclusion;
 use troop_raft_store::recover::StoppedNode;
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, ProposeError, Store, read};
+use troop_store::{Op, ProposeError, Store, codec, read};
 
 #[derive(Debug, Error)]
 pub enum RecoverError {
@@ -68,14 +71,33 @@ pub async fn remove_other_members(
         .map(|node| node.id)
         .chain(stopped.members.keys().copied().filter(|id| *id != me))
         .collect();
-    let tombstone = |id: &u64| Tombstone::new(now_ms(), None).put(*id);
+    let tombstone = |id: &u64| {
+        let tombstone = Tombstone {
+            address: stopped.members.get(id).cloned().unwrap_or_default(),
+            ..Tombstone::new(now_ms(), Some(Exclusion::Recovery))
+        };
+        tombstone.put(*id)
+    };
+    // A repeated run finds no members, and those of the first one must still be told.
+    let mut removed = read(&*store, |view| member_records::former_members(view))?;
+    removed.retain(|(_, tombstone)| former_members::is_to_be_told(tombstone));
+    let recovery = Recovery {
+        line: rand::random(),
+        removed: removed
+            .iter()
+            .map(|(id, _)| *id)
+            .chain(gone.iter().copied())
+            .collect(),
+    };
+    let record = Op::Put {
+        key: member_records::recovery_key(),
+        value: codec::pack(&recovery).map_err(MemberRecordsError::from)?.into(),
+    };
     let rows = others.map(|node| Op::Delete {
         key: node.key.clone(),
     });
-    let ops: Vec<Op> = gone.iter().map(tombstone).chain(rows).collect();
-    if !ops.is_empty() {
-        let writer = Writer::new(store, format!("recovery of node {me}"));
-        writer.write(Vec::new(), ops).await?;
-    }
+    let ops: Vec<Op> = gone.iter().map(tombstone).chain(rows).chain([record]).collect();
+    let writer = Writer::new(store, format!("recovery of node {me}"));
+    writer.write(Vec::new(), ops).await?;
     Ok(gone.len())
 }

@@ -1,8 +1,12 @@
 //! The gRPC service for cluster management calls between members.
 
-use crate::{cluster::Cluster, leadership::TransferError, members::MemberChangeError, voters::VoterChange};
+use crate::{
+    cluster::Cluster, former_members::RECOVERED, leadership::TransferError, members::MemberChangeError,
+    voters::VoterChange,
+};
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
+use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, cluster_server, register_reply::Result as Reply};
 use troop_raft_store::{AuthenticatedPeer, ClusterCheck, MembershipError, network::admission};
 use troop_store::Revision;
@@ -140,7 +144,10 @@ impl cluster_server::Cluster for ClusterService {
 
     async fn leave(&self, request: Request<wire::LeaveNotice>) -> Result<Response<wire::Empty>, Status> {
         self.admit(&request)?;
-        self.cluster.leave(&request.into_inner().reason);
+        match request.get_ref().reason.as_str() {
+            RECOVERED => self.cluster.exclude(Exclusion::Recovery),
+            reason => self.cluster.leave(reason),
+        }
         Ok(Response::new(wire::Empty {}))
     }
 

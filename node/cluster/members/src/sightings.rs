@@ -26,6 +26,8 @@ struct Seen {
     settled_index: u64,
     completed_revision: u64,
     leader_failure: Option<(Instant, String)>,
+    /// Ids and addresses of those that still run.
+    former_members: Vec<(u64, String)>,
 }
 
 impl Sightings {
@@ -91,6 +93,14 @@ impl Sightings {
         failure
             .filter(|(at, _)| at.elapsed() < FAILURE_AGE_MAX)
             .map(|(_, why)| why)
+    }
+
+    pub(crate) fn set_former_members(&self, running: Vec<(u64, String)>) {
+        self.seen().former_members = running;
+    }
+
+    pub(crate) fn former_members(&self) -> Vec<(u64, String)> {
+        self.seen().former_members.clone()
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {

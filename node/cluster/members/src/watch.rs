@@ -1,13 +1,16 @@
 //! Each member asks all others for their reports, once a second. Edges do not: there may be thousands.
 
-use crate::{cluster::Cluster, member_records, reports, token::Role};
+use crate::{
+    cluster::Cluster, member_records, reports, require_member::exclusion_in, token::Role, writer::now_ms,
+};
 use futures_util::future::join_all;
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
 use tonic::Status;
-use troop_health::Report;
+use troop_api_types::cluster::ReasonCode;
+use troop_health::{Exclusion, Report};
 use troop_raft_store::MemberInfo;
 use troop_stdx::clock::now_ms;
 use troop_store::read;
@@ -29,7 +32,21 @@ pub(crate) async fn run(cluster: &Cluster) {
 impl Cluster {
     async fn ask_members(&self) {
         let members = self.store.members();
-        let ask = async |member: &MemberInfo| (member.id, self.timed_report_of(member).await.ok());
+        let ask = async |member: &MemberInfo| {
+            let reply = self.timed_report_of(member).await;
+            let exclusion = match &reply {
+                // One member of the old side may be the only one that reaches the recovered node.
+                Ok(report) => report
+                    .own
+                    .says(ReasonCode::Superseded)
+                    .then_some(Exclusion::Recovery),
+                Err(refusal) => exclusion_in(refusal),
+            };
+            if let Some(exclusion) = exclusion {
+                self.exclude(exclusion);
+            }
+            (member.id, reply.ok())
+        };
         let replies = join_all(members.iter().map(ask)).await;
         self.record_edges(&replies);
         self.sightings.record(replies, Instant::now());

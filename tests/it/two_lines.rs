@@ -1,0 +1,79 @@
+//! The lost members return after `troop recover`, before the recovered node is started.
+
+use crate::verdict::{probe, wait_named};
+use serde_json::json;
+use troop_tests::{
+    cluster::{Cluster, with_cluster_and},
+    deadline::{DEADLINE, eventually},
+    origin::Origin,
+    ports,
+};
+
+/// Recovers node 1 and leaves it stopped. Nodes 2 and 3 are a majority again.
+fn split(cluster: &mut Cluster) {
+    cluster.wait_same_state();
+    cluster.kill_all();
+    cluster.node(1).recover().expecting(0);
+    for n in [2, 3] {
+        cluster.node_mut(n).start();
+        cluster.exclude(n);
+    }
+    for n in [2, 3] {
+        cluster.node_mut(n).wait_healthy();
+    }
+}
+
+fn check_that_the_old_side_stops(has_moved: bool) {
+    let origin = Origin::start("origin");
+    with_cluster_and(3, &[], |cluster| {
+        split(cluster);
+        cluster.node(2).admin().publish("old", origin.address(), "/old");
+        if has_moved {
+            cluster.node_mut(1).set("peer_listen", &ports::free().to_string());
+        }
+        cluster.node_mut(1).start();
+        cluster.node_mut(1).wait_healthy();
+        let consumer = json!({"username": "ann"});
+        for n in [2, 3] {
+            let old = cluster.node(n);
+            eventually(DEADLINE, "the old side is not writable", || {
+                match probe(old, "writable") {
+                    503 => Ok(()),
+                    status => Err(status),
+                }
+            });
+            wait_named(old, "superseded", Some(old.id()));
+            eventually(DEADLINE, "its store has stopped", || {
+                let status = old.admin().status()?;
+                (status["role"] == "stopped")
+                    .then_some(())
+                    .ok_or(status.to_string())
+            });
+            assert_eq!(["live", "ready"].map(|check| probe(old, check)), [200, 503]);
+            let refused = old.admin().post("/consumers", &consumer).expecting(503).text();
+            assert!(refused.contains("troop recover"), "{refused}");
+            old.fetch("/old").expecting(200);
+            let saved = old.run_command(&["config", "export", "--local"]).expecting(0);
+            assert!(saved.stdout.contains("/old"), "{saved:?}");
+        }
+        let recovered = cluster.node(1);
+        wait_named(recovered, "former_member_runs", Some(recovered.id()));
+        recovered.admin().post("/consumers", &consumer).expecting(201);
+
+        // Also where the recovered node cannot be reached, the old side does not form again.
+        cluster.node_mut(1).stop();
+        cluster.node_mut(2).stop();
+        cluster.node_mut(2).start();
+        cluster.wait_left(2);
+    });
+}
+
+#[test]
+fn the_old_side_stops_taking_changes_and_says_why() {
+    check_that_the_old_side_stops(false);
+}
+
+#[test]
+fn the_old_side_is_told_by_a_recovered_node_that_has_another_address() {
+    check_that_the_old_side_stops(true);
+}
