@@ -44,6 +44,10 @@ impl Node for BackupNode {
         self.store.cluster()
     }
 
+    fn line(&self) -> Result<Option<u32>, String> {
+        troop_store::read(&*self.store, |view| member_records::line(view)).map_err(|error| error.to_string())
+    }
+
     fn now_ms(&self) -> u64 {
         now_ms()
     }

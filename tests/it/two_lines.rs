@@ -2,6 +2,7 @@
 
 use crate::verdict::{probe, wait_named};
 use serde_json::json;
+use std::fs;
 use troop_tests::{
     cluster::{Cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
@@ -76,4 +77,46 @@ fn the_old_side_stops_taking_changes_and_says_why() {
 #[test]
 fn the_old_side_is_told_by_a_recovered_node_that_has_another_address() {
     check_that_the_old_side_stops(true);
+}
+
+#[test]
+fn backups_of_the_two_sides_do_not_replace_each_other() {
+    let place = tempfile::tempdir().expect("a directory");
+    let target = place.path().to_str().expect("a plain path");
+    let settings = [
+        ("backup_target", target),
+        ("backup_schedule", "0"),
+        ("backup_keep", "1"),
+    ];
+    with_cluster_and(3, &settings, |cluster| {
+        split(cluster);
+        let back_up = |cluster: &Cluster, n: usize| {
+            let made = cluster.node(n).admin().post("/troop/backups", &json!({}));
+            made.expecting(201).json()["name"]
+                .as_str()
+                .expect("a name")
+                .to_owned()
+        };
+        // The two sides run in turn, as if they could not reach each other.
+        back_up(cluster, 2);
+        [2, 3].into_iter().for_each(|n| cluster.node_mut(n).kill());
+        cluster.node_mut(1).start();
+        cluster.node_mut(1).wait_healthy();
+        back_up(cluster, 1);
+        let of_recovered = back_up(cluster, 1);
+        cluster.node_mut(1).kill();
+        [2, 3].into_iter().for_each(|n| cluster.node_mut(n).start());
+        cluster.node_mut(2).wait_healthy();
+        let of_old_side = back_up(cluster, 2);
+
+        let files = fs::read_dir(place.path()).expect("a directory").flatten();
+        let mut names: Vec<String> = files.map(|file| file.file_name().display().to_string()).collect();
+        names.sort();
+        assert_eq!(names, [of_old_side.as_str(), &of_recovered]);
+        let listed = cluster
+            .node(1)
+            .run_with_settings("snapshot list", &[])
+            .expecting(0);
+        assert!(listed.stdout.contains(&of_recovered), "{listed:?}");
+    });
 }

@@ -1,5 +1,8 @@
 //! Names of backups: `troop-CLUSTER-TIME-REVISION.snapshot`, with the first eight digits of the cluster's id and
 //! the time in UTC. In the order of their names, the backups of a cluster are in the order of time.
+//!
+//! After `troop recover`, `CLUSTER.LINE` stands for the cluster. The lost members may go on with the same id, and an
+//! earlier release among them lists such a backup but does not take it for its own.
 
 use crate::format::Head;
 use std::fmt;
@@ -7,6 +10,7 @@ use std::fmt;
 const PREFIX: &str = "troop-";
 const SUFFIX: &str = ".snapshot";
 const CLUSTER_DIGITS: usize = 8;
+const LINE_DIGITS: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName {
@@ -15,6 +19,8 @@ pub struct BackupName {
     /// `20261231T235959Z`.
     pub time: String,
     pub revision: u64,
+    /// Of a recovered cluster.
+    pub line: Option<u32>,
 }
 
 impl BackupName {
@@ -24,33 +30,46 @@ impl BackupName {
             cluster: head.cluster.chars().take(CLUSTER_DIGITS).collect(),
             time: time + "Z",
             revision: head.revision,
+            line: None,
         }
+    }
+
+    pub fn in_line(self, line: Option<u32>) -> Self {
+        BackupName { line, ..self }
     }
 
     /// None for other files.
     pub fn parse(name: &str) -> Option<Self> {
         let mut parts = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split('-');
+        let owner = parts.next()?;
+        let (cluster, line) = match owner.split_once('.') {
+            Some((cluster, line)) if line.len() == LINE_DIGITS => {
+                (cluster, Some(u32::from_str_radix(line, 16).ok()?))
+            }
+            _ => (owner, None),
+        };
         let name = BackupName {
-            cluster: parts.next()?.to_owned(),
+            cluster: cluster.to_owned(),
+            line,
             time: parts.next()?.to_owned(),
             revision: parts.next()?.parse().ok()?,
         };
         parts.next().is_none().then_some(name)
     }
 
-    /// Whether the backup is of this cluster.
-    pub fn is_of(&self, cluster: &str) -> bool {
-        self.cluster.len() == CLUSTER_DIGITS && cluster.starts_with(&self.cluster)
+    /// Whether the backup is of this cluster and line.
+    pub fn is_of(&self, cluster: &str, line: Option<u32>) -> bool {
+        self.line == line && self.cluster.len() == CLUSTER_DIGITS && cluster.starts_with(&self.cluster)
     }
 }
 
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{PREFIX}{}-{}-{}{SUFFIX}",
-            self.cluster, self.time, self.revision
-        )
+        write!(f, "{PREFIX}{}", self.cluster)?;
+        if let Some(line) = self.line {
+            write!(f, ".{line:0LINE_DIGITS$x}")?;
+        }
+        write!(f, "-{}-{}{SUFFIX}", self.time, self.revision)
     }
 }
 
@@ -71,7 +90,15 @@ mod tests {
         let name = BackupName::new(&head);
         assert_eq!(name.to_string(), "troop-0f8fad5b-20260921T141320Z-118.snapshot");
         assert_eq!(BackupName::parse(&name.to_string()), Some(name.clone()));
-        assert!(name.is_of(&head.cluster) && !name.is_of("1f8fad5b"));
+        assert!(name.is_of(&head.cluster, None) && !name.is_of("1f8fad5b", None));
+        let name = name.in_line(Some(0xa1));
+        assert_eq!(
+            name.to_string(),
+            "troop-0f8fad5b.000000a1-20260921T141320Z-118.snapshot"
+        );
+        assert_eq!(BackupName::parse(&name.to_string()), Some(name.clone()));
+        let is_of = |line| name.is_of(&head.cluster, line);
+        assert_eq!([None, Some(0xa1), Some(0xa2)].map(is_of), [false, true, false]);
     }
 
     #[test]

@@ -48,6 +48,9 @@ pub trait Node: Send + Sync + 'static {
 
     fn cluster_id(&self) -> &str;
 
+    /// What tells a recovered cluster from the lost one, which has the same id.
+    fn line(&self) -> Result<Option<u32>, String>;
+
     /// Milliseconds since 1970.
     fn now_ms(&self) -> u64;
 
@@ -190,7 +193,8 @@ impl Backups {
         };
         let (mut has_backup, mut unrecorded, mut removed) = (false, None, None);
         let making = async {
-            let made = self.write_and_verify(target).await?;
+            let line = self.node.line()?;
+            let made = self.write_and_verify(target, line).await?;
             has_backup = true;
             let recorded = self.record(&made, Vec::new()).await;
             if recorded.is_err() {
@@ -198,7 +202,7 @@ impl Backups {
             }
             // In any case, or the place would fill up.
             let name = &made.name;
-            let removal = target.remove_old(self.node.cluster_id(), self.keep).await;
+            let removal = target.remove_old(self.node.cluster_id(), line, self.keep).await;
             let removal = removal.map_err(|e| format!("{name} was made, but older backups stay: {e}"));
             removed = Some(removal.clone());
             recorded.map_err(|e| format!("{name} was made, but not recorded: {e}"))?;
@@ -240,13 +244,13 @@ impl Backups {
         made
     }
 
-    async fn write_and_verify(&self, target: &Target) -> Result<LastBackup, String> {
+    async fn write_and_verify(&self, target: &Target, line: Option<u32>) -> Result<LastBackup, String> {
         let Snapshot {
             head,
             pieces,
             written,
         } = self.begin_snapshot().await?;
-        let name = BackupName::new(&head);
+        let name = BackupName::new(&head).in_line(line);
         target.write(&name, pieces).await.map_err(|e| e.to_string())?;
         let written = joined(written.await).map_err(|e| e.to_string())?;
         let read = match target.verify(&name).await {

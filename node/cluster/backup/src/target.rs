@@ -189,12 +189,17 @@ impl Target {
 
     /// Removes the oldest backups of a cluster, so that `keep` are left; 0 keeps all. Returns how many were
     /// removed.
-    pub async fn remove_old(&self, cluster: &str, keep: usize) -> Result<usize, TargetError> {
+    pub async fn remove_old(
+        &self,
+        cluster: &str,
+        line: Option<u32>,
+        keep: usize,
+    ) -> Result<usize, TargetError> {
         if keep == 0 {
             return Ok(0);
         }
         let mut own = self.list().await?;
-        own.retain(|backup| backup.name.is_of(cluster));
+        own.retain(|backup| backup.name.is_of(cluster, line));
         // Not by time: after a clock was ahead, the newest backup would be the first to go.
         own.sort_by_key(|backup| backup.name.revision);
         let old = own.len().saturating_sub(keep);

@@ -219,14 +219,20 @@ pub(crate) fn tombstone(view: &dyn ReadView, id: u64) -> Result<Option<Tombstone
         .map(|row| Tombstone::from_bytes(&row.value)))
 }
 
+fn recovery(view: &dyn ReadView) -> Result<Option<Recovery>, MemberRecordsError> {
+    let row = view.get(&recovery_key())?;
+    Ok(row.map(|row| codec::unpack(&row.value)).transpose()?)
+}
+
+/// What tells this cluster from the one that `troop recover` has made it from. None if it was never recovered.
+pub fn line(view: &dyn ReadView) -> Result<Option<u32>, MemberRecordsError> {
+    Ok(recovery(view)?.map(|recovery| recovery.line))
+}
+
 /// The members that `troop recover` has removed.
 pub(crate) fn former_members(view: &dyn ReadView) -> Result<Vec<(u64, Tombstone)>, MemberRecordsError> {
-    let Some(row) = view.get(&recovery_key())? else {
-        return Ok(Vec::new());
-    };
-    let recovery: Recovery = codec::unpack(&row.value)?;
     let mut found = Vec::new();
-    for id in recovery.removed {
+    for id in recovery(view)?.into_iter().flat_map(|recovery| recovery.removed) {
         found.extend(tombstone(view, id)?.map(|tombstone| (id, tombstone)));
     }
     Ok(found)

@@ -71,10 +71,10 @@ async fn check(target: &Target) {
     assert_eq!(names(target).await.len(), 4);
 
     // Those of other clusters are not removed.
-    assert_eq!(target.remove_old("ffffffff-0000", 1).await.unwrap(), 0);
+    assert_eq!(target.remove_old("ffffffff-0000", None, 1).await.unwrap(), 0);
     let cluster = head(0).cluster;
-    assert_eq!(target.remove_old(&cluster, 0).await.unwrap(), 0);
-    assert_eq!(target.remove_old(&cluster, 2).await.unwrap(), 2);
+    assert_eq!(target.remove_old(&cluster, None, 0).await.unwrap(), 0);
+    assert_eq!(target.remove_old(&cluster, None, 2).await.unwrap(), 2);
     assert_eq!(names(target).await, [3_000, 4_000]);
     // Two nodes may remove the same one.
     target.remove(&BackupName::new(&head(1_000))).await.unwrap();
