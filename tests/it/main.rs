@@ -72,6 +72,7 @@ mod roles;
 mod rolling_restart;
 mod router_flavors;
 mod routing;
+mod same_address;
 mod saved_files;
 mod several_nodes;
 mod shutdown;

@@ -4,10 +4,11 @@
 //! admits one node even when two present it to two members at once. The certificate is signed after that.
 
 use crate::{
+    address_claims::Refusal,
     authority_records,
     cluster::Cluster,
     cluster_secret::Introduction,
-    feature_levels::{LEVEL_CHANGED, SECOND_LEVEL},
+    feature_levels::SECOND_LEVEL,
     listen::ANONYMOUS_MESSAGE_MAX_BYTES,
     member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
     peer::PeerIdentity,
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response, Status};
 use troop_proto::peer::{self as wire, admit_server, join_reply, probe_reply};
-use troop_raft_store::MemberInfo;
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, Revision, Store, read};
 
@@ -61,7 +61,8 @@ impl admit_server::Admit for AdmitService {
             .map_err(|_| Status::resource_exhausted("too many nodes are joining at once: try again"))?;
         let result = match self.cluster.admit(request.into_inner(), &self.redeeming).await {
             Ok(admission) => join_reply::Result::Admission(admission),
-            Err(reason) => join_reply::Result::Refused(reason),
+            Err(Refusal::Final(reason)) => join_reply::Result::Refused(reason),
+            Err(Refusal::NotYet(reason)) => return Err(Status::resource_exhausted(reason)),
         };
         Ok(Response::new(wire::JoinReply { result: Some(result) }))
     }
@@ -101,7 +102,7 @@ impl Cluster {
         &self,
         request: wire::JoinRequest,
         redeeming: &Mutex<()>,
-    ) -> Result<wire::Admission, String> {
+    ) -> Result<wire::Admission, Refusal> {
         let token = self.check(&request)?;
         let wanted = wanted_role(&request)?;
         self.store
@@ -112,21 +113,21 @@ impl Cluster {
         if nodes.len() >= MEMBER_RECORDS_MAX {
             return Err(format!(
                 "the cluster has {MEMBER_RECORDS_MAX} nodes, which is the most: remove those that are gone with `troop node remove`, or let the cluster do it (dead_node_timeout)"
-            ));
+            ).into());
         }
         let name = request.name.clone();
         let has_secret = self
             .cluster_secret
             .as_ref()
             .is_some_and(|secret| secret.made(&token));
-        let (node_id, role) = if has_secret {
-            let role = wanted.unwrap_or(Role::Voter);
-            self.check_address(&request.address, role).await?;
-            (self.add_node(name, role).await?, role)
-        } else {
-            let _redeeming = redeeming.lock().await;
-            self.redeem_token(&token, name, &request.address, wanted).await?
+        // The cluster secret admits any number of nodes.
+        let token = (!has_secret).then_some(&token);
+        let turn = match token {
+            Some(_) => Some(redeeming.lock().await),
+            None => None,
         };
+        let (node_id, role) = self.add_node(token, name, &request.address, wanted).await?;
+        drop(turn);
         let subject = PeerIdentity {
             cluster_id: self.identity.cluster_id(),
             node_id,
@@ -178,24 +179,6 @@ impl Cluster {
         Ok(token)
     }
 
-    /// Refuses the address of a member that responds. Containers on several machines often have the same one, and of
-    /// two members with one address the older one would be taken for lost.
-    async fn check_address(&self, address: &str, role: Role) -> Result<(), String> {
-        // Members do not connect to edges.
-        let has_it = |member: &MemberInfo| role != Role::Edge && member.address == address;
-        let members: Vec<MemberInfo> = self.store.members().into_iter().filter(has_it).collect();
-        for member in &members {
-            // One that lost its data directory does not respond, and joins again from its address.
-            if self.report_of(member).await.is_ok() {
-                return Err(format!(
-                    "node {} has the address {address}, too: set advertise on each node to the address at which the others reach it",
-                    member.id
-                ));
-            }
-        }
-        Ok(())
-    }
-
     /// What must hold when a node with this role is admitted.
     fn role_guards(&self, role: Role) -> Result<Vec<Guard>, String> {
         match role {
@@ -204,65 +187,31 @@ impl Cluster {
         }
     }
 
-    /// Writes the record of a node that has the cluster secret, and assigns the node id.
-    async fn add_node(&self, name: String, role: Role) -> Result<u64, String> {
-        let node = NodeRow::joined(name, role, now_ms());
-        let op = Op::Put {
-            key: member_records::node_key(&rand::random()),
-            value: node.to_bytes().map_err(|e| e.to_string())?,
-        };
-        let written = self.writer.write(self.role_guards(role)?, vec![op]).await;
-        match written.map_err(|e| e.to_string())? {
-            Outcome::Applied(revision) => {
-                // It is admitted, also if this node is behind.
-                let _ = self.wait_until_applied(revision).await;
-                Ok(revision.get())
-            }
-            Outcome::Refused { .. } => Err(LEVEL_CHANGED.into()),
-        }
-    }
-
-    /// Redeems one use of the token and assigns the node id.
-    async fn redeem_token(
+    /// Writes the record of a node, which assigns its id. The same write redeems one use of the token, if there is one,
+    /// and claims the address.
+    async fn add_node(
         &self,
-        token: &JoinToken,
+        token: Option<&JoinToken>,
         name: String,
         address: &str,
         wanted: Option<Role>,
-    ) -> Result<(u64, Role), String> {
+    ) -> Result<(u64, Role), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            let found = read(&*self.store, |view| member_records::token(view, &token.id()))
-                .map_err(|e| e.to_string())?;
-            let (row, options) = found.ok_or_else(|| crate::token::TokenRefusal::WrongSecret.to_string())?;
-            let redeemed = options
-                .redeem(token.secret().expose(), now_ms())
-                .map_err(|e| e.to_string())?;
-            let role = wanted.unwrap_or(options.role());
-            if !options.role().includes(role) {
-                return Err(format!(
-                    "the join token is for the role {}, not {role}: leave out --role, or make a token with `troop token create --role {role}`",
-                    options.role()
-                ));
+            let redeemed = token.map(|token| self.redeem(token, wanted)).transpose()?;
+            let role = redeemed
+                .as_ref()
+                .map_or(wanted.unwrap_or(Role::Voter), |(role, ..)| *role);
+            let (mut guards, mut ops) = self.claim_address(address, role).await?;
+            guards.extend(self.role_guards(role)?);
+            if let Some((_, guard, op)) = redeemed {
+                guards.push(guard);
+                ops.push(op);
             }
-            self.check_address(address, role).await?;
             let node = NodeRow::joined(name.clone(), role, now_ms());
-            let node = node.to_bytes().map_err(|e| e.to_string())?;
-            let token_key = member_records::token_key(&token.id());
-            let mut guards = self.role_guards(role)?;
-            guards.push(Guard::RevisionIs {
-                key: token_key.clone(),
-                revision: row.modified,
+            ops.push(Op::Put {
+                key: member_records::node_key(&rand::random()),
+                value: node.to_bytes().map_err(|e| e.to_string())?,
             });
-            let ops = vec![
-                Op::Put {
-                    key: token_key,
-                    value: Bytes::from(redeemed.to_bytes()),
-                },
-                Op::Put {
-                    key: member_records::node_key(&rand::random()),
-                    value: node,
-                },
-            ];
             match self.writer.write(guards, ops).await.map_err(|e| e.to_string())? {
                 Outcome::Applied(revision) => {
                     // The token is used, so the node must get its certificate, also if this one is behind.
@@ -276,7 +225,31 @@ impl Cluster {
                     .map_err(|e| e.to_string())?,
             };
         }
-        Err("the token is in use by too many nodes at once: try again".into())
+        Err("too many nodes are joining at once: try again".to_owned().into())
+    }
+
+    /// The role of the node, and what redeems one use of its token.
+    fn redeem(&self, token: &JoinToken, wanted: Option<Role>) -> Result<(Role, Guard, Op), String> {
+        let found =
+            read(&*self.store, |view| member_records::token(view, &token.id())).map_err(|e| e.to_string())?;
+        let (row, options) = found.ok_or_else(|| crate::token::TokenRefusal::WrongSecret.to_string())?;
+        let redeemed = options
+            .redeem(token.secret().expose(), now_ms())
+            .map_err(|e| e.to_string())?;
+        let role = wanted.unwrap_or(options.role());
+        if !options.role().includes(role) {
+            return Err(format!(
+                "the join token is for the role {}, not {role}: leave out --role, or make a token with `troop token create --role {role}`",
+                options.role()
+            ));
+        }
+        let key = member_records::token_key(&token.id());
+        let guard = Guard::RevisionIs {
+            key: key.clone(),
+            revision: row.modified,
+        };
+        let value = Bytes::from(redeemed.to_bytes());
+        Ok((role, guard, Op::Put { key, value }))
     }
 
     /// Waits until this node has applied its own write.

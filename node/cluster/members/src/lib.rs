@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`authority`], [`identity`], [`current_identity`], [`peer`], [`fingerprint`], [`secret`] | certificates and keys |
 //! | [`certificates`], [`authority_records`] | renewal of certificates, and a new authority |
-//! | [`token`], [`admit`], [`tokens`] | join tokens |
+//! | [`token`], [`admit`], `address_claims`, [`tokens`] | join tokens |
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
@@ -16,6 +16,7 @@
 //! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
 mod absent_edges;
+mod address_claims;
 pub mod admit;
 mod announce;
 pub mod authority;

@@ -24,6 +24,7 @@ const NODES: &str = "node";
 const REMOVED: &str = "removed";
 const ABSENT: &str = "absent";
 const RECOVERY: &str = "recovery";
+pub(crate) const ADDRESSES: &str = "address";
 const TOKENS: &str = "token";
 pub(crate) const AUTHORITY: &str = "authority";
 
@@ -183,7 +184,7 @@ pub fn is_of_this_cluster(key: &Key) -> bool {
     let system = Key::space(Space::System);
     let rest = key.strip_prefix(&system).unwrap_or_default();
     let table = rest.split(|byte| *byte == 0).next().unwrap_or_default();
-    [NODES, REMOVED, ABSENT, RECOVERY, TOKENS, AUTHORITY]
+    [NODES, REMOVED, ABSENT, RECOVERY, ADDRESSES, TOKENS, AUTHORITY]
         .iter()
         .any(|own| own.as_bytes() == table)
 }
