@@ -20,7 +20,7 @@ use std::{
 use troop_backup::{BackupName, SnapshotReader, Target, rows, target::write_private, verify};
 use troop_cli::{StartArgs, environment};
 use troop_cluster::{
-    bootstrap::{JoinOptions, create_cluster},
+    bootstrap::{JoinOptions, create_cluster, set_restored_from},
     data_dir::DataDir,
     member_records::FIRST_NODE_ID,
 };
@@ -104,6 +104,7 @@ fn create_from(
     }
     let contents = snapshot.contents().context("the snapshot has no end")?;
     let continues = building.finish(&contents.summary(), &address)?;
+    set_restored_from(dir, &contents.head.cluster)?;
     let created = create_cluster(
         dir,
         &JoinOptions {
@@ -118,7 +119,7 @@ fn create_from(
     let advice = flavor_advice(&contents.head.router_flavor, settings.router_flavor.as_str());
     Ok(format!(
         "{} holds a new cluster, {}, with the state of revision {} from {} UTC; it continues after revision {continues}.\n\
-         {advice}Start the node as usual. Other nodes join it with a new token and an empty data directory.\n",
+         {advice}Start the node as usual. Other nodes join it with a new token and an empty data directory; edges of the old cluster need only the token.\n",
         dir.path().display(),
         created.identity.cluster_id(),
         contents.head.revision,

@@ -33,6 +33,7 @@ mod distant_members;
 mod documentation;
 mod edges;
 mod edges_after_recovery;
+mod edges_after_restore;
 mod encryption;
 mod failover;
 mod first_steps;

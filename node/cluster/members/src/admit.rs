@@ -115,6 +115,7 @@ impl Cluster {
                 "the cluster has {MEMBER_RECORDS_MAX} nodes, which is the most: remove those that are gone with `troop node remove`, or let the cluster do it (dead_node_timeout)"
             ).into());
         }
+        self.check_former_cluster(&request.former_cluster)?;
         let name = request.name.clone();
         let has_secret = self
             .cluster_secret
@@ -150,6 +151,7 @@ impl Cluster {
             authority: certificate.ca_pem,
             role: role.to_string(),
             members: self.registration_seeds(),
+            continues_former_cluster: !request.former_cluster.is_empty(),
         })
     }
 
@@ -177,6 +179,17 @@ impl Cluster {
             ));
         }
         Ok(token)
+    }
+
+    /// An edge gives up its state for that of this cluster. It may be the last copy, so an unrelated cluster refuses.
+    fn check_former_cluster(&self, id: &str) -> Result<(), String> {
+        if id.is_empty() {
+            return Ok(());
+        }
+        let found = read(&*self.store, |view| view.get(&member_records::ancestor_key(id)));
+        found.map_err(|e| e.to_string())?.map(drop).ok_or_else(|| {
+            format!("this cluster was not restored from a snapshot of the cluster {id}, to which the edge belongs: to join it anyway, empty the data directory of the edge")
+        })
     }
 
     /// What must hold when a node with this role is admitted.

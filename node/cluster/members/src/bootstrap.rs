@@ -51,6 +51,10 @@ const LISTEN_MIN: Duration = Duration::from_secs(5);
 /// The same reason for waiting is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const NEW_AUTHORITY_FILE: &str = "founding";
+/// Has the id of the cluster whose snapshot was restored, until the log has it.
+const ANCESTOR_FILE: &str = "restored-from";
+/// An edge with a cluster secret looks this long for a restored cluster at each start. Its clients wait meanwhile.
+const RESTORED_SEARCH: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct JoinOptions {
@@ -131,6 +135,9 @@ pub async fn load_or_create_identity(
     peer_port: &TcpListener,
     runtime: &Handle,
 ) -> Result<Bootstrapped, BootstrapError> {
+    if let Some(attached) = attach_to_restored(dir, options, runtime).await? {
+        return Ok(attached);
+    }
     let known = match &options.token {
         Some(token) => dir.load_identity_of(token.ca())?,
         None => dir.load_identity()?,
@@ -175,6 +182,63 @@ pub async fn load_or_create_identity(
             }),
         },
     }
+}
+
+/// Lets an edge change over to a cluster that was restored from its own, if it has a token for that or the secret. It
+/// keeps what it has until it is admitted. None if it stays the node that it is.
+async fn attach_to_restored(
+    dir: &DataDir,
+    options: &JoinOptions,
+    runtime: &Handle,
+) -> Result<Option<Bootstrapped>, BootstrapError> {
+    let Some(former) = dir.load_identity()?.filter(|found| found.peer_identity().is_edge) else {
+        return Ok(None);
+    };
+    check_role(dir, &former, options.role)?;
+    let (token, addresses) = match (&options.token, &options.cluster_secret) {
+        (Some(token), _) => (token.clone(), options.join.clone()),
+        (None, Some(secret)) if !options.join.is_empty() => {
+            let discovery = Discovery {
+                secret,
+                names: &options.join,
+                advertise: &options.advertise,
+                process: 0,
+                runtime,
+            };
+            match discovery
+                .find_other_cluster(|authority| former.joined_with(authority), RESTORED_SEARCH)
+                .await
+            {
+                Some((address, authority)) => (secret.token(authority), vec![address]),
+                None => return Ok(None),
+            }
+        }
+        (None, _) => return Ok(None),
+    };
+    if former.joined_with(token.ca()) {
+        return Ok(None);
+    }
+    let (identity, seeds) = match be_admitted(options, &addresses, &token, Some(&former), runtime).await {
+        Ok(admitted) => admitted,
+        // With a token, the start is refused like that of any node of another cluster.
+        Err(error) => {
+            tracing::warn!(%error, "this edge does not change over to the cluster at the addresses in join");
+            return Ok(None);
+        }
+    };
+    tracing::warn!(
+        former = %former.cluster_id(),
+        cluster = %identity.cluster_id(),
+        "this edge changes over to a cluster that was restored from its own, and replaces its state"
+    );
+    // The identity is last: with the old one and no state, the next start does this again.
+    start_anew::drop_state(dir, &seeds)?;
+    dir.replace_identity(&identity)?;
+    Ok(Some(Bootstrapped {
+        identity,
+        new_authority: None,
+        seeds,
+    }))
 }
 
 /// A certificate says for good whether its node is an edge.
@@ -316,17 +380,45 @@ async fn join(
     token: &JoinToken,
     runtime: &Handle,
 ) -> Result<Bootstrapped, BootstrapError> {
+    let (identity, seeds) = be_admitted(options, addresses, token, None, runtime).await?;
+    start_files::save_seeds(dir, SEEDS_FILE, &seeds)?;
+    dir.save_identity(&identity)?;
+    Ok(Bootstrapped {
+        identity,
+        new_authority: None,
+        seeds,
+    })
+}
+
+/// Returns the new identity, and the members to register with. `former`: what an edge has been until now.
+async fn be_admitted(
+    options: &JoinOptions,
+    addresses: &[String],
+    token: &JoinToken,
+    former: Option<&NodeIdentity>,
+    runtime: &Handle,
+) -> Result<(NodeIdentity, Vec<Seed>), BootstrapError> {
     let key = NodeKey::generate()?;
+    let role = former.map(|_| Role::Edge).or(options.role);
     let request = wire::JoinRequest {
         token: token.to_text().into_inner(),
         signing_request: key.csr_der()?.into(),
         address: options.advertise.clone(),
         name: options.name.clone(),
         clock_ms: now_ms(),
-        role: options.role.map(|role| role.to_string()).unwrap_or_default(),
+        role: role.map(|role| role.to_string()).unwrap_or_default(),
         feature_level: KNOWN_LEVEL,
+        former_cluster: former
+            .map(|former| former.cluster_id().to_string())
+            .unwrap_or_default(),
     };
     let admission = join_through_any(addresses, token, &request, runtime).await?;
+    if former.is_some() && !admission.continues_former_cluster {
+        return Err(BootstrapError::Refused {
+            address: addresses.join(", "),
+            reason: "its version cannot tell whether it was restored from the cluster of this edge".into(),
+        });
+    }
     let certificate = NodeCertificate {
         certificate_pem: admission.certificate,
         ca_pem: admission.authority,
@@ -340,13 +432,7 @@ async fn join(
             address: member.address,
         })
         .collect();
-    start_files::save_seeds(dir, SEEDS_FILE, &seeds)?;
-    dir.save_identity(&identity)?;
-    Ok(Bootstrapped {
-        identity,
-        new_authority: None,
-        seeds,
-    })
+    Ok((identity, seeds))
 }
 
 /// Tries the addresses in order until a member admits this node. Returns the last error otherwise, or that of a
@@ -408,7 +494,18 @@ async fn join_through(
 
 /// Deletes the authority's file, once the log has the authority.
 pub fn authority_stored(dir: &DataDir) -> Result<(), BootstrapError> {
-    Ok(start_files::delete(dir, NEW_AUTHORITY_FILE)?)
+    start_files::delete(dir, NEW_AUTHORITY_FILE)?;
+    Ok(start_files::delete(dir, ANCESTOR_FILE)?)
+}
+
+/// Notes whose snapshot a new cluster is made from, so that the edges of that cluster may change over.
+pub fn set_restored_from(dir: &DataDir, cluster_id: &str) -> Result<(), BootstrapError> {
+    Ok(start_files::save(dir, ANCESTOR_FILE, cluster_id.as_bytes())?)
+}
+
+pub(crate) fn restored_from(dir: &DataDir) -> Result<Option<String>, BootstrapError> {
+    let id = start_files::load(dir, ANCESTOR_FILE)?;
+    Ok(id.map(|id| String::from_utf8_lossy(&id).into_owned()))
 }
 
 /// Deletes the stored seeds, once this node is a member.

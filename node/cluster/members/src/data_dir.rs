@@ -148,6 +148,11 @@ impl DataDir {
         {
             return Err(self.other_owner(&found, identity.peer_identity().to_string()));
         }
+        self.replace_identity(identity)
+    }
+
+    /// Stores the identity, whichever was there. The state of the former one must be gone.
+    pub(crate) fn replace_identity(&self, identity: &NodeIdentity) -> Result<(), DataDirError> {
         let dir = self.path.join(IDENTITY_DIR);
         create_private_dir(&dir).map_err(io_error("create", &dir))?;
         let file = dir.join(IDENTITY_FILE);

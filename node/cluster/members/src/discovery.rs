@@ -11,7 +11,7 @@ use crate::{
     fingerprint::Fingerprint,
     tls,
 };
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
@@ -86,6 +86,36 @@ impl Discovery<'_> {
     pub(crate) async fn probe(&self) -> Decision {
         let found = join_all(self.names.iter().map(|name| self.probe_name(name))).await;
         decide(&found, self.process)
+    }
+
+    /// A node with the cluster secret whose authority is not known, and that authority. None if none answers
+    /// within the limit.
+    pub(crate) async fn find_other_cluster(
+        &self,
+        is_known: impl Fn(Fingerprint) -> bool,
+        limit: Duration,
+    ) -> Option<(String, Fingerprint)> {
+        // Each address by itself: those of the lost members may not even refuse the connection.
+        let at_name = async |name: &String| {
+            let addresses = addresses_of(name).await.unwrap_or_default();
+            let probes = addresses.into_iter().map(async |address| {
+                let address = address.to_string();
+                (self.probe_address(&address).await, address)
+            });
+            probes.collect::<FuturesUnordered<_>>()
+        };
+        let names: FuturesUnordered<_> = self.names.iter().map(at_name).collect();
+        let mut answers = names.flatten_unordered(None);
+        let search = async {
+            while let Some((answer, address)) = answers.next().await {
+                match answer {
+                    Answer::Member(authority) if !is_known(authority) => return Some((address, authority)),
+                    _ => {}
+                }
+            }
+            None
+        };
+        tokio::time::timeout(limit, search).await.ok()?
     }
 
     async fn probe_name(&self, name: &str) -> NameAnswers {

@@ -170,6 +170,11 @@ pub(crate) fn recovery_key() -> Key {
     Key::system(RECOVERY, b"last")
 }
 
+/// Is there if the state comes from a snapshot of that cluster. Snapshots keep these rows.
+pub(crate) fn ancestor_key(cluster_id: &str) -> Key {
+    Key::system("ancestor", cluster_id.as_bytes())
+}
+
 pub fn token_key(id: &TokenId) -> Key {
     Key::system(TOKENS, id.as_bytes())
 }

@@ -115,7 +115,7 @@ impl Cluster {
         let restored = self.feature_level().map_err(|e| e.to_string())?;
         // If the guard fails, an earlier attempt succeeded.
         let guards = vec![Guard::Absent(member_records::authority_key())];
-        let ops = vec![
+        let mut ops = vec![
             Op::Put {
                 key: member_records::authority_key(),
                 value: authority,
@@ -130,6 +130,11 @@ impl Cluster {
             }
             .put(),
         ];
+        let ancestor = bootstrap::restored_from(&self.dir).map_err(|e| e.to_string())?;
+        ops.extend(ancestor.map(|cluster_id| Op::Put {
+            key: member_records::ancestor_key(&cluster_id),
+            value: Bytes::new(),
+        }));
         self.writer
             .write(guards, ops)
             .await

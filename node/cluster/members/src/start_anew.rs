@@ -37,8 +37,13 @@ pub(crate) async fn perform(
         return Ok(());
     }
     tracing::warn!("removing the state of this edge, because the cluster has lost a part of it");
+    drop_state(dir, &sources)
+}
+
+/// Removes log and state. The node then waits for those of the `sources`, like a new one.
+pub(crate) fn drop_state(dir: &DataDir, sources: &[Seed]) -> Result<(), FileError> {
     // First, so that a crash in between does not end in a node without a configuration that serves.
-    start_files::save_seeds(dir, SEEDS_FILE, &sources)?;
+    start_files::save_seeds(dir, SEEDS_FILE, sources)?;
     remove_store(dir.path()).map_err(|source| FileError {
         path: dir.path().to_owned(),
         source,

@@ -1,0 +1,72 @@
+//! What becomes of the edges when all members are lost and a snapshot is restored.
+
+use serde_json::json;
+use troop_tests::{cluster::token, node::Node, origin::Origin, permits::ProcessPermits};
+
+const SECRET: (&str, &str) = ("cluster_secret", "the same long secret on all of the nodes");
+
+fn restart(node: &mut Node) {
+    node.kill();
+    node.start();
+    node.wait_answering();
+}
+
+#[test]
+fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other() {
+    let _permits = ProcessPermits::take(3);
+    let origin = Origin::start("origin");
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("saved.snapshot");
+    let file = file.to_str().expect("a plain path");
+    let peer = |node: &Node| node.addresses().peer.to_string();
+    let edge_token = |host: &Node| token(host, &json!({"role": "edge"}));
+    let [mut lost, mut unrelated, mut restored] =
+        ["lost", "unrelated", "restored"].map(|name| Node::new(name, &[SECRET]));
+    let mut with_token = Node::new("with-token", &[]);
+    let mut with_secret = Node::new("with-secret", &[SECRET, ("role", "edge")]);
+
+    lost.start();
+    lost.wait_healthy();
+    lost.admin().publish("old", origin.address(), "/old");
+    with_token.set_join(&peer(&lost), &edge_token(&lost));
+    with_secret.set_join_addresses(&peer(&lost));
+    for edge in [&mut with_token, &mut with_secret] {
+        edge.start();
+        edge.wait_healthy();
+    }
+    lost.run_command(&["snapshot", "save", file]).expecting(0);
+    lost.kill();
+
+    // The members have lost their directories, and made an empty cluster.
+    unrelated.start();
+    unrelated.wait_healthy();
+    with_secret.set_join_addresses(&peer(&unrelated));
+    restart(&mut with_secret);
+    with_secret.fetch("/old").expecting(200);
+    with_token.kill();
+    with_token.set_join(&peer(&unrelated), &edge_token(&unrelated));
+    let refused = with_token.start_refused();
+    assert!(
+        refused.stderr.contains("give this node its own --data-dir"),
+        "{refused:?}"
+    );
+    unrelated.kill();
+
+    restored
+        .run_with_settings("snapshot restore", &[file])
+        .expecting(0);
+    restored.start();
+    restored.wait_healthy();
+    restored.admin().publish("new", origin.address(), "/new");
+    with_token.set_join(&peer(&restored), &edge_token(&restored));
+    with_secret.set_join_addresses(&peer(&restored));
+    for edge in [&mut with_token, &mut with_secret] {
+        // The second time it is a node of that cluster, and the token is used up.
+        for _ in 0..2 {
+            restart(edge);
+            edge.fetch("/old").expecting(200);
+            edge.fetch("/new").expecting(200);
+        }
+        assert_eq!(restored.member(edge.id()).expect("it is listed")["role"], "edge");
+    }
+}
