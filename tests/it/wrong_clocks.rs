@@ -1,11 +1,14 @@
-//! A node whose clock is wrong destroys nothing.
+//! A node whose clock is wrong destroys nothing, and uses the time of the others.
 
+use crate::verdict::wait_named;
 use serde_json::json;
 use std::{env::consts::ARCH, path::Path};
 use troop_tests::{
-    cluster::{token, with_cluster_and},
+    cluster::{token, with_cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
     node::Node,
+    origin::Origin,
+    wire::Request,
 };
 
 fn start_a_day_ahead(node: &mut Node) {
@@ -62,5 +65,47 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
         let tokens = admin.get("/troop/tokens").expecting(200).json();
         let tokens = tokens["tokens"].as_array().map(Vec::len);
         assert_eq!((key, history, tokens), (200, 200, Some(2)));
+    });
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_member_and_an_edge_that_are_a_day_ahead_hide_and_stamp_by_the_time_of_the_cluster() {
+    let origin = Origin::start("origin");
+    with_cluster(3, |cluster| {
+        let edge = cluster.join("edge");
+        let admin = cluster.node(1).admin();
+        admin.publish("a", origin.address(), "/a");
+        admin
+            .post("/plugins", &json!({"name": "key-auth"}))
+            .expecting(201);
+        let ann = admin.post("/consumers", &json!({"username": "ann"}));
+        let began_s = ann.expecting(201).json()["created_at"].as_u64().expect("a time");
+        let key = json!({"key": "for-an-hour", "ttl": 3_600});
+        admin
+            .post("/consumers/ann/key-auth?wait=all", &key)
+            .expecting(201);
+        for n in [3, edge] {
+            cluster.node_mut(n).stop();
+            start_a_day_ahead(cluster.node_mut(n));
+            cluster.node_mut(n).wait_healthy();
+            let node = cluster.node(n);
+            eventually(DEADLINE, "the key is not hidden", || {
+                match node.admin().get("/consumers/ann/key-auth/for-an-hour").status {
+                    200 => Ok(()),
+                    status => Err(status),
+                }
+            });
+            node.proxy(&Request::get("/a").header("apikey", "for-an-hour"))
+                .expecting(200);
+            let created = node
+                .admin()
+                .post("/consumers", &json!({"username": format!("at-{n}")}));
+            let created_s = created.expecting(201).json()["created_at"]
+                .as_u64()
+                .expect("a time");
+            assert!(created_s.abs_diff(began_s) < 3_600, "{began_s} {created_s}");
+            wait_named(cluster.node(1), "clock_wrong", Some(node.id()));
+        }
     });
 }

@@ -3,6 +3,7 @@
 use crate::{
     callers::Callers,
     cluster_secret::ClusterSecret,
+    cluster_time::ClusterTime,
     connect::PeerConnector,
     current_identity::CurrentIdentity,
     data_dir::{DataDir, Removal},
@@ -26,7 +27,7 @@ use tonic::transport::Channel;
 use troop_health::{Exclusion, OtherCluster, ProgramState};
 use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
 use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{now_ms, system_ms};
 use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
 
 /// Longest one cluster management call to another node may take.
@@ -91,6 +92,7 @@ pub struct Cluster {
     pub(crate) edges: Edges,
     pub(crate) missing_edges: MissingEdges,
     pub(crate) sightings: Sightings,
+    pub(crate) time: ClusterTime,
     pub(crate) freshness: Freshness,
     pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
     /// Why this node is no member any more, although it runs.
@@ -134,6 +136,7 @@ impl Cluster {
             edges: Edges::default(),
             missing_edges: MissingEdges::default(),
             sightings: Sightings::new(),
+            time: ClusterTime::default(),
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
             exclusion: watch::Sender::new(None),
@@ -277,7 +280,7 @@ impl Cluster {
         self.client_over(self.connector.edge_channel(id, address), id)
     }
 
-    fn client_over(&self, channel: Channel, id: u64) -> ClusterPeer {
+    pub(crate) fn client_over(&self, channel: Channel, id: u64) -> ClusterPeer {
         let me = self.identity.peer_identity();
         let metadata = CallMetadata {
             cluster: me.cluster_id.to_string(),
@@ -300,7 +303,7 @@ impl Cluster {
             applied_revision: summary.revision.get(),
             digest: Bytes::copy_from_slice(&summary.digest.to_le_bytes()),
             chain: Bytes::copy_from_slice(&summary.chain.to_le_bytes()),
-            clock_ms: now_ms(),
+            clock_ms: system_ms(),
             disk_is_short: self.store.disk_space().is_some_and(|disk| disk.is_short()),
             warnings,
             observation,

@@ -7,13 +7,14 @@
 use crate::{
     announce,
     bootstrap::{self, Seed},
-    cluster::{Cluster, within},
+    cluster::{Cluster, ClusterPeer, within},
+    cluster_time::TIME,
     edges::{EdgesPeer, RELAYS_MAX},
     source::{News, Source},
     start_anew,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
@@ -35,6 +36,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const REPORTS_AHEAD: usize = 4;
 /// How often an edge reports; the lease of a report is five times as long.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often an edge compares its clock with that of its source.
+const TIME_INTERVAL: Duration = Duration::from_secs(3);
 /// Pauses between two rounds of attempts. With the longest, 200 edges make a hundred connections a second: a tenth of a
 /// processor of a cluster that is starting.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -245,7 +248,8 @@ impl Cluster {
 
     async fn try_follow(&self, source: &Seed, has_quorum: &watch::Sender<bool>) -> Result<Infallible, Lost> {
         let authority = self.identity.load().ca_fingerprint();
-        let (node_id, mut client) = self.open(&source.address).await?;
+        let (node_id, mut client, asking) = self.open(&source.address).await?;
+        let mut comparing = pin!(self.compare_clocks(asking));
         let (reports, requests) = mpsc::channel(REPORTS_AHEAD);
         let send = |part| {
             // A source that does not read has no use for more reports.
@@ -296,6 +300,7 @@ impl Cluster {
                     heard_at = Instant::now();
                     continue;
                 }
+                never = &mut comparing => match never {},
                 _ = report_due.tick() => {}
                 () = self.serves_more_than(reported), if reported < awaited => {}
             }
@@ -308,6 +313,21 @@ impl Cluster {
                 .collect();
             reported = self.least_served();
             send(follow_request::Part::Reports(wire::EdgeReports { edges }));
+        }
+    }
+
+    async fn compare_clocks(&self, mut source: ClusterPeer) -> Infallible {
+        loop {
+            let request = wire::AskRequest {
+                subject: TIME.to_owned(),
+                ..wire::AskRequest::default()
+            };
+            let asked = Instant::now();
+            // An earlier release does not know the subject. Other failures end the stream of the log, too.
+            if let Ok(reply) = within(OPEN_TIMEOUT, source.ask(request)).await {
+                self.time.record_source(&reply.answer, asked.elapsed());
+            }
+            sleep(TIME_INTERVAL).await;
         }
     }
 
@@ -328,7 +348,7 @@ impl Cluster {
 
     /// A connection of its own: the log must not wait behind other calls. Behind a load balancer, each connection may
     /// lead to another node, so the one that answers is asked for its id first.
-    async fn open(&self, address: &str) -> Result<(u64, EdgesPeer), Lost> {
+    async fn open(&self, address: &str) -> Result<(u64, EdgesPeer, ClusterPeer), Lost> {
         let identity = self.identity.load();
         let channel = announce::any_node(&identity, &self.runtime, address, OPEN_TIMEOUT);
         let request = wire::AnnounceRequest {
@@ -338,8 +358,13 @@ impl Cluster {
         };
         let reply = announce::call_over(&identity, channel.clone(), request, OPEN_TIMEOUT).await;
         let node_id = reply.map_err(|status| self.lost_by(&status))?.node_id;
+        let asking = self.client_over(channel.clone(), node_id);
         let client = self.edges_client_over(node_id, channel);
-        Ok((node_id, client.max_decoding_message_size(MESSAGE_MAX_BYTES)))
+        Ok((
+            node_id,
+            client.max_decoding_message_size(MESSAGE_MAX_BYTES),
+            asking,
+        ))
     }
 
     /// Replaces the state, because the log of the source begins later than this node's ends.

@@ -9,7 +9,7 @@
 //! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice` | creating, joining and recovering a cluster |
-//! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`] | the running cluster |
+//! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
@@ -28,6 +28,7 @@ pub mod certificates;
 pub mod clocks;
 pub mod cluster;
 pub mod cluster_secret;
+mod cluster_time;
 pub mod connect;
 pub mod current_identity;
 pub mod data_dir;

@@ -1,6 +1,6 @@
 //! What this node can see of itself, and its report of that to the others.
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, cluster_time::SourceTime};
 use std::time::Duration;
 use troop_health::{DiskSpace, Link, OwnState, SelfReport, own_reasons};
 use troop_raft_store::{MemberObservation, Observations};
@@ -23,8 +23,13 @@ impl Cluster {
             router_flavor: own.program.router_flavor,
             links: measured.members.iter().map(link).collect(),
             edges: (!self.is_edge()).then(|| self.edges.live_ids()),
-            source_round_trip_ms: None,
+            source_round_trip_ms: self.source_time().map(|source| milliseconds(source.round_trip)),
         }
+    }
+
+    /// Of an edge that has a source.
+    fn source_time(&self) -> Option<SourceTime> {
+        self.time.source().filter(|_| !self.edges.path().is_empty())
     }
 
     fn own_state(&self, measured: &Observations) -> OwnState {
@@ -43,7 +48,7 @@ impl Cluster {
             disk_space,
             sync: measured.disk.sync,
             disk_hangs_for: measured.disk.hangs().then_some(measured.disk.pending_for),
-            clock_ahead_ms: None,
+            clock_ahead_ms: self.source_time().map(|source| source.ahead_ms.saturating_neg()),
             certificate_left: Some(Duration::from_millis(certificate_left_ms)),
             is_called_by_strangers: self.seems_lost(),
             other_cluster,

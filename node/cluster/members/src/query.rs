@@ -7,6 +7,7 @@
 use crate::{
     callers::CALLERS,
     cluster::{Cluster, within},
+    cluster_time::TIME,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -80,6 +81,9 @@ impl Cluster {
     pub(crate) fn handle_query(&self, subject: &str, payload: &[u8]) -> Result<Bytes, Status> {
         if subject == CALLERS {
             return Ok(self.callers.to_reply().into());
+        }
+        if subject == TIME {
+            return Ok(self.time.to_reply().into());
         }
         let query_handler = self.query_handler();
         let reply = query_handler.and_then(|query_handler| query_handler.handle(subject, payload));

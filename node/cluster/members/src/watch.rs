@@ -1,7 +1,7 @@
 //! Each member asks all others for their reports, once a second. Edges do not: there may be thousands.
 
 use crate::{
-    cluster::Cluster, member_records, reports, require_member::exclusion_in, token::Role, writer::now_ms,
+    cluster::Cluster, cluster_time, member_records, reports, require_member::exclusion_in, token::Role,
 };
 use futures_util::future::join_all;
 use std::{
@@ -10,20 +10,19 @@ use std::{
 };
 use tonic::Status;
 use troop_api_types::cluster::ReasonCode;
-use troop_health::{Exclusion, Report};
+use troop_health::{Exclusion, Report, clocks};
 use troop_raft_store::MemberInfo;
-use troop_stdx::clock::now_ms;
 use troop_store::read;
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-/// A reply that took longer, as after a pause of the process, says too little about the clock in it.
-const CLOCK_ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until this node leaves the cluster, also after its store has stopped.
 pub(crate) async fn run(cluster: &Cluster) {
     while !cluster.has_departed() {
         if !cluster.is_edge() && cluster.exclusion().is_none() {
             cluster.ask_members().await;
+        } else {
+            cluster.time.adjust();
         }
         tokio::time::sleep(ROUND_PAUSE).await;
     }
@@ -48,6 +47,7 @@ impl Cluster {
             (member.id, reply.ok())
         };
         let replies = join_all(members.iter().map(ask)).await;
+        self.time.record(agreed_ahead_ms(&members, &replies));
         self.record_edges(&replies);
         self.sightings.record(replies, Instant::now());
     }
@@ -78,15 +78,16 @@ impl Cluster {
     pub(crate) async fn timed_report_of(&self, member: &MemberInfo) -> Result<Report, Status> {
         let asked = Instant::now();
         let report = self.report_of(member).await?;
-        let ahead_ms = clock_ahead_ms(report.clock_ms, asked.elapsed());
+        let ahead_ms = cluster_time::ahead_ms(report.clock_ms, asked.elapsed());
         Ok(reports::of_member(report, ahead_ms))
     }
 }
 
-/// How far a clock is ahead of this machine's, by a reply that has just arrived.
-pub(crate) fn clock_ahead_ms(clock_ms: u64, round_trip: Duration) -> Option<i64> {
-    let own_ms = now_ms().saturating_sub(round_trip.as_millis() as u64 / 2);
-    clock_ms
-        .checked_signed_diff(own_ms)
-        .filter(|_| round_trip <= CLOCK_ROUND_TRIP_MAX)
+/// The time on which most voters agree, minus that of this machine. The clock of an only voter is no better than any
+/// other, and a fault of it must not spread to all nodes.
+fn agreed_ahead_ms(members: &[MemberInfo], replies: &[(u64, Option<Report>)]) -> Option<i64> {
+    let voters = || members.iter().zip(replies).filter(|(member, _)| member.voter);
+    let count = Some(voters().count()).filter(|count| *count >= 3)?;
+    let measured = voters().filter_map(|(_, (_, report))| report.as_ref()?.clock_ahead_ms);
+    clocks::of_majority(measured.collect(), count)
 }

@@ -1,0 +1,146 @@
+//! Corrects the wall clock of this process while that of its machine differs from the time of the cluster. Otherwise the
+//! node would hide entities that have not expired, and stamp new ones so that others hide them or keep them too long.
+
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+use troop_health::clocks::DIFFERENCE_MAX_MS;
+use troop_stdx::clock::{correct_by, correction_ms, now_ms, system_ms};
+
+/// Subject of the query for the time: milliseconds since 1970 in eight bytes, and whether voters agree on it in one.
+pub(crate) const TIME: &str = "time";
+/// A smaller change of the correction is an error of measurement, and would make the clock step back and forth.
+const STEP_MIN_MS: u64 = 500;
+/// A reply that took longer, as after a pause of the process, says too little about the clock in it.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(crate) struct ClusterTime(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    /// A majority of at least three voters has agreed on the time at the last comparison.
+    is_agreed: bool,
+    /// While the clock is corrected: a moment, and the time of the cluster then.
+    anchor: Option<(Instant, u64)>,
+    source: Option<SourceTime>,
+}
+
+/// What an edge has measured at its source.
+#[derive(Clone, Copy)]
+pub(crate) struct SourceTime {
+    /// The source's time minus that of this machine.
+    pub(crate) ahead_ms: i64,
+    pub(crate) round_trip: Duration,
+}
+
+impl ClusterTime {
+    /// `ahead_ms`: the agreed time minus that of this machine; none if there is no agreement now.
+    pub(crate) fn record(&self, ahead_ms: Option<i64>) {
+        let mut known = self.known();
+        known.is_agreed = ahead_ms.is_some();
+        if let Some(ahead_ms) = ahead_ms {
+            known.anchor = Some((Instant::now(), system_ms().saturating_add_signed(ahead_ms)));
+        }
+        drop(known);
+        self.adjust();
+    }
+
+    /// Also without a comparison, the correction must end when somebody sets the clock of the machine.
+    pub(crate) fn adjust(&self) {
+        let mut known = self.known();
+        let cluster_ms = known
+            .anchor
+            .map(|(at, ms)| ms.saturating_add(at.elapsed().as_millis() as u64));
+        let ahead_ms = cluster_ms.and_then(|ms| ms.checked_signed_diff(system_ms()));
+        let before = correction_ms();
+        let after = next_correction(before, ahead_ms.unwrap_or_default());
+        correct_by(after);
+        if after == 0 {
+            // The monotonic clock stands still while a machine is suspended, so a right clock is the better one.
+            known.anchor = None;
+        }
+        match (before, after) {
+            (0, 0) => {}
+            (0, _) => tracing::warn!(
+                correction_ms = after,
+                "the clock of this machine is wrong; using the time of the cluster"
+            ),
+            (_, 0) => tracing::info!("the clock of this machine is right again"),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn to_reply(&self) -> Vec<u8> {
+        let mut reply = now_ms().to_le_bytes().to_vec();
+        reply.push(self.known().is_agreed.into());
+        reply
+    }
+
+    /// Takes the reply of the source of this edge.
+    pub(crate) fn record_source(&self, reply: &[u8], round_trip: Duration) {
+        let Some((time, flags)) = reply.split_first_chunk() else {
+            return;
+        };
+        let Some(ahead_ms) = ahead_ms(u64::from_le_bytes(*time), round_trip) else {
+            return;
+        };
+        self.known().source = Some(SourceTime { ahead_ms, round_trip });
+        self.record(Some(ahead_ms).filter(|_| flags.first() == Some(&1)));
+    }
+
+    pub(crate) fn source(&self) -> Option<SourceTime> {
+        self.known().source
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How far a clock is ahead of this machine's, by a reply that has just arrived.
+pub(crate) fn ahead_ms(clock_ms: u64, round_trip: Duration) -> Option<i64> {
+    let own_ms = system_ms().saturating_sub(round_trip.as_millis() as u64 / 2);
+    clock_ms
+        .checked_signed_diff(own_ms)
+        .filter(|_| round_trip <= ROUND_TRIP_MAX)
+}
+
+/// A correction ends at half the difference at which it begins, so that a clock near the limit does not jump.
+fn next_correction(current_ms: i64, ahead_ms: i64) -> i64 {
+    let limit_ms = if current_ms == 0 {
+        DIFFERENCE_MAX_MS
+    } else {
+        DIFFERENCE_MAX_MS / 2
+    };
+    if ahead_ms.unsigned_abs() <= limit_ms {
+        0
+    } else if ahead_ms.abs_diff(current_ms) < STEP_MIN_MS {
+        current_ms
+    } else {
+        ahead_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wrong_clock_is_corrected_and_the_correction_is_steady() {
+        let mut current = 0;
+        for (ahead, expected) in [
+            (40, 0),
+            (-4_900, 0),
+            (-5_100, -5_100),
+            (-4_900, -5_100),
+            (-3_000, -3_000),
+            (90_000, 90_000),
+            (2_000, 0),
+        ] {
+            current = next_correction(current, ahead);
+            assert_eq!(current, expected, "{ahead}");
+        }
+    }
+}
