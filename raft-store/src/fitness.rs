@@ -8,7 +8,7 @@ use crate::{
 use std::{cmp::Reverse, time::Duration};
 
 /// The voter that could best lead without `leader`: it has a working disk and all entries up to `matched_min`, and is
-/// near a majority that does not include the leader.
+/// near a majority that does not include the leader, in both directions.
 pub(crate) fn successor(
     leader: u64,
     voters: &[MemberInfo],
@@ -21,12 +21,17 @@ pub(crate) fn successor(
         (voter.id != leader && works).then_some((voter, seen))
     });
     let others: Vec<(&MemberInfo, &MemberObservation)> = others.collect();
+    let calls = |from: &MemberObservation, to: u64| {
+        let Some(reaches) = &from.reaches else {
+            return true;
+        };
+        let is_near = |time: &Duration| *time <= observations.timing.round_trip_max;
+        from.id == to || reaches.get(&to).is_some_and(is_near)
+    };
     let has_majority = |seen: &MemberObservation| {
-        let near = others.iter().filter(|(other, _)| {
-            let Some(reaches) = &seen.reaches else { return true };
-            let round_trip = reaches.get(&other.id);
-            other.id == seen.id || round_trip.is_some_and(|time| *time <= observations.timing.round_trip_max)
-        });
+        let near = others
+            .iter()
+            .filter(|(_, other)| calls(seen, other.id) && calls(other, seen.id));
         near.count() > voters.len() / 2
     };
     let fit = others.iter().filter(|(_, seen)| has_majority(seen));
@@ -154,7 +159,7 @@ mod tests {
     fn a_successor_has_a_majority_without_the_leader() {
         let of = |change: fn(&mut [MemberObservation])| successor(1, &voters(), 0, &seen(change));
         assert_eq!(of(|_| {}), Some(3));
-        assert_eq!(of(|members| cut(&mut members[1], 2)), Some(2));
+        assert_eq!(of(|members| cut(&mut members[1], 2)), None);
         assert_eq!(of(|members| members[0].answers = false), None);
         assert_eq!(of(|members| hang(&mut members[0])), None);
         assert_eq!(of(|members| members[1].reaches = None), Some(3));

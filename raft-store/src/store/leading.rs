@@ -18,10 +18,11 @@ use tokio::time::{sleep, timeout};
 
 /// How long a leader that a majority follows may be of no use before it hands over: as long as a write waits.
 const PATIENCE_MIN: Duration = Duration::from_secs(5);
-/// The patience doubles each time, up to this. If all lines are slow, some leader must have time for the largest message.
-const PATIENCE_MAX: Duration = Duration::from_secs(160);
+/// With entries that wait, the patience doubles each time, up to this. If all lines are slow, some leader must have time
+/// for the largest message: 4 MiB at 1 Mbit/s.
+const PATIENCE_MAX: Duration = Duration::from_secs(40);
 /// After this long without handing over, the patience is the least again.
-const PATIENCE_RESET: Duration = Duration::from_secs(600);
+const PATIENCE_RESET: Duration = Duration::from_secs(120);
 
 /// Why a leader steps down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,7 +125,7 @@ struct Troubles {
     /// With the commit index.
     stalled: Option<(u64, Instant)>,
     out_of_reach: Option<Instant>,
-    /// When this node has last run out of patience, and its patience since.
+    /// When this node has last handed over because of a stall, and its patience since.
     handed_over: Option<(Instant, Duration)>,
 }
 
@@ -157,19 +158,19 @@ impl Troubles {
         if lasts(self.no_majority, observations.timing.silence_max()) {
             return Some(Reason::NoMajority);
         }
+        if !look.has_successor {
+            return None;
+        }
+        if lasts(self.out_of_reach, PATIENCE_MIN) {
+            return Some(Reason::OutOfReach);
+        }
         let recent = self.handed_over.filter(|(at, _)| now - *at < PATIENCE_RESET);
         let patience = recent.map_or(PATIENCE_MIN, |(_, patience)| patience);
-        let reason = if !look.has_successor {
+        if !lasts(self.stalled.map(|(_, since)| since), patience) {
             return None;
-        } else if lasts(self.stalled.map(|(_, since)| since), patience) {
-            Reason::Stalled
-        } else if lasts(self.out_of_reach, patience) {
-            Reason::OutOfReach
-        } else {
-            return None;
-        };
+        }
         self.handed_over = Some((now, PATIENCE_MAX.min(patience * 2)));
-        Some(reason)
+        Some(Reason::Stalled)
     }
 }
 
@@ -249,7 +250,7 @@ mod tests {
     #[test]
     fn a_node_that_stalls_again_as_the_leader_waits_longer() {
         let (mut troubles, start) = (Troubles::default(), Instant::now());
-        let waits = [(1, 0), (2, 100), (3, 200), (4, 1_000)].map(|(term, second)| {
+        let waits = [(1, 0), (2, 50), (3, 100), (4, 1_000)].map(|(term, second)| {
             let start = start + Duration::from_secs(second);
             run(&mut troubles, start, Look { term, ..WELL }, stall).map(|(wait, _)| wait)
         });
