@@ -28,6 +28,7 @@ fn check_writes_and_reads(cluster: &Cluster, nodes: &[usize], name: &str) {
 #[test]
 fn two_nodes_that_join_from_160_ms_away_become_voters_and_writes_work() {
     with_cluster(1, |cluster| {
+        cluster.put_behind_link(1).delay(160);
         let _links = [(); 2].map(|()| cluster.join_behind_link("voter", 160));
         cluster.wait_voters(1, 3);
         cluster.stay_idle();
