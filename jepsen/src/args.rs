@@ -2,10 +2,11 @@
 
 use crate::{
     fault::{Capabilities, KINDS, Kind},
+    network::rules::{ROUND_TRIP_MAX, Rules},
     workload,
 };
 use clap::{Parser, Subcommand, ValueEnum};
-use std::{env, path::PathBuf, time::Duration};
+use std::{env, fmt, path::PathBuf, str::FromStr, time::Duration};
 
 /// Runs real clusters of troop under faults and checks what their clients saw
 #[derive(Debug, Parser)]
@@ -59,6 +60,14 @@ pub struct RunArgs {
     /// Most faults that overlap
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub at_once: u8,
+    /// Share of the faults, in per cent, that last long enough for the checks of the workload `health`. Some kinds
+    /// always do
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub lasting: u8,
+    /// Round trips between the nodes during the whole run, in milliseconds: `1-250` spreads them over sites that are
+    /// up to 250 ms apart. Needs network namespaces
+    #[arg(long, value_name = "MIN-MAX")]
+    pub round_trips: Option<RoundTrips>,
     /// Workloads by name, or `all`, which leaves out what is not possible with the faults
     #[arg(long, value_delimiter = ',', default_value = "all")]
     pub workloads: Vec<String>,
@@ -111,6 +120,36 @@ pub struct ReplayArgs {
     pub troop: Option<PathBuf>,
 }
 
+/// The shortest and the longest round trip between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundTrips {
+    shortest: Duration,
+    longest: Duration,
+}
+
+impl FromStr for RoundTrips {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (shortest, longest) = text.split_once('-').unwrap_or((text, text));
+        match [shortest, longest].map(|ms| ms.parse().map(Duration::from_millis)) {
+            [Ok(shortest), Ok(longest)] if shortest <= longest && longest <= ROUND_TRIP_MAX => {
+                Ok(RoundTrips { shortest, longest })
+            }
+            _ => Err(format!(
+                "expected milliseconds such as 1-250 or 100, up to {}",
+                ROUND_TRIP_MAX.as_millis()
+            )),
+        }
+    }
+}
+
+impl fmt::Display for RoundTrips {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.shortest.as_millis(), self.longest.as_millis())
+    }
+}
+
 fn minutes(text: &str) -> Result<f64, String> {
     let minutes: f64 = text
         .parse()
@@ -136,6 +175,17 @@ impl RunArgs {
     /// One host more than nodes and edges, for a temporary learner.
     pub fn hosts(&self) -> usize {
         usize::from(self.nodes) + usize::from(self.edges) + 1
+    }
+
+    /// The links between the hosts while there is no fault.
+    pub fn distances(&self) -> Rules {
+        self.round_trips.map_or_else(Rules::default, |range| {
+            Rules::distances(
+                self.hosts(),
+                usize::from(self.nodes),
+                &(range.shortest..=range.longest),
+            )
+        })
     }
 
     /// The version before an upgrade has no edges.
@@ -278,6 +328,16 @@ mod tests {
                 .unwrap_err()
                 .contains("needs at least 2 nodes")
         );
+    }
+
+    #[test]
+    fn round_trips_are_a_range_within_what_troop_promises() {
+        let parsed = |text: &str| text.parse::<RoundTrips>().ok().map(|range| range.to_string());
+        assert_eq!(parsed("1-250").as_deref(), Some("1-250"));
+        assert_eq!(parsed("100").as_deref(), Some("100-100"));
+        for text in ["250-1", "1-301", "", "1-", "1ms", "-5"] {
+            assert_eq!(parsed(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -17,8 +17,9 @@ pub use node::ClusterConfig;
 
 use crate::host::Host;
 use crate::{
+    conditions::{ConditionLog, NodeCondition, Role, Trouble},
     connection::{AdminRequest, NoResponse, send_once},
-    network::Network,
+    network::{Network, rules::Rules},
 };
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::future::join_all;
@@ -87,7 +88,7 @@ impl Cluster {
             network,
             unexpected_exits: Vec::new(),
         };
-        cluster.add_node(0, None)?;
+        cluster.add_node(0, None, false)?;
         cluster.wait_healthy(&[1]).await?;
         for host in 1..size + edges {
             let role = if host < size { "voter" } else { EDGE };
@@ -108,6 +109,18 @@ impl Cluster {
 
     pub fn node_table(&self) -> Arc<NodeTable> {
         Arc::clone(&self.node_table)
+    }
+
+    /// What has been done to nodes and links.
+    pub fn conditions(&self) -> &ConditionLog {
+        &self.config.conditions
+    }
+
+    /// Sets the faults of the links, if the nodes have network namespaces.
+    pub fn set_links(&self, rules: Rules) {
+        if let Some(network) = &self.network {
+            self.conditions().set_links(network.set(rules));
+        }
     }
 
     /// Numbers of all members, running or not.
@@ -155,10 +168,14 @@ impl Cluster {
     }
 
     /// Starts a new node on a host. With an address and a token it joins, otherwise it creates a cluster.
-    fn add_node(&mut self, host: usize, join: Option<(String, String)>) -> Result<usize> {
+    fn add_node(&mut self, host: usize, join: Option<(String, String)>, is_edge: bool) -> Result<usize> {
         let number = self.next_number;
         self.next_number += 1;
         let mut node = Node::new(number, host, &self.hosts[host], &self.config, join)?;
+        node.is_edge = is_edge;
+        let role = if is_edge { Role::Edge } else { Role::Learner };
+        let condition = NodeCondition::new(host, role, self.config.staleness_max_of(host));
+        self.conditions().add(number, condition);
         node.start()?;
         self.node_table.add(NodeEntry {
             number,
@@ -172,8 +189,7 @@ impl Cluster {
     pub async fn join(&mut self, host: usize, role: &str) -> Result<usize> {
         let (contact, token) = self.token(role).await?;
         let address = self.hosts[self.node(contact).host()].peer.to_string();
-        let number = self.add_node(host, Some((address, token)))?;
-        self.node_mut(number).is_edge = role == EDGE;
+        let number = self.add_node(host, Some((address, token)), role == EDGE)?;
         let deadline = Instant::now() + RECOVERY;
         loop {
             if let Ok(view) = self.view(number).await {
@@ -305,6 +321,7 @@ impl Cluster {
         loop {
             let views = self.views(&numbers).await;
             if view::all_agree(&views, voters, numbers.len()) {
+                self.record_voters(&views);
                 return Ok(began.elapsed());
             }
             if began.elapsed() > RECOVERY {
@@ -314,6 +331,13 @@ impl Cluster {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    fn record_voters(&self, views: &[(usize, Result<View, String>)]) {
+        let votes = |view: &View| view.voters.contains(&view.id);
+        let voters = views.iter().filter(|(_, view)| view.as_ref().is_ok_and(votes));
+        let voters: Vec<usize> = voters.map(|(number, _)| *number).collect();
+        self.conditions().recovered(&voters);
     }
 
     /// `kill -9`. Returns whether a process was running.
@@ -360,6 +384,7 @@ impl Cluster {
         while Instant::now() < deadline {
             let result = send_once(self.node(number).admin(), request.clone(), STATUS_TIMEOUT).await;
             if result.is_ok_and(|reply| reply.status == 200) {
+                self.conditions().end(number, Trouble::FailedWrite);
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;
@@ -429,6 +454,7 @@ impl Cluster {
     /// Ends the process and removes the node from the node table.
     pub fn discard(&mut self, number: usize) {
         self.node_table.remove(number);
+        self.conditions().remove(number);
         if let Some(mut node) = self.nodes.remove(&number) {
             node.kill();
             node.delete_data();

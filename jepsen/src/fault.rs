@@ -2,6 +2,7 @@
 //! only then is the leader known.
 
 mod io_faults;
+mod link_faults;
 pub mod log;
 pub mod nemesis;
 mod node_faults;
@@ -95,6 +96,28 @@ pub enum Kind {
     SwapVoter,
     /// The authority that signs the certificates of all nodes is replaced.
     NewAuthority,
+    /// Some links get round trips as between continents, with which the cluster must work.
+    FarLinks,
+    /// All links of the leader get round trips of up to seconds.
+    FarLeader,
+    /// The links of one node carry few bits per second.
+    SlowLine,
+    /// The links of the leader carry few bits per second.
+    SlowLineLeader,
+    /// The syncs of one node do not return.
+    SyncHangs,
+    /// The syncs of the leader do not return.
+    SyncHangsLeader,
+    /// Neither writes nor syncs of one node return.
+    WriteHangs,
+    /// Neither writes nor syncs of the leader return.
+    WriteHangsLeader,
+    /// The wall clock of one node is wrong by days.
+    ClockDays,
+    /// The wall clock of the leader is wrong by days.
+    ClockDaysLeader,
+    /// A majority is killed or paused for a long time, and returns.
+    LostMajority,
 }
 
 /// What a fault requires.
@@ -153,7 +176,7 @@ const fn entry(kind: Kind, name: &'static str, needs: Requirement) -> Entry {
     Entry { kind, name, needs }
 }
 
-pub const KINDS: [Entry; 43] = [
+pub const KINDS: [Entry; 54] = [
     entry(Kind::KillOne, "kill-one", Requirement::Nothing),
     entry(Kind::KillLeader, "kill-leader", Requirement::Nothing),
     entry(Kind::KillMajority, "kill-majority", Requirement::Nothing),
@@ -197,6 +220,17 @@ pub const KINDS: [Entry; 43] = [
     entry(Kind::EdgeAlone, "edge-alone", Requirement::Edges),
     entry(Kind::SwapVoter, "swap-voter", Requirement::Nothing),
     entry(Kind::NewAuthority, "new-authority", Requirement::Nothing),
+    entry(Kind::FarLinks, "far-links", Requirement::Network),
+    entry(Kind::FarLeader, "far-leader", Requirement::Network),
+    entry(Kind::SlowLine, "slow-line", Requirement::Network),
+    entry(Kind::SlowLineLeader, "slow-line-leader", Requirement::Network),
+    entry(Kind::SyncHangs, "fsync-hangs", Requirement::Shim),
+    entry(Kind::SyncHangsLeader, "fsync-hangs-leader", Requirement::Shim),
+    entry(Kind::WriteHangs, "write-hangs", Requirement::Shim),
+    entry(Kind::WriteHangsLeader, "write-hangs-leader", Requirement::Shim),
+    entry(Kind::ClockDays, "clock-days", Requirement::Shim),
+    entry(Kind::ClockDaysLeader, "clock-days-leader", Requirement::Shim),
+    entry(Kind::LostMajority, "lost-majority", Requirement::Nothing),
 ];
 
 impl Kind {
@@ -232,6 +266,10 @@ impl Kind {
             | Kind::Deaf
             | Kind::Loss
             | Kind::Delay
+            | Kind::FarLinks
+            | Kind::FarLeader
+            | Kind::SlowLine
+            | Kind::SlowLineLeader
             | Kind::LeaderTransfer => 2,
             _ => 1,
         }
@@ -251,6 +289,44 @@ impl Kind {
     /// Whether the process stops and later continues.
     pub fn is_pause(self) -> bool {
         matches!(self, Kind::PauseOne | Kind::PauseLeader | Kind::PauseMajority)
+    }
+
+    /// Whether it sets the clock of a node.
+    pub fn is_clock_fault(self) -> bool {
+        matches!(self, Kind::ClockJump | Kind::ClockDays | Kind::ClockDaysLeader)
+    }
+
+    /// Whether it lasts for longer than the cluster may take to deal with it. The others do so by chance.
+    pub fn always_lasts(self) -> bool {
+        matches!(
+            self,
+            Kind::FarLinks
+                | Kind::FarLeader
+                | Kind::SlowLineLeader
+                | Kind::SyncHangsLeader
+                | Kind::WriteHangsLeader
+                | Kind::ClockDaysLeader
+                | Kind::LostMajority
+        )
+    }
+
+    /// Whether the verdict must name it if it lasts, whichever node it hits in a cluster of three or more.
+    pub fn must_be_named(self) -> bool {
+        matches!(
+            self,
+            Kind::KillLeader
+                | Kind::KillMajority
+                | Kind::StopLeader
+                | Kind::PauseLeader
+                | Kind::PauseMajority
+                | Kind::PowerLeader
+                | Kind::PowerMajority
+                | Kind::LeaderAlone
+                | Kind::SyncHangsLeader
+                | Kind::WriteHangsLeader
+                | Kind::ClockDaysLeader
+                | Kind::LostMajority
+        )
     }
 
     /// Whether it may hit edges. The others are about votes, membership, or the disk of a member.
@@ -274,6 +350,11 @@ impl Kind {
                 | Kind::RollingRestart
                 | Kind::Upgrade
                 | Kind::EdgeAlone
+                | Kind::FarLinks
+                | Kind::SlowLine
+                | Kind::SyncHangs
+                | Kind::WriteHangs
+                | Kind::ClockDays
         )
     }
 
@@ -292,6 +373,11 @@ impl Kind {
                 | Kind::WriteFailsLeader
                 | Kind::SlowDiskLeader
                 | Kind::LeaderTransfer
+                | Kind::FarLeader
+                | Kind::SlowLineLeader
+                | Kind::SyncHangsLeader
+                | Kind::WriteHangsLeader
+                | Kind::ClockDaysLeader
         )
     }
 

@@ -8,6 +8,7 @@
 pub mod args;
 pub mod check;
 pub mod cluster;
+pub mod conditions;
 pub mod connection;
 pub mod fault;
 pub mod history;

@@ -218,6 +218,10 @@ fn arguments(args: &RunArgs, owner: u32) -> Vec<String> {
         add("faults", args.faults.join(","));
     }
     add("at-once", args.at_once.to_string());
+    add("lasting", args.lasting.to_string());
+    if let Some(round_trips) = args.round_trips {
+        add("round-trips", round_trips.to_string());
+    }
     add("workloads", args.workloads.join(","));
     add("pace-ms", args.pace_ms.to_string());
     add("snapshot-every", args.snapshot_every.to_string());

@@ -13,6 +13,7 @@ use crate::host::Host;
 use anyhow::Result;
 use namespaces::Namespaces;
 use rules::Rules;
+use std::sync::Arc;
 use switch::Switch;
 
 pub struct Network {
@@ -21,9 +22,9 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates the devices. Must be called in the driver's namespace.
-    pub fn connect(namespaces: Namespaces) -> Result<Self> {
-        let switch = Switch::start(namespaces.create_devices()?)?;
+    /// Creates the devices. Must be called in the driver's namespace. `distances` are the links without a fault.
+    pub fn connect(namespaces: Namespaces, distances: Rules) -> Result<Self> {
+        let switch = Switch::start(namespaces.create_devices()?, distances)?;
         namespaces.configure_addresses()?;
         Ok(Network { namespaces, switch })
     }
@@ -32,9 +33,9 @@ impl Network {
         self.namespaces.hosts()
     }
 
-    /// Sets the rules for frames from now on.
-    pub fn set(&self, rules: Rules) {
-        self.switch.set(rules);
+    /// Sets the rules for frames from now on. Returns them as they apply, with the distances.
+    pub fn set(&self, rules: Rules) -> Arc<Rules> {
+        self.switch.set(rules)
     }
 
     /// Number of frames that the rules dropped or delayed since they were set.

@@ -6,7 +6,7 @@ pub mod page;
 pub mod timeline;
 
 use crate::{
-    args::RunArgs,
+    args::{RoundTrips, RunArgs},
     check::{Findings, Unknown, Violation},
     fault::{Kind, log::FaultRecord},
     history::{Counts, Nanos},
@@ -25,6 +25,9 @@ pub struct RunSettings {
     pub kinds: Vec<Kind>,
     /// Most faults that overlap.
     pub at_once: u8,
+    /// Share of the faults that last, in per cent.
+    pub lasting: u8,
+    pub round_trips: Option<RoundTrips>,
     pub workloads: Vec<&'static str>,
     /// Whether nodes had network namespaces.
     pub with_network: bool,
@@ -51,6 +54,8 @@ impl RunSettings {
             seed,
             kinds: kinds.to_vec(),
             at_once: args.at_once,
+            lasting: args.lasting,
+            round_trips: args.round_trips,
             workloads: workloads.to_vec(),
             with_network: args.inside.is_some(),
             pace_ms: args.pace_ms,

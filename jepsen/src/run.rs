@@ -5,6 +5,7 @@ use crate::{
     args::RunArgs,
     check::Findings,
     cluster::{Cluster, ClusterConfig, disk::Disk, voters_of},
+    conditions::ConditionLog,
     fault::{Capabilities, Kind, Requirement, log, nemesis::Nemesis, schedule::Schedule},
     history::recorder::Clock,
     network::{Network, namespaces::Namespaces},
@@ -61,9 +62,16 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     let out = args.directory(seed);
     let program = program(args.troop.as_deref())?;
     let network = match args.inside {
-        Some(owner) => Some(Network::connect(Namespaces::of(owner, args.hosts()))?),
+        Some(owner) => Some(Network::connect(
+            Namespaces::of(owner, args.hosts()),
+            args.distances(),
+        )?),
         None => None,
     };
+    ensure!(
+        network.is_some() || args.round_trips.is_none(),
+        "--round-trips needs network namespaces"
+    );
     // An earlier report in this directory would mix with the new one.
     if out.join("report.json").exists() || out.join("nodes").exists() {
         fs::remove_dir_all(&out).with_context(|| format!("clearing {}", out.display()))?;
@@ -73,6 +81,8 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     let need = |requirement| kinds.iter().any(|kind| kind.needs() == requirement);
     let config = ClusterConfig {
         program,
+        staleness_max: None,
+        conditions: ConditionLog::default(),
         previous: match &args.previous {
             Some(previous) if kinds.contains(&Kind::Upgrade) => {
                 Some(self::program(Some(previous.as_path()))?)
@@ -230,7 +240,8 @@ impl TestRun {
         }
         let faults = async {
             sleep(WARM_UP).await;
-            self.inject_faults(kinds, args.at_once, WARM_UP + args.span(), ended)
+            let schedule = Schedule::new(self.seed, kinds, args.at_once, args.lasting);
+            self.inject_faults(schedule, kinds, WARM_UP + args.span(), ended)
                 .await;
         };
         tokio::select! {
@@ -273,8 +284,8 @@ impl TestRun {
     /// Injects faults until the time is over. Without faults it only waits.
     async fn inject_faults(
         &mut self,
+        schedule: Schedule,
         kinds: &[Kind],
-        at_once: u8,
         until: Duration,
         mut ended: watch::Receiver<bool>,
     ) {
@@ -284,9 +295,7 @@ impl TestRun {
             self.voters,
             self.fault_log.clone(),
         );
-        let result = nemesis
-            .run(Schedule::new(self.seed, kinds, at_once), kinds, until, &mut ended)
-            .await;
+        let result = nemesis.run(schedule, kinds, until, &mut ended).await;
         match result {
             Ok(()) => {
                 let rest = until.saturating_sub(self.context.clock.elapsed());

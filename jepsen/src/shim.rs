@@ -1,4 +1,4 @@
-//! Failing and slow syncs, full disks and clock jumps for a single node, without touching the machine's disk or clock.
+//! Failing, slow and hanging disks and wrong clocks for a single node, without touching the machine's disk or clock.
 //!
 //! A small C library (`shim/shim.c`) is loaded into each node before the C library. It passes calls on unless
 //! memory that it shares with this process says otherwise. It is C because our crates forbid `unsafe`, and is
@@ -10,6 +10,7 @@ use rand::Rng as _;
 use std::{
     fs::{self, File},
     io,
+    ops::RangeInclusive,
     os::unix::fs::FileExt as _,
     path::{self, Path, PathBuf},
     process::{Command, Stdio},
@@ -18,9 +19,9 @@ use std::{
 
 const SOURCE: &str = include_str!("shim/shim.c");
 /// Number of counters in the shared memory, eight bytes each.
-const NUMBERS: usize = 8;
+const NUMBERS: usize = 10;
 /// In seconds: from a leap second or a manual correction to a wrong time zone.
-const JUMP_SECONDS: std::ops::RangeInclusive<i64> = 1..=3_600;
+pub const JUMP_SECONDS: RangeInclusive<i64> = 1..=3_600;
 
 /// Positions in the shared memory. The library counts what it did, which proves that a fault happened.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +34,8 @@ enum MemoryIndex {
     Loaded = 5,
     Slower = 6,
     Slowed = 7,
+    Hanging = 8,
+    Hung = 9,
 }
 
 /// The call that fails.
@@ -42,6 +45,14 @@ pub enum FailingCall {
     Sync,
     /// A write, with `ENOSPC`.
     Write,
+}
+
+/// The calls that do not return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HangingCalls {
+    None = 0,
+    Syncs = 1,
+    SyncsAndWrites = 2,
 }
 
 #[derive(Clone, Debug)]
@@ -147,6 +158,16 @@ impl SharedMemory {
         self.get(MemoryIndex::Slowed)
     }
 
+    /// Blocks these calls, and lets all others continue.
+    pub fn hang(&self, calls: HangingCalls) -> io::Result<()> {
+        self.set(MemoryIndex::Hanging, calls as i64)
+    }
+
+    /// Number of calls that were blocked so far.
+    pub fn hung(&self) -> i64 {
+        self.get(MemoryIndex::Hung)
+    }
+
     /// Shifts the node's wall clock by this many seconds.
     pub fn shift_clock(&self, seconds: i64) -> io::Result<()> {
         self.set(
@@ -190,11 +211,8 @@ fn index_of(what: FailingCall) -> MemoryIndex {
 }
 
 /// The length of a clock jump. All orders of magnitude and both directions are equally likely.
-pub fn jump(random: &mut impl rand::RngCore) -> i64 {
-    let (least, most) = (
-        (*JUMP_SECONDS.start() as f64).ln(),
-        (*JUMP_SECONDS.end() as f64).ln(),
-    );
+pub fn jump(random: &mut impl rand::RngCore, seconds: RangeInclusive<i64>) -> i64 {
+    let (least, most) = ((*seconds.start() as f64).ln(), (*seconds.end() as f64).ln());
     let seconds = random.random_range(least..=most).exp().round() as i64;
     if random.random_bool(0.5) {
         seconds
@@ -212,11 +230,39 @@ mod tests {
     #[test]
     fn jumps_go_both_ways_and_stay_within_an_hour() {
         let mut random = StdRng::seed_from_u64(1);
-        let jumps: Vec<i64> = (0..1_000).map(|_| jump(&mut random)).collect();
+        let jumps: Vec<i64> = (0..1_000).map(|_| jump(&mut random, JUMP_SECONDS)).collect();
         assert!(jumps.iter().all(|jump| JUMP_SECONDS.contains(&jump.abs())));
         let counted = |wanted: fn(i64) -> bool| jumps.iter().filter(|jump| wanted(**jump)).count();
         assert!(counted(|jump| jump > 0) > 400 && counted(|jump| jump < 0) > 400);
         assert!(counted(|jump| jump.abs() < 60) > 300 && counted(|jump| jump.abs() > 60) > 300);
+    }
+
+    #[test]
+    fn a_hanging_call_returns_only_when_it_is_released() {
+        if Shim::is_possible().is_err() {
+            // Runs on such a machine leave these faults out, too.
+            return;
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let shim = Shim::build(dir.path()).unwrap();
+        fs::create_dir(dir.path().join("raft")).unwrap();
+        let log = dir.path().join("raft/000001.log");
+        for (calls, written) in [(HangingCalls::Syncs, 512), (HangingCalls::SyncsAndWrites, 0)] {
+            let shared_memory = shim.shared_memory(&dir.path().join("page")).unwrap();
+            shared_memory.hang(calls).unwrap();
+            let mut command = Command::new("dd");
+            shared_memory.preload(&mut command, dir.path());
+            command.args(["if=/dev/zero", "count=1", "conv=fsync", "status=none"]);
+            let mut copy = command.arg(format!("of={}", log.display())).spawn().unwrap();
+            while shared_memory.hung() == 0 {
+                assert_eq!(copy.try_wait().unwrap(), None, "{calls:?} did not hang");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            assert_eq!(fs::metadata(&log).unwrap().len(), written);
+            assert_eq!(copy.try_wait().unwrap(), None);
+            shared_memory.hang(HangingCalls::None).unwrap();
+            assert!(copy.wait().unwrap().success());
+        }
     }
 
     /// Uses `dd` to write a log file and `date` to read the clock.

@@ -2,7 +2,10 @@
 //! it was down, and one that reaches no other.
 
 use super::{Cluster, POLL_INTERVAL, RECOVERY, REQUEST_TIMEOUT, STATUS_TIMEOUT};
-use crate::connection::{AdminRequest, NoResponse, Reply, send_once};
+use crate::{
+    conditions::Trouble,
+    connection::{AdminRequest, NoResponse, Reply, send_once},
+};
 use anyhow::{Context as _, Result, bail, ensure};
 use http::Method;
 use rand::{Rng as _, rngs::StdRng};
@@ -42,6 +45,7 @@ impl Cluster {
         let other = *others.first().context("no other node is running")?;
         ensure!(self.kill(number), "its process was not running");
         let data_dir = self.node(number).data_dir();
+        self.conditions().begin(number, Trouble::Leaving);
         let place = damage(&data_dir, random)?;
         self.start(number)?;
         self.node_mut(number).expect_exit();

@@ -1,7 +1,10 @@
 //! Changes of the membership, and of the authority that signs the certificates of all nodes.
 
 use super::{Cluster, POLL_INTERVAL, RECOVERY, REQUEST_TIMEOUT, damage::Aftermath};
-use crate::connection::{AdminRequest, Reply, send_once};
+use crate::{
+    conditions::Trouble,
+    connection::{AdminRequest, Reply, send_once},
+};
 use anyhow::{Context as _, Result, bail};
 use http::Method;
 use serde_json::{Value, json};
@@ -25,6 +28,7 @@ impl Cluster {
         // A removed member exits, so it no longer has to respond.
         self.node_table.down(number);
         self.node_mut(number).expect_exit();
+        self.conditions().begin(number, Trouble::Leaving);
         let deadline = Instant::now() + RECOVERY;
         let mut reason = "no request was sent".to_owned();
         let mut removed = false;
@@ -69,6 +73,7 @@ impl Cluster {
         self.wait_healthy(&[new_number]).await?;
         self.node_table.down(number);
         self.node_mut(number).expect_exit();
+        self.conditions().begin(number, Trouble::Leaving);
         let body = json!({"promote": [new], "demote": [old], "remove": true});
         let accepted = |reply: &Reply| reply.status == 200;
         // Refused until the new node has caught up. An answer may be lost, and then the old node exits all the same.

@@ -1,6 +1,7 @@
 //! One node: a process of the program under test with its data directory, log and disk.
 
 use super::disk::Disk;
+use crate::conditions::{ConditionLog, Trouble};
 use crate::host::Host;
 use crate::shim::{SharedMemory, Shim};
 use anyhow::{Context as _, Result, ensure};
@@ -34,6 +35,17 @@ pub struct ClusterConfig {
     pub own_disks: bool,
     /// The library that injects I/O and clock faults, if used.
     pub shim: Option<Shim>,
+    /// The value of `ready_max_staleness` for most nodes, if the run sets it.
+    pub staleness_max: Option<Duration>,
+    /// Where nodes record what is done to them.
+    pub conditions: ConditionLog,
+}
+
+impl ClusterConfig {
+    /// Every third host has no limit, so that the default is tested, too.
+    pub(super) fn staleness_max_of(&self, host: usize) -> Option<Duration> {
+        self.staleness_max.filter(|_| host % 3 != 2)
+    }
 }
 
 #[derive(Debug)]
@@ -167,6 +179,7 @@ impl Node {
         let log = log.with_context(|| format!("opening {}", self.log_path().display()))?;
         let mut command = self.command();
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.config.conditions.process_starts(self.number);
         self.process = Some(command.spawn().with_context(|| format!("starting {command:?}"))?);
         self.exit_expected = false;
         Ok(())
@@ -207,6 +220,9 @@ impl Node {
         if self.config.previous.is_none() {
             command.args(&self.config.new_flags);
         }
+        if let Some(limit) = self.config.staleness_max_of(self.host_index) {
+            command.args(["--ready-max-staleness", &format!("{}s", limit.as_secs())]);
+        }
         if let Some(shared_memory) = &self.shared_memory {
             shared_memory.preload(&mut command, &self.data_dir());
         }
@@ -218,6 +234,7 @@ impl Node {
             return false;
         };
         self.paused = false;
+        self.config.conditions.process_ends(self.number);
         // Both only fail if the process has ended and was waited for.
         let killed = child.kill().is_ok();
         let _ = child.wait();
@@ -231,6 +248,7 @@ impl Node {
 
     pub(super) fn terminate(&mut self) {
         self.expect_exit();
+        self.config.conditions.begin(self.number, Trouble::Stopping);
         self.signal(Signal::TERM);
     }
 
@@ -243,6 +261,7 @@ impl Node {
             return false;
         };
         self.last_exit = Some(status);
+        self.config.conditions.process_ends(self.number);
         self.process = None;
         true
     }
@@ -254,10 +273,14 @@ impl Node {
 
     pub(super) fn pause(&mut self) -> bool {
         self.paused = self.signal(Signal::STOP) && self.wait_stopped();
+        if self.paused {
+            self.config.conditions.begin(self.number, Trouble::Paused);
+        }
         self.paused
     }
 
     pub(super) fn resume(&mut self) {
+        self.config.conditions.end(self.number, Trouble::Paused);
         self.signal(Signal::CONT);
         self.paused = false;
     }
@@ -268,6 +291,7 @@ impl Node {
             return None;
         }
         let status = self.process.as_mut()?.try_wait().ok()??;
+        self.config.conditions.process_ends(self.number);
         self.process = None;
         Some(status)
     }
@@ -284,6 +308,7 @@ impl Node {
     pub(super) fn cut_power(&mut self) -> bool {
         self.expect_exit();
         self.is_off = true;
+        self.config.conditions.begin(self.number, Trouble::Stopping);
         self.disk.as_ref().is_some_and(Disk::cut)
     }
 
@@ -310,11 +335,21 @@ impl Node {
             self.expect_exit();
         }
         self.is_filled = true;
+        let trouble = if left == 0 {
+            Trouble::FullDisk
+        } else {
+            Trouble::LowDisk
+        };
+        self.config.conditions.begin(self.number, trouble);
         self.disk.as_ref().is_some_and(|disk| disk.fill(left))
     }
 
     pub(super) fn empty_disk(&mut self) {
         self.is_filled = false;
+        // Until the node is healthy again, it may suffer from a write that has failed.
+        self.config.conditions.begin(self.number, Trouble::FailedWrite);
+        self.config.conditions.end(self.number, Trouble::LowDisk);
+        self.config.conditions.end(self.number, Trouble::FullDisk);
         self.disk.iter().for_each(Disk::empty);
     }
 

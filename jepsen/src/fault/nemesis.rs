@@ -4,12 +4,13 @@
 //! not, that is a violation and the run ends.
 
 use super::{
-    Kind,
+    Kind, link_faults,
     log::{self, FaultLog, FaultRecord},
     schedule::{Schedule, ScheduledStep},
 };
 use crate::{
     cluster::{Cluster, damage::Aftermath},
+    conditions::Trouble,
     history::{Nanos, recorder::Clock},
     network::rules::{LinkQuality, Rules},
 };
@@ -36,6 +37,8 @@ const EXTRA_ROUNDS: usize = 3;
 pub(super) enum Repair {
     Start(Vec<usize>),
     Resume(Vec<usize>),
+    /// Starts those that were killed, and resumes those that were paused.
+    Return(Vec<usize>),
     Power(Vec<usize>),
     Empty(usize),
     Restart {
@@ -49,6 +52,11 @@ pub(super) enum Repair {
     },
     /// Makes the syncs of a node fast again. `before` is how many were slow before the fault.
     Speed {
+        number: usize,
+        before: i64,
+    },
+    /// Lets the calls of a node return. `before` is how many hung before the fault.
+    Release {
         number: usize,
         before: i64,
     },
@@ -69,11 +77,11 @@ pub(super) enum Repair {
 }
 
 impl Repair {
-    /// The network first, because joining and removing need it. Then power, because other repairs need the
-    /// disk.
+    /// The network and hanging disks first, because joining and removing need them. Then power, because other repairs
+    /// need the disk.
     fn priority(&self) -> u8 {
         match self {
-            Repair::Heal | Repair::Reconnect => 0,
+            Repair::Heal | Repair::Reconnect | Repair::Release { .. } => 0,
             Repair::Power(_) => 1,
             Repair::Authority { .. } => 3,
             _ => 2,
@@ -88,6 +96,8 @@ pub(super) struct ActiveFault {
     began: Nanos,
     pub(super) leader: Option<(usize, u64)>,
     pub(super) proof: Result<String, String>,
+    /// What was drawn for it, as the end of its proof.
+    detail: String,
     /// What a node did against a guarantee.
     pub(super) wrong: Option<String>,
     pub(super) repair: Option<Repair>,
@@ -149,7 +159,7 @@ impl<'c> Nemesis<'c> {
             sleep(between).await;
             faults.push(self.begin(other, &mut random).await);
         }
-        sleep(between).await;
+        sleep(between.max(step.lasts)).await;
         let mut failed = None;
         faults.sort_by_key(|fault| fault.repair.as_ref().map(Repair::priority));
         for mut fault in faults {
@@ -179,6 +189,7 @@ impl<'c> Nemesis<'c> {
             began,
             leader,
             proof: Err("no node to hit".into()),
+            detail: String::new(),
             wrong: None,
             repair: None,
         };
@@ -199,8 +210,12 @@ impl<'c> Nemesis<'c> {
         };
         active.shuffle(random);
         let majority = self.voters / 2 + 1;
-        match kind {
+        let mut victims = match kind {
             Kind::KillOne
+            | Kind::SlowLine
+            | Kind::SyncHangs
+            | Kind::WriteHangs
+            | Kind::ClockDays
             | Kind::PowerOne
             | Kind::DiskFull
             | Kind::StopOne
@@ -232,8 +247,13 @@ impl<'c> Nemesis<'c> {
             | Kind::SyncFailsLeader
             | Kind::WriteFailsLeader
             | Kind::SlowDiskLeader
+            | Kind::FarLeader
+            | Kind::SlowLineLeader
+            | Kind::SyncHangsLeader
+            | Kind::WriteHangsLeader
+            | Kind::ClockDaysLeader
             | Kind::LeaderTransfer => leader.into_iter().collect(),
-            Kind::KillMajority | Kind::PowerMajority | Kind::PauseMajority => {
+            Kind::KillMajority | Kind::PowerMajority | Kind::PauseMajority | Kind::LostMajority => {
                 active.truncate(majority);
                 active
             }
@@ -251,8 +271,19 @@ impl<'c> Nemesis<'c> {
                 edges.truncate(1);
                 edges
             }
-            Kind::KillAll | Kind::PowerAll | Kind::Learner | Kind::Ring | Kind::Loss | Kind::Delay => active,
+            Kind::KillAll
+            | Kind::PowerAll
+            | Kind::Learner
+            | Kind::Ring
+            | Kind::Loss
+            | Kind::Delay
+            | Kind::FarLinks => active,
+        };
+        if matches!(kind, Kind::StopOne | Kind::StopLeader) {
+            // No process can exit while the kernel holds one of its threads in a call.
+            victims.retain(|number| !self.cluster.conditions().has(*number, Trouble::HungDisk));
         }
+        victims
     }
 
     async fn inject(&mut self, fault: &mut ActiveFault, random: &mut StdRng) {
@@ -322,6 +353,12 @@ impl<'c> Nemesis<'c> {
             | Kind::ClockJump
             | Kind::SlowDisk
             | Kind::SlowDiskLeader
+            | Kind::SyncHangs
+            | Kind::SyncHangsLeader
+            | Kind::WriteHangs
+            | Kind::WriteHangsLeader
+            | Kind::ClockDays
+            | Kind::ClockDaysLeader
             | Kind::LeaderTransfer => self.inject_io_fault(fault, random).await,
             Kind::RollingRestart
             | Kind::Upgrade
@@ -329,6 +366,7 @@ impl<'c> Nemesis<'c> {
             | Kind::RemovedReturns
             | Kind::EdgeAlone
             | Kind::SwapVoter
+            | Kind::LostMajority
             | Kind::NewAuthority => self.inject_node_fault(fault, random).await,
             _ => self.inject_network_fault(fault, random),
         }
@@ -385,6 +423,11 @@ impl<'c> Nemesis<'c> {
             Kind::Mute => Rules::mute(hit[0], &rest),
             Kind::Deaf => Rules::deafen(hit[0], &rest),
             Kind::Ring => Rules::majority_ring(&all),
+            Kind::FarLinks => link_faults::far_links(&all, random),
+            Kind::FarLeader => Rules::around(hit[0], &rest, link_faults::too_far(random)),
+            Kind::SlowLine | Kind::SlowLineLeader => {
+                Rules::around(hit[0], &rest, link_faults::slow_line(random))
+            }
             Kind::Loss => Rules::all(
                 &all,
                 LinkQuality {
@@ -402,8 +445,9 @@ impl<'c> Nemesis<'c> {
             ),
         };
         match &self.cluster.network {
-            Some(network) => {
-                network.set(rules);
+            Some(_) => {
+                fault.detail = link_faults::detail(fault.kind, &rules, hit[0], &rest);
+                self.cluster.set_links(rules);
                 // Known only when it is repaired: by then frames must have been affected.
                 fault.proof = Err("not repaired yet".into());
                 fault.repair = Some(Repair::Heal);
@@ -422,6 +466,13 @@ impl<'c> Nemesis<'c> {
                 }
             }
             Some(Repair::Resume(nodes)) => nodes.into_iter().for_each(|number| self.cluster.resume(number)),
+            Some(Repair::Return(nodes)) => {
+                for number in nodes {
+                    self.cluster.resume(number);
+                    self.cluster.start(number).map_err(text)?;
+                }
+            }
+            Some(Repair::Release { number, before }) => fault.proof = self.release_calls(number, before),
             Some(Repair::Power(nodes)) => {
                 for number in nodes {
                     self.cluster.restore_power(number).map_err(text)?;
@@ -449,18 +500,14 @@ impl<'c> Nemesis<'c> {
             Some(Repair::Authority { old }) => {
                 fault.proof = Ok(self.cluster.wait_authority_replaced(&old).await.map_err(text)?);
             }
-            Some(Repair::Reconnect) => {
-                if let Some(network) = &self.cluster.network {
-                    network.set(Rules::default());
-                }
-            }
+            Some(Repair::Reconnect) => self.cluster.set_links(Rules::default()),
             Some(Repair::Heal) => {
                 if let Some(network) = &self.cluster.network {
                     let frames = network.affected_frames();
-                    network.set(Rules::default());
+                    self.cluster.set_links(Rules::default());
                     fault.proof = match frames {
                         0 => Err("no frame was affected".into()),
-                        frames => Ok(format!("{frames} frames dropped or delayed")),
+                        frames => Ok(format!("{frames} frames dropped or delayed{}", fault.detail)),
                     };
                 }
             }
@@ -469,7 +516,7 @@ impl<'c> Nemesis<'c> {
     }
 }
 
-fn counted(hit: usize, wanted: usize, how: &str) -> Result<String, String> {
+pub(super) fn counted(hit: usize, wanted: usize, how: &str) -> Result<String, String> {
     let text = format!("{hit} of {wanted} {how}");
     if hit == wanted { Ok(text) } else { Err(text) }
 }

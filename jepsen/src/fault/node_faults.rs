@@ -1,9 +1,9 @@
 //! Faults that end with another process in the place of the old one: restarts of all nodes or of an isolated edge,
-//! damaged data, and removed members that return.
+//! damaged data, and members that return after their removal or a long absence.
 
 use super::{
     Kind,
-    nemesis::{ActiveFault, Nemesis, Repair},
+    nemesis::{ActiveFault, Nemesis, Repair, counted},
 };
 use crate::network::rules::Rules;
 use rand::{Rng as _, rngs::StdRng};
@@ -21,9 +21,7 @@ impl Nemesis<'_> {
             .filter(|other| **other != number)
             .map(host)
             .collect();
-        if let Some(network) = &self.cluster.network {
-            network.set(Rules::split(&[&[host(&number)], &others]));
-        }
+        self.cluster.set_links(Rules::split(&[&[host(&number)], &others]));
     }
 
     pub(super) async fn inject_node_fault(&mut self, fault: &mut ActiveFault, random: &mut StdRng) {
@@ -36,6 +34,14 @@ impl Nemesis<'_> {
                 fault.happened(restarted);
                 // Starts those that an error left stopped.
                 fault.repair = Some(Repair::Start(nodes));
+            }
+            Kind::LostMajority => {
+                let lost = nodes.iter().filter(|number| match random.random_bool(0.5) {
+                    true => self.cluster.kill(**number),
+                    false => self.cluster.pause(**number),
+                });
+                fault.proof = counted(lost.count(), nodes.len(), "killed or paused");
+                fault.repair = Some(Repair::Return(nodes));
             }
             Kind::SwapVoter => {
                 fault.happened(self.cluster.swap_voter(nodes[0]).await);

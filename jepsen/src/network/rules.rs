@@ -1,7 +1,10 @@
 //! Which frames the switch drops or delays. Hosts are numbered from 0. The rules never apply to the
 //! driver.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+
+/// The longest round trip between members with which troop promises to work without configuration.
+pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 /// The quality of the link from one host to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -11,6 +14,8 @@ pub struct LinkQuality {
     pub delay: Duration,
     /// Maximum additional delay, drawn for each frame, which reorders frames.
     pub jitter: Duration,
+    /// Frames that exceed this rate wait for their turn.
+    pub bits_per_second: Option<u64>,
 }
 
 impl LinkQuality {
@@ -19,7 +24,16 @@ impl LinkQuality {
         loss: 1.0,
         delay: Duration::ZERO,
         jitter: Duration::ZERO,
+        bits_per_second: None,
     };
+
+    /// One direction of a link with this round trip.
+    pub fn with_round_trip(round_trip: Duration) -> LinkQuality {
+        LinkQuality {
+            delay: round_trip / 2,
+            ..LinkQuality::default()
+        }
+    }
 }
 
 /// Faulty links by sender and receiver. All other links are good.
@@ -102,6 +116,50 @@ impl Rules {
         }
         rules
     }
+
+    /// The same quality for all links of one host, in both directions.
+    pub fn around(host: usize, others: &[usize], link: LinkQuality) -> Rules {
+        let mut rules = Rules::default();
+        others.iter().for_each(|other| rules.connect(host, *other, link));
+        rules
+    }
+
+    /// Sets both directions between two hosts.
+    pub fn connect(&mut self, one: usize, other: usize, link: LinkQuality) {
+        self.0.extend([((one, other), link), ((other, one), link)]);
+    }
+
+    /// Hosts at sites along a line. Within a site the round trip is the shortest one, between the outermost sites the
+    /// longest. Of three or more members, the first two share a site. Further hosts are at the members' sites in turn.
+    pub fn distances(hosts: usize, members: usize, round_trips: &RangeInclusive<Duration>) -> Rules {
+        let site = |host: usize| (host % members).saturating_sub(usize::from(members > 2));
+        let farthest = site(members - 1).max(1);
+        let (shortest, longest) = (*round_trips.start(), *round_trips.end());
+        let mut rules = Rules::default();
+        for one in 0..hosts {
+            for other in 0..one {
+                let share = site(one).abs_diff(site(other)) as f64 / farthest as f64;
+                let round_trip = shortest + (longest - shortest).mul_f64(share);
+                rules.connect(one, other, LinkQuality::with_round_trip(round_trip));
+            }
+        }
+        rules
+    }
+
+    /// These rules, with no link faster than its distance allows.
+    pub fn at_least(mut self, distances: &Rules) -> Rules {
+        for ((from, to), link) in &mut self.0 {
+            link.delay = link
+                .delay
+                .max(distances.link(*from, *to).unwrap_or_default().delay);
+        }
+        self
+    }
+
+    /// Whether some link loses frames by chance. TCP then needs any time, with some probability.
+    pub fn has_random_loss(&self) -> bool {
+        self.0.values().any(|link| link.loss > 0.0 && link.loss < 1.0)
+    }
 }
 
 #[cfg(test)]
@@ -121,6 +179,32 @@ mod tests {
                 && !receives(&rules, 2, 0)
                 && !receives(&rules, 1, 2)
                 && !receives(&rules, 2, 1)
+        );
+    }
+
+    #[test]
+    fn distances_span_the_requested_round_trips() {
+        let range = Duration::from_millis(1)..=Duration::from_millis(250);
+        let rules = Rules::distances(7, 5, &range);
+        let one_way = |from, to| rules.link(from, to).unwrap().delay.as_secs_f64();
+        let ms = |one, other| ((one_way(one, other) + one_way(other, one)) * 1e3).round();
+        assert_eq!(
+            [1, 2, 3, 4, 5].map(|other| ms(0, other)),
+            [1.0, 84.0, 167.0, 250.0, 1.0]
+        );
+        assert_eq!([ms(3, 4), ms(4, 6)], [84.0, 250.0]);
+        let two = Rules::distances(2, 2, &range);
+        assert_eq!(two.link(0, 1).unwrap().delay, Duration::from_millis(125));
+    }
+
+    #[test]
+    fn a_fault_never_makes_a_link_faster() {
+        let link = |ms| LinkQuality::with_round_trip(Duration::from_millis(ms));
+        let distances = Rules::around(0, &[1], link(200));
+        let rules = Rules::around(0, &[1, 2], link(100)).at_least(&distances);
+        assert_eq!(
+            (rules.link(1, 0), rules.link(0, 2)),
+            (Some(link(200)), Some(link(100)))
         );
     }
 

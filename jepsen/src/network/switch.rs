@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use rand::Rng as _;
 use std::{
     cmp::Reverse,
-    collections::BinaryHeap,
+    collections::{BinaryHeap, HashMap},
     sync::{
         Arc, Condvar, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -22,6 +22,8 @@ use tun_rs::SyncDevice;
 const FRAME_MAX: usize = 2_048;
 /// Delayed frames. More are dropped, as in any queue.
 const DELAYED_MAX: usize = 20_000;
+/// How long frames wait for a slow line. More are dropped, as by a router with large buffers.
+const LINE_QUEUE_MAX: Duration = Duration::from_millis(500);
 
 /// The MAC address of device number `at`.
 pub fn hardware_address(at: usize) -> [u8; 6] {
@@ -44,10 +46,31 @@ struct DelayedFrame {
     frame: Vec<u8>,
 }
 
+/// One direction of a link with a limited rate.
+#[derive(Default)]
+struct Line {
+    busy_until: Option<Instant>,
+}
+
+impl Line {
+    /// When the last bit of a frame has left. `None` if the queue is full.
+    fn transmit(&mut self, bytes: usize, bits_per_second: u64, now: Instant) -> Option<Instant> {
+        let begins = self.busy_until.map_or(now, |until| until.max(now));
+        if begins > now + LINE_QUEUE_MAX {
+            return None;
+        }
+        let takes = Duration::from_nanos(bytes as u64 * 8 * 1_000_000_000 / bits_per_second);
+        self.busy_until = Some(begins + takes);
+        self.busy_until
+    }
+}
+
 struct Inner {
     devices: Vec<SyncDevice>,
     /// Number of devices that belong to hosts. The driver's device comes after them.
     hosts: usize,
+    /// For the links without a rule.
+    distances: Rules,
     rules: Mutex<Arc<Rules>>,
     affected_frames: AtomicU64,
     delayed: Mutex<BinaryHeap<Reverse<DelayedFrame>>>,
@@ -58,11 +81,12 @@ pub struct Switch(Arc<Inner>);
 
 impl Switch {
     /// Starts to forward frames between these devices. The last one is the driver's.
-    pub fn start(devices: Vec<SyncDevice>) -> Result<Self> {
+    pub fn start(devices: Vec<SyncDevice>, distances: Rules) -> Result<Self> {
         let hosts = devices.len() - 1;
         let inner = Arc::new(Inner {
             devices,
             hosts,
+            distances,
             rules: Mutex::default(),
             affected_frames: AtomicU64::new(0),
             delayed: Mutex::default(),
@@ -77,10 +101,12 @@ impl Switch {
         Ok(Switch(inner))
     }
 
-    /// Sets new rules. Frames that are delayed already still arrive.
-    pub fn set(&self, rules: Rules) {
+    /// Sets new rules, and returns them as they apply. Frames that are delayed already still arrive.
+    pub fn set(&self, rules: Rules) -> Arc<Rules> {
+        let rules = Arc::new(rules.at_least(&self.0.distances));
         self.0.affected_frames.store(0, Ordering::Relaxed);
-        *self.0.rules.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        *self.0.rules.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&rules);
+        rules
     }
 
     /// Frames dropped or delayed since the rules were set.
@@ -100,11 +126,12 @@ fn spawn(name: String, work: impl FnOnce() + Send + 'static) -> Result<()> {
 impl Inner {
     fn receive(&self, from: usize) {
         let mut buffer = vec![0; FRAME_MAX];
+        let mut lines: HashMap<usize, Line> = HashMap::new();
         // Fails when the device is deleted with its namespace.
         while let Ok(length) = self.devices[from].recv(&mut buffer) {
             let frame = &buffer[..length];
             match frame.get(..6).and_then(|address| self.port(address)) {
-                Some(to) => self.forward(from, to, frame),
+                Some(to) => self.forward(from, to, frame, lines.entry(to).or_default()),
                 // A broadcast. Addresses are configured statically, so none is needed.
                 None => continue,
             }
@@ -116,8 +143,8 @@ impl Inner {
         (at < self.devices.len() && address == hardware_address(at)).then_some(at)
     }
 
-    fn forward(&self, from: usize, to: usize, frame: &[u8]) {
-        let link = match from.max(to) < self.hosts {
+    fn forward(&self, from: usize, to: usize, frame: &[u8], line: &mut Line) {
+        let rule = match from.max(to) < self.hosts {
             true => self
                 .rules
                 .lock()
@@ -125,21 +152,26 @@ impl Inner {
                 .link(from, to),
             false => None,
         };
-        let Some(link) = link else {
+        let Some(link) = rule.or_else(|| self.distances.link(from, to)) else {
             return self.send(to, frame);
         };
         let mut random = rand::rng();
-        if random.random_bool(link.loss) {
-            self.affected_frames.fetch_add(1, Ordering::Relaxed);
-            return;
+        let now = Instant::now();
+        let sent = match link.bits_per_second {
+            _ if random.random_bool(link.loss) => None,
+            Some(rate) => line.transmit(frame.len(), rate, now),
+            None => Some(now),
+        };
+        let due = sent.map(|sent| sent + delay_of(link, &mut random));
+        if due == Some(now) {
+            return self.send(to, frame);
         }
-        match delay_of(link, &mut random) {
-            Duration::ZERO => self.send(to, frame),
-            time => self.delay(DelayedFrame {
-                due: Instant::now() + time,
-                to,
-                frame: frame.to_vec(),
-            }),
+        if rule.is_some() {
+            self.affected_frames.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(due) = due {
+            let frame = frame.to_vec();
+            self.delay(DelayedFrame { due, to, frame });
         }
     }
 
@@ -149,7 +181,6 @@ impl Inner {
     }
 
     fn delay(&self, delayed: DelayedFrame) {
-        self.affected_frames.fetch_add(1, Ordering::Relaxed);
         let mut heap = self.delayed.lock().unwrap_or_else(PoisonError::into_inner);
         if heap.len() < DELAYED_MAX {
             heap.push(Reverse(delayed));
@@ -187,4 +218,23 @@ impl Inner {
 
 fn delay_of(link: LinkQuality, random: &mut impl rand::Rng) -> Duration {
     link.delay + link.jitter.mul_f64(random.random::<f64>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_line_queues_frames_and_drops_what_exceeds_its_queue() {
+        let (mut line, start) = (Line::default(), Instant::now());
+        let mut arrival_ms = |sent_ms| {
+            let sent = line.transmit(1_000, 40_000, start + Duration::from_millis(sent_ms));
+            sent.map(|sent| (sent - start).as_millis())
+        };
+        let arrivals = [0, 0, 0, 0, 100, 5_000].map(&mut arrival_ms);
+        assert_eq!(
+            arrivals,
+            [Some(200), Some(400), Some(600), None, Some(800), Some(5_200)]
+        );
+    }
 }

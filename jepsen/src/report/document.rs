@@ -51,6 +51,8 @@ fn setting(setting: &RunSettings) -> Value {
         "seed": setting.seed,
         "faults": setting.kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>(),
         "at_once": setting.at_once,
+        "lasting": setting.lasting,
+        "round_trips_ms": setting.round_trips.map(|range| range.to_string()),
         "workloads": setting.workloads,
         "network": setting.with_network,
         "pace_ms": setting.pace_ms,
@@ -131,6 +133,12 @@ fn restore(setting: &Value, args: RunArgs) -> Option<RunArgs> {
         seed: setting["seed"].as_u64(),
         faults: named_or_none(names("faults")?),
         at_once: u8::try_from(setting["at_once"].as_u64().unwrap_or(args.at_once.into())).ok()?,
+        lasting: u8::try_from(setting["lasting"].as_u64().unwrap_or(args.lasting.into())).ok()?,
+        round_trips: setting["round_trips_ms"]
+            .as_str()
+            .map(str::parse)
+            .transpose()
+            .ok()?,
         workloads: names("workloads")?,
         network: if setting["network"].as_bool()? {
             NetworkMode::On

@@ -35,10 +35,10 @@ fn head(report: &Report, page: &mut String) {
         page,
         "![Latency of operations with faults marked](timeline.svg)\n"
     );
-    let network = if setting.with_network {
-        "network namespaces"
-    } else {
-        "one loopback"
+    let network = match setting.round_trips {
+        Some(range) => format!("network namespaces with round trips of {range} ms"),
+        None if setting.with_network => "network namespaces".to_owned(),
+        None => "one loopback".to_owned(),
     };
     let _ = writeln!(
         page,

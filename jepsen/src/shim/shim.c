@@ -1,4 +1,4 @@
-/* Injects I/O errors and clock jumps into a node.
+/* Injects I/O errors, slow and hanging calls, and clock jumps into a node.
  *
  * Loaded before the C library (LD_PRELOAD), these functions replace those of the same name. They read a page that is shared with
  * the driver (shim.rs) and usually pass the call on. The page is an array of numbers:
@@ -7,6 +7,7 @@
  *   1  writes that fail with ENOSPC            4  clock readings that were shifted so far
  *   2  nanoseconds the wall clock is ahead     5  processes that loaded this
  *   6  nanoseconds that each sync takes longer 7  syncs that took longer so far
+ *   8  1: syncs hang; 2: writes hang, too      9  calls that hung so far
  *
  * After a failed sync the file is truncated to its length at the last successful one: the kernel drops data that it could not write, and
  * reports that only once. Later writes then leave a hole.
@@ -32,7 +33,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SYNCS, WRITES, AHEAD, REFUSED, SHIFTED, LOADED, SLOWER, SLOWED, NUMBERS };
+enum { SYNCS, WRITES, AHEAD, REFUSED, SHIFTED, LOADED, SLOWER, SLOWED, HANGING, HUNG, NUMBERS };
+enum { SYNCS_HANG = 1, WRITES_HANG };
 
 static _Atomic int64_t *page;
 static const char *root;
@@ -114,7 +116,21 @@ static void slow_down(int fd) {
   atomic_fetch_add(&page[SLOWED], 1);
 }
 
+/* Returns when calls of this kind no longer hang. Then the call succeeds, as on a network disk that is back. */
+static void hang(int fd, int64_t kind) {
+  if (!page || atomic_load(&page[HANGING]) < kind || !matters(fd)) return;
+  atomic_fetch_add(&page[HUNG], 1);
+  struct timespec pause = {0, 10000000};
+  while (atomic_load(&page[HANGING]) >= kind) nanosleep(&pause, NULL);
+}
+
+static int write_refused(int fd) {
+  hang(fd, WRITES_HANG);
+  return refused(fd, WRITES, ENOSPC);
+}
+
 static int sync_or_refuse(int fd, int (*next)(int)) {
+  hang(fd, SYNCS_HANG);
   slow_down(fd);
   if (refused(fd, SYNCS, EIO)) {
     cut_back(fd);
@@ -132,9 +148,9 @@ static int sync_or_refuse(int fd, int (*next)(int)) {
 
 int fsync(int fd) { NEXT(fsync); return sync_or_refuse(fd, next); }
 int fdatasync(int fd) { NEXT(fdatasync); return sync_or_refuse(fd, next); }
-ssize_t write(int fd, const void *from, size_t n) { NEXT(write); return refused(fd, WRITES, ENOSPC) ? -1 : next(fd, from, n); }
-ssize_t pwrite(int fd, const void *from, size_t n, off_t at) { NEXT(pwrite); return refused(fd, WRITES, ENOSPC) ? -1 : next(fd, from, n, at); }
-ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) { NEXT(pwrite64); return refused(fd, WRITES, ENOSPC) ? -1 : next(fd, from, n, at); }
+ssize_t write(int fd, const void *from, size_t n) { NEXT(write); return write_refused(fd) ? -1 : next(fd, from, n); }
+ssize_t pwrite(int fd, const void *from, size_t n, off_t at) { NEXT(pwrite); return write_refused(fd) ? -1 : next(fd, from, n, at); }
+ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) { NEXT(pwrite64); return write_refused(fd) ? -1 : next(fd, from, n, at); }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
   static int (*next)(clockid_t, struct timespec *);
