@@ -7,10 +7,14 @@
 pub mod edn;
 pub mod recorder;
 
-use std::fmt::Debug;
+use std::{fmt::Debug, time::Duration};
 
 /// Nanoseconds since the run began.
 pub type Nanos = u64;
+
+pub fn nanos(duration: Duration) -> Nanos {
+    Nanos::try_from(duration.as_nanos()).unwrap_or(Nanos::MAX)
+}
 
 /// An operation on an object, and how it is written in a history.
 pub trait Invocation: Clone + Debug + Send + 'static {

@@ -19,4 +19,5 @@ pub mod network;
 pub mod report;
 pub mod run;
 pub mod shim;
+pub mod stalls;
 pub mod workload;

@@ -116,6 +116,9 @@ fn start(mut args: RunArgs) -> Result<u8> {
             .invalid
             .iter()
             .for_each(|reason| print_line(&format!("invalid: {reason}")));
+        for tally in report.tallies() {
+            print_line(&format!("check {tally}"));
+        }
         print_line(&report.last_line());
         Ok(report.outcome().exit_code())
     })

@@ -7,7 +7,7 @@ pub mod timeline;
 
 use crate::{
     args::{RoundTrips, RunArgs},
-    check::{Findings, Unknown, Violation},
+    check::{Findings, Unknown, Violation, health::evidence::Tally},
     fault::{Kind, log::FaultRecord},
     history::{Counts, Nanos},
     workload::{OperationOutcome, OperationSample, WorkloadResult},
@@ -128,6 +128,12 @@ impl Report {
             .iter()
             .flat_map(|(_, workload_result)| &workload_result.findings.unknowns);
         self.findings.unknowns.iter().chain(workloads).collect()
+    }
+
+    pub fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.workload_results
+            .iter()
+            .flat_map(|(_, workload_result)| &workload_result.tallies)
     }
 
     pub fn counts(&self) -> Counts {

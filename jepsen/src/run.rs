@@ -3,7 +3,10 @@
 
 use crate::{
     args::RunArgs,
-    check::Findings,
+    check::{
+        Findings,
+        health::{evidence::Tally, named},
+    },
     cluster::{Cluster, ClusterConfig, disk::Disk, voters_of},
     conditions::ConditionLog,
     fault::{Capabilities, Kind, Requirement, log, nemesis::Nemesis, schedule::Schedule},
@@ -11,7 +14,8 @@ use crate::{
     network::{Network, namespaces::Namespaces},
     report::{Report, RunSettings, document, page, timeline},
     shim::Shim,
-    workload::{self, OperationOutcome, Workload, context::RunContext},
+    stalls::StallWatch,
+    workload::{self, OperationOutcome, Workload, context::RunContext, health},
 };
 use anyhow::{Context as _, Result, anyhow, ensure};
 use std::{
@@ -79,9 +83,10 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     fs::create_dir_all(&out).with_context(|| format!("making {}", out.display()))?;
     let setting = RunSettings::of(args, seed, &kinds, &names, version(&program));
     let need = |requirement| kinds.iter().any(|kind| kind.needs() == requirement);
+    let limits_staleness = names.contains(&health::NAME) && has_flag(&program, "--ready-max-staleness");
     let config = ClusterConfig {
         program,
-        staleness_max: None,
+        staleness_max: limits_staleness.then_some(health::STALENESS_MAX),
         conditions: ConditionLog::default(),
         previous: match &args.previous {
             Some(previous) if kinds.contains(&Kind::Upgrade) => {
@@ -91,7 +96,15 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
         },
         directory: out.join("nodes"),
         flags: flags(args),
-        new_flags: vec!["--history-max-changes".to_owned(), HISTORY_EVENTS.to_string()],
+        // The clients ask for readiness as a load balancer does, but need no notice.
+        new_flags: [
+            "--history-max-changes",
+            &HISTORY_EVENTS.to_string(),
+            "--drain-notice",
+            "0",
+        ]
+        .map(str::to_owned)
+        .into(),
         // An edge that starts alone has to lose unsynced data, if that is possible.
         own_disks: need(Requirement::Disks) || need(Requirement::Edges) && Disk::are_possible().is_ok(),
         shim: match need(Requirement::Shim) {
@@ -106,7 +119,7 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     let cluster = Cluster::create(config, usize::from(args.nodes), edges, network)
         .await
         .context("starting the cluster")?;
-    let mut test_run = TestRun::prepare(cluster, args, seed, &names);
+    let mut test_run = TestRun::prepare(cluster, args, seed, &names)?;
     test_run.execute(&kinds, args, interrupts).await;
     let report = test_run.evaluate(setting, &kinds);
     write_report(&report, &out)?;
@@ -137,6 +150,15 @@ fn version(program: &Path) -> String {
     output
         .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
         .unwrap_or_default()
+}
+
+/// Earlier releases can be tested, too.
+fn has_flag(program: &Path, flag: &str) -> bool {
+    let output = Command::new(program)
+        .args(["start", "--help"])
+        .env_clear()
+        .output();
+    output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(flag))
 }
 
 fn flags(args: &RunArgs) -> Vec<String> {
@@ -198,10 +220,14 @@ struct TestRun {
 }
 
 impl TestRun {
-    fn prepare(cluster: Cluster, args: &RunArgs, seed: u64, names: &[&'static str]) -> TestRun {
+    fn prepare(cluster: Cluster, args: &RunArgs, seed: u64, names: &[&'static str]) -> Result<TestRun> {
         let (stop, stopped) = watch::channel(false);
+        let clock = Clock::start();
+        cluster.conditions().start(clock);
         let context = RunContext {
-            clock: Clock::start(),
+            clock,
+            conditions: cluster.conditions().clone(),
+            stall_watch: StallWatch::start(clock, &args.directory(seed)).context("watching for stalls")?,
             node_table: cluster.node_table(),
             stop: stopped,
             seed,
@@ -211,7 +237,7 @@ impl TestRun {
             directory: args.directory(seed),
             unexpected_responses: Arc::default(),
         };
-        TestRun {
+        Ok(TestRun {
             cluster,
             workloads: names
                 .iter()
@@ -226,7 +252,7 @@ impl TestRun {
             findings: Findings::default(),
             invalid: Vec::new(),
             ended_early: false,
-        }
+        })
     }
 
     async fn execute(&mut self, kinds: &[Kind], args: &RunArgs, mut interrupts: Interrupts) {
@@ -292,6 +318,7 @@ impl TestRun {
         let mut nemesis = Nemesis::new(
             &mut self.cluster,
             self.context.clock,
+            self.context.stall_watch.clone(),
             self.voters,
             self.fault_log.clone(),
         );
@@ -300,6 +327,15 @@ impl TestRun {
             Ok(()) => {
                 let rest = until.saturating_sub(self.context.clock.elapsed());
                 let _ = timeout(rest, ended.wait_for(|ended| *ended)).await;
+                if self
+                    .workloads
+                    .iter()
+                    .any(|workload| workload.name() == health::NAME)
+                {
+                    let so_far = self.context.clock.now() - self.context.conditions.unchanged_since();
+                    let rest = health::CALM_END.saturating_sub(Duration::from_nanos(so_far));
+                    self.context.stall_watch.sleep_calm(rest).await;
+                }
             }
             Err(reason) => {
                 let now = self.context.clock.now();
@@ -347,6 +383,10 @@ impl TestRun {
                 self.invalid
                     .push(format!("the workload {name} completed no operation"));
             }
+            let idle = workload_result.tallies.iter();
+            let idle = idle.filter(|tally| has_decided_nothing(tally, requested, self.voters));
+            self.invalid
+                .extend(idle.map(|tally| format!("the check {} decided nothing", tally.check)));
         }
         let log_lines = error_lines(&setting.nodes_directory());
         let report = Report {
@@ -364,6 +404,18 @@ impl TestRun {
         }
         report
     }
+}
+
+/// The check of names must have judged a fault, if one was requested that must be named.
+fn has_decided_nothing(tally: &Tally, requested: &[Kind], voters: usize) -> bool {
+    let needs_fault =
+        tally.check == named::CHECK && voters >= 3 && requested.iter().any(|kind| kind.must_be_named());
+    let kept = if needs_fault {
+        tally.kept_under_fault
+    } else {
+        tally.kept
+    };
+    kept + tally.violated == 0
 }
 
 fn has_success(workload_result: &workload::WorkloadResult) -> bool {
@@ -428,4 +480,41 @@ fn error_lines(nodes: &Path) -> Vec<String> {
     }
     lines.truncate(LOG_LINES_MAX);
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undecided_cases_alone_prove_nothing_and_names_must_be_checked_under_a_fault() {
+        let tally = |check, kept, kept_under_fault| Tally {
+            check,
+            kept,
+            kept_under_fault,
+            undecided: 9,
+            ..Tally::default()
+        };
+        assert!(has_decided_nothing(&tally("progress", 0, 0), &[], 3));
+        assert!(!has_decided_nothing(
+            &tally("progress", 1, 0),
+            &[Kind::LostMajority],
+            3
+        ));
+        assert!(has_decided_nothing(
+            &tally(named::CHECK, 3, 0),
+            &[Kind::LostMajority],
+            3
+        ));
+        assert!(!has_decided_nothing(
+            &tally(named::CHECK, 3, 1),
+            &[Kind::LostMajority],
+            3
+        ));
+        assert!(!has_decided_nothing(
+            &tally(named::CHECK, 3, 0),
+            &[Kind::Learner],
+            3
+        ));
+    }
 }

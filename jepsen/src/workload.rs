@@ -10,6 +10,7 @@ pub mod client;
 pub mod context;
 mod event_log;
 pub mod family;
+pub mod health;
 mod interface;
 pub mod names;
 pub mod objects;
@@ -25,12 +26,12 @@ pub use interface::{OperationOutcome, OperationSample, Task, Workload, WorkloadR
 use context::RunContext;
 
 /// All workloads in the order of reports.
-pub const NAMES: [&str; 8] = [
-    "register", "set", "names", "family", "order", "served", "rollback", "backup",
+pub const NAMES: [&str; 9] = [
+    "register", "set", "names", "family", "order", "served", "rollback", "backup", "health",
 ];
 
 /// Those that the previous version does not support, so that they are left out of a run with an upgrade.
-pub const NEW: [&str; 2] = ["rollback", "backup"];
+pub const NEW: [&str; 3] = ["rollback", "backup", "health"];
 
 pub fn by_name(name: &str, context: &RunContext) -> Option<Box<dyn Workload>> {
     Some(match name {
@@ -42,6 +43,7 @@ pub fn by_name(name: &str, context: &RunContext) -> Option<Box<dyn Workload>> {
         "served" => Box::new(served::Served::new(context)),
         "rollback" => Box::new(rollback::Rollbacks::new(context)),
         "backup" => Box::new(backup::Backups::new(context)),
+        "health" => Box::new(health::Health::new(context)),
         _ => return None,
     })
 }

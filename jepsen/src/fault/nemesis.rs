@@ -13,6 +13,7 @@ use crate::{
     conditions::Trouble,
     history::{Nanos, recorder::Clock},
     network::rules::{LinkQuality, Rules},
+    stalls::StallWatch,
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::time::Duration;
@@ -106,15 +107,23 @@ pub(super) struct ActiveFault {
 pub struct Nemesis<'c> {
     pub(super) cluster: &'c mut Cluster,
     clock: Clock,
+    stall_watch: StallWatch,
     voters: usize,
     fault_log: FaultLog,
 }
 
 impl<'c> Nemesis<'c> {
-    pub fn new(cluster: &'c mut Cluster, clock: Clock, voters: usize, fault_log: FaultLog) -> Self {
+    pub fn new(
+        cluster: &'c mut Cluster,
+        clock: Clock,
+        stall_watch: StallWatch,
+        voters: usize,
+        fault_log: FaultLog,
+    ) -> Self {
         Nemesis {
             cluster,
             clock,
+            stall_watch,
             voters,
             fault_log,
         }
@@ -159,7 +168,7 @@ impl<'c> Nemesis<'c> {
             sleep(between).await;
             faults.push(self.begin(other, &mut random).await);
         }
-        sleep(between.max(step.lasts)).await;
+        tokio::join!(sleep(between), self.stall_watch.sleep_calm(step.lasts));
         let mut failed = None;
         faults.sort_by_key(|fault| fault.repair.as_ref().map(Repair::priority));
         for mut fault in faults {

@@ -3,6 +3,7 @@
 use super::{Report, RunSettings, percentile_ms};
 use crate::{
     args::{NetworkMode, RunArgs},
+    check::health::evidence::Tally,
     fault::log::{FaultRecord, fault_counts},
     workload::WorkloadResult,
 };
@@ -38,6 +39,7 @@ pub fn write(report: &Report) -> Value {
         "unknowns": unknowns.collect::<Vec<_>>(),
         "invalid": report.invalid,
         "workloads": workload_results,
+        "checks": report.tallies().map(check).collect::<Map<_, _>>(),
         "accidents": report.silences().into_iter().map(entry).collect::<Vec<_>>(),
         "log_lines": report.log_lines,
     })
@@ -74,6 +76,18 @@ fn workload(workload_result: &WorkloadResult) -> Value {
         "read_ms": {"p50": percentile_ms(reads(), 50), "p99": percentile_ms(reads(), 99)},
         "remarks": workload_result.remarks,
     })
+}
+
+fn check(tally: &Tally) -> (String, Value) {
+    let figures = json!({
+        "kept": tally.kept,
+        "kept_under_fault": tally.kept_under_fault,
+        "worst_s": seconds(tally.worst),
+        "violated": tally.violated,
+        "undecided": tally.undecided,
+        "undecided_s": seconds(tally.undecided_time),
+    });
+    (tally.check.to_owned(), figures)
 }
 
 fn entry((fault_record, silence): (&FaultRecord, Option<Duration>)) -> Value {

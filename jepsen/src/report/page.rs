@@ -1,7 +1,10 @@
 //! The report as a Markdown page.
 
 use super::{Report, percentile_ms};
-use crate::fault::log::{FaultRecord, fault_counts};
+use crate::{
+    check::health::evidence::seconds,
+    fault::log::{FaultRecord, fault_counts},
+};
 use std::{fmt::Write as _, time::Duration};
 
 /// One bug often causes thousands of violations.
@@ -12,6 +15,7 @@ pub fn write(report: &Report) -> String {
     head(report, &mut page);
     violations(report, &mut page);
     workloads(report, &mut page);
+    checks(report, &mut page);
     faults(report, &mut page);
     logs(report, &mut page);
     // Last, so that scripts can find it.
@@ -111,6 +115,31 @@ fn workloads(report: &Report, page: &mut String) {
             of(false, 50),
             of(false, 99),
             workload_result.remarks.join("; ")
+        );
+    }
+}
+
+fn checks(report: &Report, page: &mut String) {
+    if report.tallies().next().is_none() {
+        return;
+    }
+    let _ = writeln!(page, "\n## Checks of health\n");
+    let _ = writeln!(
+        page,
+        "| check | kept | of them under a fault | worst | violated | undecided | undecided time |"
+    );
+    let _ = writeln!(page, "|---|--:|--:|--:|--:|--:|--:|");
+    for tally in report.tallies() {
+        let _ = writeln!(
+            page,
+            "| {} | {} | {} | {} | {} | {} | {} |",
+            tally.check,
+            tally.kept,
+            tally.kept_under_fault,
+            seconds(tally.worst),
+            tally.violated,
+            tally.undecided,
+            seconds(tally.undecided_time),
         );
     }
 }

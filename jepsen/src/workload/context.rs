@@ -1,6 +1,8 @@
 //! The context that all clients of a run share.
 
-use crate::{cluster::node_table::NodeTable, history::recorder::Clock};
+use crate::{
+    cluster::node_table::NodeTable, conditions::ConditionLog, history::recorder::Clock, stalls::StallWatch,
+};
 use std::{
     collections::BTreeMap,
     path::PathBuf,
@@ -16,6 +18,9 @@ use tokio::sync::watch;
 pub struct RunContext {
     pub clock: Clock,
     pub node_table: Arc<NodeTable>,
+    /// What has been done to the cluster.
+    pub conditions: ConditionLog,
+    pub stall_watch: StallWatch,
     /// Becomes true when clients must stop.
     pub stop: watch::Receiver<bool>,
     pub seed: u64,

@@ -2,7 +2,7 @@
 
 use super::context::RunContext;
 use crate::{
-    check::Findings,
+    check::{Findings, health::evidence::Tally},
     history::{Counts, Nanos},
 };
 use std::{future::Future, pin::Pin};
@@ -36,6 +36,8 @@ pub struct WorkloadResult {
     pub files: Vec<(String, String)>,
     /// Figures for the report's table.
     pub remarks: Vec<String>,
+    /// For a workload with several checks, each of which must decide something.
+    pub tallies: Vec<Tally>,
 }
 
 pub trait Workload: Send + Sync {
