@@ -133,6 +133,9 @@ fn plant(name: &str, args: &mut RunArgs) -> Result<()> {
     if args.faults.is_empty() {
         args.faults = bug.faults.iter().map(|fault| (*fault).to_owned()).collect();
     }
+    if bug.lasting {
+        args.lasting = 100;
+    }
     if bug.frequent_snapshots {
         (args.snapshot_every, args.log_keep) = mutations::FREQUENT_SNAPSHOTS;
     }

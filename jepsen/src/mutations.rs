@@ -28,18 +28,21 @@ pub struct Bug {
     pub faults: &'static [&'static str],
     /// Whether it only shows with frequent snapshots.
     pub frequent_snapshots: bool,
+    /// Whether it only shows when faults last.
+    pub lasting: bool,
     pub edits: &'static [Edit],
 }
 
 /// Log entries between two snapshots, and kept behind one, for bugs that need frequent snapshots.
 pub const FREQUENT_SNAPSHOTS: (u64, u64) = (5, 100);
 
-pub const BUGS: [Bug; 14] = [
+pub const BUGS: [Bug; 19] = [
     Bug {
         name: "acknowledge-before-sync",
         about: "entries count as durable before they are synced",
         faults: &["power-majority", "power-all"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/log.rs",
             good: "        self.flusher.call_back(callback)\n",
@@ -51,6 +54,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a leader answers reads without asking whether it still leads",
         faults: &["pause-leader", "leader-alone"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/store/leader.rs",
             good: "        match self.raft.get_read_log_id(LinearizerOption::new(None, true)).await {\n",
@@ -64,6 +68,7 @@ pub const BUGS: [Bug; 14] = [
         about: "one node sometimes skips a log entry",
         faults: &["none"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/state_machine.rs",
             good: "            let response = apply_one(&mut batch, &entry.log_id, &entry.payload, txn.as_ref())?;\n",
@@ -76,6 +81,7 @@ pub const BUGS: [Bug; 14] = [
         about: "after a kill the last entries are applied again, and repeated requests are not recognized",
         faults: &["kill-one", "kill-all"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[
             Edit {
                 file: "raft-store/src/state_machine.rs",
@@ -101,6 +107,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a request retried after the loss of a leader is applied again",
         faults: &["kill-leader", "pause-leader", "leader-alone", "loss"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/txn/src/state_machine.rs",
             good: "    if let Some(recorded) = recorded_outcome(batch, txn)? {\n        return Ok(recorded);\n    }\n",
@@ -112,6 +119,7 @@ pub const BUGS: [Bug; 14] = [
         about: "unique names are not checked when a write is applied",
         faults: &["none"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "node/config/catalog/src/unique.rs",
             good: "                None => prepared.guards.push(Guard::Absent(key)),\n",
@@ -123,6 +131,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a node that receives a snapshot lacks an event",
         faults: &["kill-one", "replace"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/stream.rs",
             good: "        self.state.load(table, pairs)\n",
@@ -135,6 +144,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a node that receives a snapshot does not know its revision",
         faults: &["kill-one", "replace"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/stream.rs",
             good: "        self.state.load(table, pairs)\n",
@@ -147,6 +157,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a node that takes a snapshot forgets the outcomes of requests",
         faults: &["kill-leader", "pause-leader", "leader-alone", "loss"],
         frequent_snapshots: true,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/state.rs",
             good: "        let frozen = SnapshotDir::temporary(path);\n",
@@ -159,6 +170,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a failed sync counts as successful",
         faults: &["fsync-fails", "fsync-fails-leader"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/synced.rs",
             good: "            .map_err(|e| io::Error::other(format!(\"syncing the log: {e}\")))?;\n",
@@ -170,6 +182,7 @@ pub const BUGS: [Bug; 14] = [
         about: "a rollback also undoes what was written after its client looked",
         faults: &["none"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "node/control/admin/src/history/rollback.rs",
             good: "            if later.is_none() && planned.contains(&(schema.as_str(), id)) {\n",
@@ -181,6 +194,7 @@ pub const BUGS: [Bug; 14] = [
         about: "some records are missing in backups",
         faults: &["none"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/backup.rs",
             good: "                pairs.retain(|(key, _)| (self.keeps)(&Key::from_bytes(key.clone())));\n",
@@ -194,6 +208,7 @@ pub const BUGS: [Bug; 14] = [
         about: "members still talk to a node that was removed",
         faults: &["removed-returns"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "node/cluster/members/src/require_member.rs",
             good: "            Ok(false) => Ok(AuthenticatedPeer {\n",
@@ -205,10 +220,71 @@ pub const BUGS: [Bug; 14] = [
         about: "an edge serves changes that are not on its disk",
         faults: &["edge-alone"],
         frequent_snapshots: false,
+        lasting: false,
         edits: &[Edit {
             file: "raft-store/src/disk/log.rs",
             good: "        self.flusher.call_back(callback)\n",
             bad: "        callback.io_completed(Ok(()));\n        Ok(())\n",
+        }],
+    },
+    Bug {
+        name: "full-leader-stays",
+        about: "a leader whose disk is nearly full does not hand over",
+        faults: &["disk-low"],
+        frequent_snapshots: false,
+        lasting: true,
+        edits: &[Edit {
+            file: "node/cluster/members/src/maintenance.rs",
+            good: "            self.cluster.transfer_if_disk_is_full().await;\n",
+            bad: "",
+        }],
+    },
+    Bug {
+        name: "writable-without-quorum",
+        about: "a node without a quorum says that it is writable",
+        faults: &["lost-majority"],
+        frequent_snapshots: false,
+        lasting: true,
+        edits: &[Edit {
+            file: "node/cluster/health/src/tolerance.rs",
+            good: "        return Some(no_quorum(seen).failing(&[Writable]));\n",
+            bad: "        return Some(no_quorum(seen));\n",
+        }],
+    },
+    Bug {
+        name: "ready-for-ever",
+        about: "a configuration that was confirmed once never gets stale",
+        faults: &["leader-alone"],
+        frequent_snapshots: false,
+        lasting: true,
+        edits: &[Edit {
+            file: "node/cluster/members/src/freshness.rs",
+            good: "self.freshness.confirmed_at().map(|at| at.elapsed())",
+            bad: "self.freshness.confirmed_at().map(|_| Duration::ZERO)",
+        }],
+    },
+    Bug {
+        name: "complete-at-once",
+        about: "a wait for all nodes is complete whatever they serve",
+        faults: &["write-hangs"],
+        frequent_snapshots: false,
+        lasting: true,
+        edits: &[Edit {
+            file: "node/cluster/members/src/edges.rs",
+            good: "        let edges = async {\n",
+            bad: "        let revision = revision.min(Revision::ZERO);\n        let edges = async {\n",
+        }],
+    },
+    Bug {
+        name: "hanging-disk-unnamed",
+        about: "the verdict does not name a disk that hangs",
+        faults: &["fsync-hangs-leader"],
+        frequent_snapshots: false,
+        lasting: true,
+        edits: &[Edit {
+            file: "node/cluster/health/src/own.rs",
+            good: "    if let Some(age) = own.disk_hangs_for {\n",
+            bad: "    if let Some(age) = own.disk_hangs_for.filter(|_| false) {\n",
         }],
     },
 ];
