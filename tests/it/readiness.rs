@@ -141,6 +141,49 @@ fn a_node_that_reaches_nobody_is_ready_unless_that_exceeds_its_staleness_limit()
 }
 
 #[test]
+fn an_edge_behind_a_slow_link_is_not_ready_beyond_its_staleness_limit() {
+    let origin = Origin::start("origin");
+    with_cluster(1, |cluster| {
+        let link = cluster.put_behind_link(1);
+        let edge = cluster.join("edge");
+        let node = cluster.node_mut(edge);
+        node.stop();
+        node.set("ready_max_staleness", "5s");
+        node.set_join_addresses(&link.address().to_string());
+        node.start();
+        node.wait_healthy();
+        let admin = cluster.node(1).admin();
+        admin.publish("old", origin.address(), "/old");
+
+        link.limit(30_000);
+        // Each wait times out, so that statuses of the source are between the changes, and arrive as late.
+        for n in 0..12 {
+            let config = json!({"body": format!("{n}{}", "x".repeat(50_000))});
+            let plugin = json!({"name": "request-termination", "enabled": false, "config": config});
+            admin
+                .post("/consumers", &json!({"username": format!("c{n}")}))
+                .expecting(201);
+            admin
+                .post(
+                    &format!("/consumers/c{n}/plugins?wait=all&timeout=400ms"),
+                    &plugin,
+                )
+                .expecting(201);
+        }
+        admin.delete("/routes/old").expecting(204);
+        let deleted = Instant::now();
+        watch(|| {
+            let age = deleted.elapsed();
+            if readiness(cluster.node(edge)).status == 200 && age > Duration::from_secs(5) {
+                cluster.node(edge).fetch("/old").expecting(404);
+            }
+        });
+        link.limit(0);
+        wait_readiness(cluster.node(edge), 200);
+    });
+}
+
+#[test]
 fn of_three_nodes_with_the_same_restored_snapshot_one_is_ready_and_the_others_say_what_to_do() {
     const SNAPSHOT: &str = concat!(
         env!("CARGO_MANIFEST_DIR"),

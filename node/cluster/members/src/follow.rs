@@ -89,6 +89,7 @@ impl Cluster {
                 let lost = self.follow_one(&source, others).await;
                 let was_followed = !self.edges.path().is_empty();
                 self.edges.set_path(Vec::new());
+                self.freshness.source.send_replace(None);
                 if self.has_departed() || self.store.status().stopped.is_some() {
                     return;
                 }
@@ -249,7 +250,7 @@ impl Cluster {
     async fn try_follow(&self, source: &Seed, has_quorum: &watch::Sender<bool>) -> Result<Infallible, Lost> {
         let authority = self.identity.load().ca_fingerprint();
         let (node_id, mut client, asking) = self.open(&source.address).await?;
-        let mut comparing = pin!(self.compare_clocks(asking));
+        let mut comparing = pin!(self.compare_clocks(asking.clone()));
         let (reports, requests) = mpsc::channel(REPORTS_AHEAD);
         let send = |part| {
             // A source that does not read has no use for more reports.
@@ -259,6 +260,7 @@ impl Cluster {
         send(follow_request::Part::Start(wire::FollowStart { last }));
         let opened = within(OPEN_TIMEOUT, client.follow(ReceiverStream::new(requests))).await;
         let mut incoming = Source::new(opened.map_err(|status| self.lost_by(&status))?);
+        self.freshness.source.send_replace(Some(asking));
         let mut heard_at = Instant::now();
         let mut had_path_at = Instant::now();
         let mut report_due = interval(REPORT_INTERVAL);

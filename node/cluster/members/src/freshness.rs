@@ -3,15 +3,22 @@
 //!
 //! With a staleness limit, it must also serve all that the cluster had that long ago, and is never ready alone.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, within};
+use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+use troop_proto::peer as wire;
 use troop_store::{ReadError, Store};
 
+/// The subject with which an edge asks its source for the latest index of the cluster.
+pub(crate) const LATEST_INDEX: &str = "latest-index";
 /// A node that hears of no leader for this long has nobody to catch up with. Longer than an election.
 const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// For one question to the leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause after a source had no answer, so that many edges do not flood it.
+const ASK_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between two looks at this node's own state.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 /// Pause between two confirmations: a fifth of the shortest limit.
@@ -100,13 +107,47 @@ impl Cluster {
     async fn latest_index(&self) -> Option<(Instant, u64)> {
         // An edge may not reach the leader.
         if self.is_edge() {
-            return self.edges.confirmed_index();
+            return self.latest_index_of_source().await;
         }
         let at = Instant::now();
         match self.store.linearize(READ_TIMEOUT).await {
             Ok(revision) | Err(ReadError::Behind { wanted: revision, .. }) => Some((at, revision.get())),
             Err(ReadError::Unavailable(_) | ReadError::Stopped(_)) => None,
         }
+    }
+
+    /// The statuses in the stream of the log would not do: their sender may lag, and they may have waited in a buffer.
+    async fn latest_index_of_source(&self) -> Option<(Instant, u64)> {
+        let mut source = self.freshness.source.subscribe();
+        let mut client = source.borrow_and_update().clone()?;
+        let request = wire::AskRequest {
+            subject: LATEST_INDEX.to_owned(),
+            ..wire::AskRequest::default()
+        };
+        let at = Instant::now();
+        let reply = tokio::select! {
+            reply = within(READ_TIMEOUT * 2, client.ask(request)) => reply,
+            _ = source.changed() => return None,
+        };
+        let latest = match reply {
+            Ok(reply) => <[u8; 8]>::try_from(&reply.answer[..])
+                .ok()
+                .map(|index| (at, u64::from_be_bytes(index))),
+            // An earlier release has nothing better than its statuses.
+            Err(status) if status.code() == Code::NotFound => self.edges.confirmed_index(),
+            Err(_) => None,
+        };
+        if latest.is_none() {
+            sleep(ASK_PAUSE).await;
+        }
+        latest
+    }
+
+    /// The reply to [`LATEST_INDEX`].
+    pub(crate) async fn tell_latest_index(&self) -> Result<Bytes, Status> {
+        let latest = self.latest_index().await;
+        let (_, index) = latest.ok_or_else(|| Status::unavailable("this node does not reach the leader"))?;
+        Ok(Bytes::copy_from_slice(&index.to_be_bytes()))
     }
 
     /// Completes when there has been neither a leader nor progress for [`ALONE_AFTER`].

@@ -4,7 +4,13 @@ use std::{
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
+use tokio::sync::watch;
+use tonic::{service::interceptor::InterceptedService, transport::Channel};
+use troop_proto::peer::cluster_client::ClusterClient;
+use troop_raft_store::network::CallMetadata;
 use troop_store::Revision;
+
+type SourceClient = ClusterClient<InterceptedService<Channel, CallMetadata>>;
 
 #[derive(Default)]
 pub(crate) struct Freshness {
@@ -14,6 +20,8 @@ pub(crate) struct Freshness {
     pub(crate) staleness_max: OnceLock<Option<Duration>>,
     /// This node serves all that the cluster had at this time. Only with a limit.
     confirmed_at: Mutex<Option<Instant>>,
+    /// Of an edge: the connection to the node that it follows or tries to follow.
+    pub(crate) source: watch::Sender<Option<SourceClient>>,
 }
 
 impl Freshness {

@@ -1,8 +1,8 @@
 //! The gRPC service for cluster management calls between members.
 
 use crate::{
-    cluster::Cluster, former_members::RECOVERED, leadership::TransferError, members::MemberChangeError,
-    voters::VoterChange,
+    cluster::Cluster, former_members::RECOVERED, freshness, leadership::TransferError,
+    members::MemberChangeError, voters::VoterChange,
 };
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
@@ -182,7 +182,10 @@ impl cluster_server::Cluster for ClusterService {
     async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskReply>, Status> {
         self.admit(&request)?;
         let request = request.into_inner();
-        let answer = self.cluster.handle_query(&request.subject, &request.question)?;
+        let answer = match request.subject.as_str() {
+            freshness::LATEST_INDEX => self.cluster.tell_latest_index().await?,
+            subject => self.cluster.handle_query(subject, &request.question)?,
+        };
         Ok(Response::new(wire::AskReply { answer }))
     }
 }
