@@ -3,6 +3,7 @@
 
 use serde_json::json;
 use troop_tests::{
+    admin::Admin,
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -78,4 +79,22 @@ fn records_can_be_deleted_while_the_disk_is_nearly_full() {
     );
     node.admin().delete("/services/old").expecting(204);
     node.admin().get("/services/old").expecting(404);
+}
+
+#[test]
+fn an_edge_is_not_writable_while_the_leader_is_full() {
+    with_cluster(1, |cluster| {
+        let edge = cluster.join("edge");
+        for (reserve, status, text) in [("1000000g", 503, "nearly full"), ("1m", 200, "writable")] {
+            let leader = cluster.node_mut(1);
+            leader.stop();
+            leader.set("disk_reserve", reserve);
+            leader.start();
+            eventually(DEADLINE, "the edge knows of the leader's disk", || {
+                let response = Admin::at(cluster.node(edge).addresses().status).get("/status/writable");
+                let is_right = response.status == status && response.text().contains(text);
+                is_right.then_some(()).ok_or_else(|| response.text())
+            });
+        }
+    });
 }

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
-use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, Verdict};
+use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, ReasonCode, Verdict};
 use troop_health::{Contact, Node, Observations};
 use troop_raft_store::{MemberInfo, RaftStatus};
 use troop_store::{Store, read};
@@ -91,10 +91,31 @@ impl Cluster {
         if !self.store.status().quorum {
             return None;
         }
-        let reply = self.store.linearize(CONFIRM_TIMEOUT).await;
-        let reply = reply.map(drop).map_err(|error| error.to_string());
+        let (reply, is_full) = tokio::join!(
+            self.store.linearize(CONFIRM_TIMEOUT),
+            self.edge_finds_leader_full()
+        );
+        let reply = match reply {
+            Ok(_) if is_full => Err("its disk is nearly full, and only deletes are accepted".to_owned()),
+            reply => reply.map(drop).map_err(|error| error.to_string()),
+        };
         self.sightings.record_leader_reply(&reply);
         Some(reply)
+    }
+
+    /// A leader with a full disk confirms reads. Members know of it from their rounds, but an edge has to ask.
+    async fn edge_finds_leader_full(&self) -> bool {
+        let leader = self.store.status().leader.filter(|_| self.is_edge());
+        let Some(leader) = self
+            .store
+            .members()
+            .into_iter()
+            .find(|member| Some(member.id) == leader)
+        else {
+            return false;
+        };
+        let report = self.timed_report_of(&leader).await;
+        report.is_ok_and(|report| report.own.says(ReasonCode::DiskFull))
     }
 
     fn remembered(&self, reply: Option<Result<(), String>>) -> Observations {
