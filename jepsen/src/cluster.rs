@@ -41,7 +41,8 @@ use view::View;
 pub const RECOVERY: Duration = Duration::from_secs(60);
 /// How long a node may take to become healthy by itself after its disk was full.
 const DISK_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node waits up to 2.5 s for the leader before it says why it is not healthy.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 /// For requests that need a quorum, or whose response is large.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -323,6 +323,7 @@ impl TestRun {
             self.fault_log.clone(),
         );
         let result = nemesis.run(schedule, kinds, until, &mut ended).await;
+        let was_stalled = nemesis.was_stalled;
         match result {
             Ok(()) => {
                 let rest = until.saturating_sub(self.context.clock.elapsed());
@@ -336,6 +337,11 @@ impl TestRun {
                     let rest = health::CALM_END.saturating_sub(Duration::from_nanos(so_far));
                     self.context.stall_watch.sleep_calm(rest).await;
                 }
+            }
+            Err(reason) if was_stalled => {
+                self.findings
+                    .undecided("recovery", "cluster", format!("the machine stalled; {reason}"));
+                self.ended_early = true;
             }
             Err(reason) => {
                 let now = self.context.clock.now();

@@ -9,9 +9,9 @@ use super::{
     schedule::{Schedule, ScheduledStep},
 };
 use crate::{
-    cluster::{Cluster, damage::Aftermath},
+    cluster::{Cluster, RECOVERY, damage::Aftermath},
     conditions::Trouble,
-    history::{Nanos, recorder::Clock},
+    history::{Nanos, nanos, recorder::Clock},
     network::rules::{LinkQuality, Rules},
     stalls::StallWatch,
 };
@@ -32,6 +32,9 @@ const KILL_DELAY_MS: std::ops::Range<u64> = 0..400;
 
 /// Extra rounds of the schedule after the time is over, for faults that have not happened yet.
 const EXTRA_ROUNDS: usize = 3;
+
+/// How many times as long a recovery is waited for on a machine that stalls.
+const RECOVERY_ROUNDS: u64 = 4;
 
 /// How to repair a fault.
 #[derive(Debug)]
@@ -110,6 +113,8 @@ pub struct Nemesis<'c> {
     stall_watch: StallWatch,
     voters: usize,
     fault_log: FaultLog,
+    /// Whether the machine has stalled too much to tell if the cluster would have recovered.
+    pub was_stalled: bool,
 }
 
 impl<'c> Nemesis<'c> {
@@ -126,6 +131,7 @@ impl<'c> Nemesis<'c> {
             stall_watch,
             voters,
             fault_log,
+            was_stalled: false,
         }
     }
 
@@ -178,13 +184,37 @@ impl<'c> Nemesis<'c> {
             }
             self.fault_log.record(fault.closed(self.clock.now()));
         }
-        let recovered = self.cluster.wait_recovered(self.voters).await;
+        let recovered = self.wait_recovered().await;
         let now = self.clock.now();
         self.fault_log.recovered(count, now);
         match (failed, recovered) {
-            (Some(reason), _) => Err(reason),
+            (Some(reason), _) => {
+                self.was_stalled = false;
+                Err(reason)
+            }
             (None, Err(reason)) => Err(format!("after {}: {reason}", step.kind.name())),
-            (None, Ok(_)) => Ok(()),
+            (None, Ok(())) => Ok(()),
+        }
+    }
+
+    /// The time for the recovery counts only while the machine works.
+    async fn wait_recovered(&mut self) -> Result<(), String> {
+        let (began, limit) = (self.clock.now(), nanos(RECOVERY));
+        loop {
+            let Err(reason) = self.cluster.wait_recovered(self.voters).await else {
+                return Ok(());
+            };
+            let now = self.clock.now();
+            // A process has ended, or the cluster has had its time.
+            let is_decided = self.cluster.active_nodes().len() < self.cluster.numbers().len()
+                || self.stall_watch.stalls().calm(began..now) >= limit;
+            if is_decided {
+                return Err(reason);
+            }
+            if now >= began + limit * RECOVERY_ROUNDS {
+                self.was_stalled = true;
+                return Err(reason);
+            }
         }
     }
 

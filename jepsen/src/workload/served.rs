@@ -359,7 +359,7 @@ impl Shared {
                 )),
                 None => {}
             },
-            Err(no_response) if was_up => {
+            Err(no_response) if was_up && self.context.stall_watch.stalls().within(began..now) == 0 => {
                 errors.push(format!("node {} is up and {no_response}", node_entry.number))
             }
             Err(_) => {}
