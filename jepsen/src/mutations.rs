@@ -211,7 +211,7 @@ pub const BUGS: [Bug; 19] = [
         lasting: false,
         edits: &[Edit {
             file: "node/cluster/members/src/require_member.rs",
-            good: "            Ok(false) => Ok(AuthenticatedPeer {\n",
+            good: "            Ok(None) => Ok(AuthenticatedPeer {\n",
             bad: "            Ok(_) => Ok(AuthenticatedPeer {\n",
         }],
     },
