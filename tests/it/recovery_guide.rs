@@ -1,4 +1,4 @@
-//! Runs the commands of the manual's pages "Troubleshooting" and "Disaster recovery" in the situations that they
+//! Runs the commands of the manual's pages on troubleshooting and disaster recovery in the situations that they
 //! describe.
 
 use serde_json::json;
@@ -11,6 +11,7 @@ use troop_tests::{
 
 const PAGES: &str = concat!(
     include_str!("../../docs/src/operate/troubleshooting.md"),
+    include_str!("../../docs/src/operate/node-problems.md"),
     include_str!("../../docs/src/operate/recovery.md"),
 );
 
