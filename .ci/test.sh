@@ -83,13 +83,14 @@ run_ignored_tests() { # ARGUMENTS OF CARGO TEST -- NAME...
         sed -u -e '/^$/d' -e '/^running 0 tests$/d' -e '/^test result: ok. 0 passed; 0 failed/d'
 }
 
-# Two minutes of faults on a real cluster; root can inject more kinds of them.
+# Each kind of fault once, on a real cluster; root can inject more kinds. The seed is fixed, so that two commits get the
+# same faults; long runs try new ones.
 run_fault_test() {
     local network=auto
     [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.xfs xfsprogs; } || true
     # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
     [ "${CI:-}" != true ] || network=on
-    if "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --network "$network"; then
+    if "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --seed 27 --network "$network"; then
         passed=$((passed + 1))
     else
         failed=$((failed + 1))
