@@ -24,6 +24,8 @@ const PAUSE_FIRST: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A request that was not needed for this long is a new one.
 const ATTEMPTS_KEPT: Duration = Duration::from_secs(60);
+/// Between a job's last request and a [paced](Request::paced) one.
+const PACE: Duration = Duration::from_secs(1);
 
 /// In the order of urgency.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,6 +53,7 @@ type Response = Result<Value, ApiError>;
 pub struct Request {
     /// Equal for requests with the same aim.
     aim: u64,
+    is_paced: bool,
     sending: BoxFuture<'static, Response>,
 }
 
@@ -60,14 +63,23 @@ impl Request {
         aim.hash(&mut hasher);
         Request {
             aim: hasher.finish(),
+            is_paced: false,
             sending: Box::pin(sending),
         }
+    }
+
+    /// For what may change hundreds of times a second, and that nobody needs at once.
+    #[must_use]
+    pub fn paced(mut self, is_paced: bool) -> Self {
+        self.is_paced = is_paced;
+        self
     }
 }
 
 struct Attempts {
     aim: u64,
     count: u32,
+    sent: Instant,
     not_before: Instant,
 }
 
@@ -106,18 +118,26 @@ impl Requests {
     /// Without a request, the job is done.
     pub fn start(&mut self, job: Job, request: Option<Request>) {
         self.paused.remove(&job);
-        let Some(Request { aim, sending }) = request else {
+        let Some(Request {
+            aim,
+            is_paced,
+            sending,
+        }) = request
+        else {
             self.failures.remove(&job);
             return;
         };
         let now = Instant::now();
-        let count = match self.attempts.get(&job).filter(|before| before.aim == aim) {
-            Some(before) if before.not_before > now => {
+        let is_early = |before: &Attempts| {
+            (before.aim == aim && before.not_before > now) || (is_paced && before.sent + PACE > now)
+        };
+        let count = match self.attempts.get(&job) {
+            Some(before) if is_early(before) => {
                 self.paused.insert(job);
                 return;
             }
-            Some(before) => before.count.saturating_add(1),
-            None => 1,
+            Some(before) if before.aim == aim => before.count.saturating_add(1),
+            _ => 1,
         };
         let not_before = now + pause_after(count);
         self.attempts.insert(
@@ -125,6 +145,7 @@ impl Requests {
             Attempts {
                 aim,
                 count,
+                sent: now,
                 not_before,
             },
         );
@@ -207,8 +228,14 @@ mod tests {
     /// Returns whether a request was sent.
     async fn turn(requests: &mut Requests, aim: u8) -> bool {
         requests.add(job(0));
+        send(requests, aim, false).await
+    }
+
+    /// The same for a job that is queued.
+    async fn send(requests: &mut Requests, aim: u8, is_paced: bool) -> bool {
         let job = requests.take(false).expect("a job");
-        requests.start(job, Some(Request::new(aim, async { Ok(Value::Null) })));
+        let request = Request::new(aim, async { Ok(Value::Null) });
+        requests.start(job, Some(request.paced(is_paced)));
         let is_sent = !requests.running.is_empty();
         if is_sent {
             requests.finished().await.1.expect("a response");
@@ -228,6 +255,25 @@ mod tests {
         attempts.not_before += PAUSE_MAX;
         assert!(!turn(&mut requests, 1).await);
         assert!(turn(&mut requests, 2).await);
+    }
+
+    #[tokio::test]
+    async fn a_paced_write_follows_the_last_one_later_and_holds_up_no_other() {
+        let mut requests = Requests::default();
+        let set_sent = |requests: &mut Requests, sent: Instant| {
+            requests.attempts.get_mut(&job(0)).expect("an attempt").sent = sent;
+        };
+        requests.add(job(0));
+        assert!(send(&mut requests, 1, true).await);
+        // However slow this machine is.
+        set_sent(&mut requests, Instant::now() + PAUSE_MAX);
+        assert!(turn(&mut requests, 2).await);
+        set_sent(&mut requests, Instant::now() + PAUSE_MAX);
+        requests.add(job(0));
+        assert!(!send(&mut requests, 3, true).await);
+        set_sent(&mut requests, Instant::now() - PACE);
+        requests.resume();
+        assert!(send(&mut requests, 3, true).await);
     }
 
     #[tokio::test]

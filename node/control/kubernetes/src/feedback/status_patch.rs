@@ -79,6 +79,16 @@ pub fn patch(
     }
 }
 
+/// Whether a [`patch`] changes only how many routes listeners have.
+pub fn changes_only_counts(patch: &Value, current: &Value) -> bool {
+    let without_counts = |status: &Value| {
+        let mut status = without_blanks(status);
+        each_with_conditions(&mut status, &mut |holder| drop(holder.remove("attachedRoutes")));
+        status
+    };
+    current["listeners"].is_array() && without_counts(patch) == without_counts(current)
+}
+
 /// Entries keep their places, so that two controllers do not reorder each other's.
 fn entries(wanted: &[Value], current: &[Value], controller: &str, limit: usize, now: &str) -> Vec<Value> {
     let mut new = wanted.to_vec();
@@ -240,6 +250,24 @@ mod tests {
             (elements(&cut["parents"]).len(), &cut["parents"][0]),
             (PARENTS_MAX, &theirs)
         );
+    }
+
+    #[test]
+    fn a_new_number_of_routes_is_told_apart_from_other_changes() {
+        let status = |routes: u32, programmed: &str, since| {
+            let conditions = [condition("Programmed", programmed, since)];
+            json!({"listeners": [{"name": "http", "attachedRoutes": routes, "conditions": conditions}]})
+        };
+        let stored = status(1, "True", Some("then"));
+        for (wanted, current, expected) in [
+            (status(2, "True", None), &stored, true),
+            (status(2, "False", None), &stored, false),
+            (json!({"listeners": []}), &stored, false),
+            (status(2, "True", None), &Value::Null, false),
+        ] {
+            let patch = patch(StatusShape::Members, wanted, current, "troop", "now").unwrap();
+            assert_eq!(changes_only_counts(&patch, current), expected, "{patch}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::{
     requests::Request,
-    status_patch::{conditions, each_with_conditions, join, patch},
+    status_patch::{changes_only_counts, conditions, each_with_conditions, join, patch},
 };
 use crate::{
     api::Api,
@@ -128,12 +128,13 @@ impl Statuses {
         let aim = wanted.to_string();
         let current = serde_json::from_str(current).unwrap_or_default();
         let status = patch(object.kind.status, wanted, &current, controller, now)?;
+        // Every route that comes or goes changes its Gateway, which is sent to all who watch Gateways.
+        let is_paced = changes_only_counts(&status, &current);
         // If others have written meanwhile, this is refused, and the watch brings what they wrote.
         let body = json!({ "metadata": { "resourceVersion": stored.resource_version }, "status": status });
         let (api, object) = (api.clone(), object.clone());
-        Some(Request::new((aim, &stored.uid), async move {
-            api.patch_status(&object, &body).await
-        }))
+        let sending = async move { api.patch_status(&object, &body).await };
+        Some(Request::new((aim, &stored.uid), sending).paced(is_paced))
     }
 
     /// `None` if no unit gives a status, `Some(None)` if it has to wait.
