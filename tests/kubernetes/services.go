@@ -15,6 +15,9 @@ import (
 // The addresses of balancerRange above this one are given only to Services that ask for them.
 const lastDynamicAddress = 199
 
+// Each change is a pass over all Services. Without a pause, thousands of them would take a core from a benchmark.
+const pausePerService = 50 * time.Microsecond
+
 type services struct {
 	api        *client
 	services   *collection[service]
@@ -41,6 +44,7 @@ func startServices(api *client) *services {
 			if s.report(all) != nil {
 				time.AfterFunc(time.Second, func() { notify(changed) })
 			}
+			time.Sleep(time.Duration(len(all)) * pausePerService)
 		}
 	}()
 	return s
