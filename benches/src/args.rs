@@ -235,7 +235,7 @@ pub struct KubernetesArgs {
     /// Number of HTTPRoutes that are added under load, each with a Service
     #[arg(long, default_value_t = 3_000)]
     pub http_routes: usize,
-    /// Number of routes after those whose time is measured
+    /// Number of further routes, whose time is measured. 0 leaves troop out
     #[arg(long, default_value_t = 300)]
     pub new_routes: usize,
     /// The same for Traefik, which takes seconds for each. 0 leaves Traefik out

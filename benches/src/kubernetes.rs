@@ -1,7 +1,8 @@
 //! troop as a controller of the Gateway API, beside Traefik: how soon a new route is served, whether requests fail
 //! while routes are added, and memory. Each gets a new cluster with a real API server.
 //!
-//! A time starts when the request to the API server is sent, so it includes that server's validation of the route.
+//! The time from apply includes the API server's validation of the route. The time from its response, with which
+//! gateway-api-bench starts, is the controller's part.
 
 mod api_server;
 mod controllers;
@@ -31,10 +32,12 @@ const SETTLED_SHARE: f64 = 0.1;
 const SETTLED_FOR: Duration = Duration::from_secs(5);
 
 pub fn measure(troop: &Path, args: KubernetesArgs, report: &mut Report) -> Result<()> {
-    ApiServer::with_new(|api| {
-        let controller = Controller::troop(troop, api, args.nodes)?;
-        measure_one(api, &controller, args, args.new_routes, report)
-    })?;
+    if args.new_routes > 0 {
+        ApiServer::with_new(|api| {
+            let controller = Controller::troop(troop, api, args.nodes)?;
+            measure_one(api, &controller, args, args.new_routes, report)
+        })?;
+    }
     if args.new_routes_traefik == 0 {
         return Ok(());
     }
@@ -80,22 +83,7 @@ fn measure_one(
     let after_samples = args.http_routes.max(1) + samples;
     api.create_backends(after_samples)?;
     settle(controller, idle_share)?;
-    let (whole, after_response) = time_routes(api, controller, after_samples - samples..after_samples)?;
-    for (label, share, limit) in [
-        ("p50", 0.5, ""),
-        ("p99", 0.99, ceiling("kubernetes_served_p99_ms")),
-    ] {
-        let what = format!(
-            "{name}: from apply to served on all nodes, among {} routes, {label}",
-            args.http_routes
-        );
-        let note = format!(
-            "{:.1} ms from the API server's response; quartiles {}",
-            after_response.at(share),
-            whole.quartiles()
-        );
-        report.time(what, whole.at(share), "ms", limit, note);
-    }
+    time_routes(api, controller, after_samples - samples..after_samples, report)?;
 
     let total = args.http_routes_for_memory.max(after_samples);
     program::progress(&format!("{name}: adding routes up to {total}"));
@@ -125,42 +113,69 @@ fn measure_one(
 fn add_routes(api: &mut ApiServer, controller: &Controller, mut numbers: Range<usize>) -> Result<()> {
     numbers.clone().try_for_each(|number| api.create_route(number))?;
     let mut nodes = connect(&controller.addresses)?;
-    numbers.try_for_each(|number| wait_served(&mut nodes, number, LOAD_INTERVAL))
+    numbers.try_for_each(|number| wait_served(&mut nodes, number, LOAD_INTERVAL).map(drop))
 }
 
-/// Adds routes for existing Services, one by one. Returns the times from the request, and those from its response.
+/// Adds routes for existing Services, one by one.
 fn time_routes(
     api: &mut ApiServer,
     controller: &Controller,
     numbers: Range<usize>,
-) -> Result<(Spread, Spread)> {
-    let (mut whole, mut after_response) = (Vec::new(), Vec::new());
+    report: &mut Report,
+) -> Result<()> {
+    let (name, among) = (&controller.name, numbers.start);
+    let (mut whole, mut of_server, mut of_controller, mut errors) = (Vec::new(), Vec::new(), Vec::new(), 0);
     for number in numbers {
         let mut nodes = connect(&controller.addresses)?;
         thread::sleep(SAMPLE_PAUSE);
         let started = Instant::now();
         api.create_route(number)?;
         let acknowledged = Instant::now();
-        wait_served(&mut nodes, number, POLL_INTERVAL)?;
-        after_response.push(acknowledged.elapsed());
+        errors += wait_served(&mut nodes, number, POLL_INTERVAL)?;
+        of_controller.push(acknowledged.elapsed());
         whole.push(started.elapsed());
+        of_server.push(acknowledged - started);
     }
-    Ok((Spread::of_millis(whole), Spread::of_millis(after_response)))
+    let ceiling = |name| if controller.is_troop() { name } else { "" };
+    for (span, times, p99_ceiling) in [
+        (
+            "apply to served on all nodes",
+            whole,
+            ceiling("kubernetes_served_p99_ms"),
+        ),
+        ("apply to the API server's response", of_server, ""),
+        ("that response to served on all nodes", of_controller, ""),
+    ] {
+        let times = Spread::of_millis(times);
+        for (label, share, limit) in [("p50", 0.5, ""), ("p99", 0.99, p99_ceiling)] {
+            let what = format!("{name}: from {span}, among {among} routes, {label}");
+            report.time(what, times.at(share), "ms", limit, times.quartiles());
+        }
+    }
+    let what = format!("{name}: responses of these new routes other than 404 and 200");
+    report.count(what, errors as f64, "", ceiling("kubernetes_failed_requests"), "");
+    Ok(())
 }
 
 fn connect(addresses: &[SocketAddr]) -> Result<Vec<Client>> {
     addresses.iter().copied().map(Client::open).collect()
 }
 
-fn wait_served(nodes: &mut [Client], route: usize, interval: Duration) -> Result<()> {
-    let started = Instant::now();
+/// Returns how many responses before that were not 404.
+fn wait_served(nodes: &mut [Client], route: usize, interval: Duration) -> Result<usize> {
+    let (started, mut errors) = (Instant::now(), 0);
     for node in nodes {
-        while !node.is_served(route)? {
+        loop {
+            match node.status_of(route)? {
+                200 => break,
+                404 => {}
+                _ => errors += 1,
+            }
             ensure!(started.elapsed() < SERVED_TIMEOUT, "route {route} is not served");
             thread::sleep(interval);
         }
     }
-    Ok(())
+    Ok(errors)
 }
 
 /// Requests the first route from each node during `work`. Returns how many requests were sent, and how many failed.
@@ -173,7 +188,7 @@ fn under_load(addresses: &[SocketAddr], work: impl FnOnce() -> Result<()>) -> Re
             while !is_over.load(Ordering::Relaxed) {
                 for node in &mut nodes {
                     sent += 1;
-                    failed += usize::from(!node.is_served(0).unwrap_or(false));
+                    failed += usize::from(!matches!(node.status_of(0), Ok(200)));
                 }
                 thread::sleep(LOAD_INTERVAL);
             }
@@ -226,12 +241,12 @@ impl Client {
         })
     }
 
-    fn is_served(&mut self, route: usize) -> Result<bool> {
+    fn status_of(&mut self, route: usize) -> Result<u16> {
         let response = self.connection.get_with(&api_server::path_of(route), "");
         self.requests += 1;
         if response.is_err() || self.requests == Client::REQUESTS_MAX {
             *self = Client::open(self.address)?;
         }
-        Ok(response?.status == 200)
+        Ok(response?.status)
     }
 }
