@@ -9,6 +9,7 @@
 //! forward        picks a backend, sends the request, retries         forward.rs
 //! fail_over      plugins that know another upstream                  failover.rs
 //! response       plugins that need the whole response                response_phase.rs
+//! exit           plugins that change the gateway's own responses     exit_phase.rs
 //! header_filter  plugins, then the gateway's own headers             respond.rs
 //! body_filter    plugins, while the body is sent                     body_filters.rs
 //! log            plugins, access log, spans                          exchange_log.rs
@@ -28,6 +29,7 @@ mod early_headers;
 mod edited_service;
 mod edited_tls;
 pub(crate) mod exchange_log;
+mod exit_phase;
 pub(crate) mod explain;
 mod failover;
 pub(crate) mod flush_tracker;

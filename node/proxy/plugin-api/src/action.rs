@@ -27,7 +27,7 @@ pub struct Reply {
 }
 
 /// The body of a handler's response.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplyBody {
     /// No body. Kong: with some error statuses the client gets the gateway's error page all the same.
     Empty,

@@ -4,6 +4,7 @@ use crate::{
     action::{Action, PluginError},
     certificates::CertificateRequest,
     exchange::Exchange,
+    exit::Exit,
     head::Head,
     log::LogRecord,
     phase::Phases,
@@ -129,6 +130,19 @@ pub trait Handler: Send + Sync {
         _response: &'a mut Response<'_>,
     ) -> LocalBoxFuture<'a, Result<(), PluginError>> {
         Box::pin(ready(Ok(())))
+    }
+
+    /// Runs when the gateway has made the response, or a handler in `rewrite` or `access`, before any `header_filter`.
+    ///
+    /// # Errors
+    /// [`PluginError`]: the client gets a 500 instead of the response.
+    fn exit(
+        &self,
+        _shared: &mut Shared,
+        _exit: &Exit,
+        _response: &mut Response<'_>,
+    ) -> Result<(), PluginError> {
+        Ok(())
     }
 
     /// Sees the status and the head of the upstream's response before the first `header_filter`.

@@ -38,6 +38,8 @@ impl Phases {
     pub const UNFILTERED: Phases = Phases(1 << 11);
     /// When `ACCESS` has ended, also if a handler before this one responded or failed.
     pub const PREPARE_FILTERS: Phases = Phases(1 << 12);
+    /// When the gateway or a plugin has made the response, before `HEADER_FILTER`.
+    pub const EXIT: Phases = Phases(1 << 13);
     /// When the upstream has failed, and the client has got nothing yet.
     pub const FAIL_OVER: Phases = Phases(1 << 15);
 

@@ -9,7 +9,7 @@ use std::{
 };
 use troop_api_types::routing::{NamedRecord, Step, StepResult};
 use troop_plugin_api::{
-    AccessResult, Action, Attempt, Chunk, Exchange, Handler, Handshake, LogRecord, Phases, PluginError,
+    AccessResult, Action, Attempt, Chunk, Exchange, Exit, Handler, Handshake, LogRecord, Phases, PluginError,
     Response, Session, SessionRecord, Shared,
 };
 use uuid::Uuid;
@@ -274,6 +274,13 @@ impl Handler for RecordedHandler {
             step.end_response(&result, response);
             result
         })
+    }
+
+    fn exit(&self, shared: &mut Shared, exit: &Exit, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let mut step = self.begin("exit");
+        let result = self.handler.exit(shared, exit, response);
+        step.end_response(&result, response);
+        result
     }
 
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn troop_plugin_api::Head) {

@@ -127,6 +127,10 @@ impl ProxyError {
         self.describe().0
     }
 
+    pub fn message(&self) -> Cow<'static, str> {
+        self.describe().2
+    }
+
     fn describe(&self) -> (StatusCode, ErrorStyle, Cow<'static, str>) {
         use ErrorStyle::{Kong, Nginx};
         let (status, style, message) = match self {

@@ -65,6 +65,10 @@ impl PluginChain {
         self.phases.has(phase)
     }
 
+    pub fn has_any(&self, phases: Phases) -> bool {
+        self.phases.has_any(phases)
+    }
+
     pub fn of(&self, phase: Phases) -> impl Iterator<Item = &PluginEntry> {
         self.entries.iter().filter(move |entry| entry.phases.has(phase))
     }

@@ -280,8 +280,32 @@ impl RequestState<'_> {
         }
     }
 
-    /// A response that a plugin replays counts as the upstream's until the header filters have run.
     fn parts_without_upstream(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
+        // One test for both, so that other routes pay for neither.
+        if self.chain.has_any(Phases::UNFILTERED.and(Phases::EXIT)) {
+            return self.replayed_or_changed_parts(request, outcome);
+        }
+        self.own_parts(request, outcome)
+    }
+
+    /// A response that a plugin replays counts as the upstream's until the header filters have run.
+    #[inline(never)]
+    fn replayed_or_changed_parts(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
+        if self.is_replayed(&self.shared) {
+            let mut parts = self.own_parts(request, outcome);
+            parts.source = Source::Upstream;
+            return parts;
+        }
+        let exit = self.exit_of(&outcome);
+        let mut parts = self.own_parts(request, outcome);
+        if let Some(exit) = exit {
+            self.run_exit_phase(&exit, &mut parts, request);
+        }
+        parts
+    }
+
+    #[inline(always)]
+    fn own_parts(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
         let mut parts = self.gateway_parts(request, outcome);
         if self.needs_new_handshake(parts.status) {
             // HTTP/2 has a status after which clients open another connection.
@@ -289,9 +313,6 @@ impl RequestState<'_> {
                 parts = self.gateway_parts(request, ProxyError::Misdirected.into());
             }
             parts.after = self.after(true);
-        }
-        if self.is_replayed(&self.shared) {
-            parts.source = Source::Upstream;
         }
         parts
     }
@@ -309,7 +330,7 @@ impl RequestState<'_> {
     }
 
     /// A response made by the gateway or by a plugin.
-    fn gateway_parts(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
+    pub(super) fn gateway_parts(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
         self.record_outcome(&outcome);
         let is_grpc = grpc::expects_grpc_response(request);
         let (accepted, pages) = self.error_format(request, is_grpc);
