@@ -6,7 +6,7 @@
 //!
 //! | file | content, each using only those below it |
 //! |---|---|
-//! | `functions.rs` | the plugins `pre-function` and `post-function` |
+//! | `functions.rs`, `exit_transformer.rs` | the plugins `pre-function`, `post-function` and `exit-transformer` |
 //! | `installed.rs`, `distributed.rs` | plugins in files and in the store |
 //! | `instance.rs`, `route_records.rs`, `late_log.rs` | one instance of a plugin in the phases of a request |
 //! | `scripts.rs` | Lua in the configuration of other plugins |
@@ -26,6 +26,7 @@ mod context;
 mod database;
 mod distributed;
 mod events;
+mod exit_transformer;
 mod facts;
 mod functions;
 mod globals;
@@ -73,5 +74,6 @@ pub fn plugins(runtime: &Arc<Runtime>) -> Vec<Arc<dyn Plugin>> {
     vec![
         Arc::new(functions::Functions::pre(runtime)),
         Arc::new(functions::Functions::post(runtime)),
+        Arc::new(exit_transformer::ExitTransformer(Arc::clone(runtime))),
     ]
 }
