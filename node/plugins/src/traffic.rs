@@ -9,3 +9,4 @@ pub mod redirect;
 pub mod request_size_limiting;
 pub mod request_termination;
 pub mod response_ratelimiting;
+pub mod route_by_header;
