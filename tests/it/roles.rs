@@ -133,6 +133,7 @@ fn a_team_cannot_take_the_requests_for_what_another_one_owns() {
 
     let a = Member { node: &node, token };
     const ROUTES: &str = "/services/a/routes";
+    let to_b = json!({ "upstream_name": "b-pool", "condition": { "a": "b" } });
     for (path, body) in [
         (ROUTES, json!({ "hosts": ["b.test"], "paths": ["/api/orders"] })),
         (
@@ -143,6 +144,10 @@ fn a_team_cannot_take_the_requests_for_what_another_one_owns() {
         (ROUTES, json!({ "protocols": ["tls_passthrough"], "snis": ["*"] })),
         (ROUTES, json!({ "hosts": ["api.test"], "paths": ["~/[b]/x"] })),
         ("/upstreams", json!({ "name": "b-pool", "tags": ["a"] })),
+        (
+            "/services/a/plugins",
+            json!({ "name": "route-by-header", "config": { "rules": [to_b] } }),
+        ),
     ] {
         let refused = a.send("POST", path, &body).expecting(403).text();
         assert!(refused.contains("belongs to the role 'b'"), "{body}: {refused}");

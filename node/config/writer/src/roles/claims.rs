@@ -125,7 +125,7 @@ impl fmt::Display for Claim {
 }
 
 impl Use {
-    /// Of a route, an SNI, an upstream or a service.
+    /// Of a route, an SNI, an upstream, a service or a plugin.
     pub(super) fn all(entity: &str, record: &Record) -> Vec<Use> {
         let name = |field: &str| record.get(field).and_then(Value::as_str).map(NamePattern::parse);
         match entity {
@@ -133,6 +133,16 @@ impl Use {
             "snis" => Vec::from_iter(name("name").map(Use::Connections)),
             "upstreams" => Vec::from_iter(name("name").map(Use::UpstreamName)),
             "services" => Vec::from_iter(name("host").map(Use::ServiceHost)),
+            "plugins" if record.get("name").is_some_and(|name| name == "route-by-header") => {
+                let rules = record.get("config").and_then(|config| config["rules"].as_array());
+                let names = rules
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|rule| rule["upstream_name"].as_str());
+                names
+                    .map(|name| Use::ServiceHost(NamePattern::parse(name)))
+                    .collect()
+            }
             _ => Vec::new(),
         }
     }

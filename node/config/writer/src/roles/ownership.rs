@@ -21,7 +21,7 @@ use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, ReadView, ViewError, feature_level::level_guard};
 
 /// The entities that can take something, each with the fields that decide what, and who gets it.
-const TAKERS: [(&str, &[&str]); 5] = [
+const TAKERS: [(&str, &[&str]); 6] = [
     (
         "routes",
         &[
@@ -46,6 +46,7 @@ const TAKERS: [(&str, &[&str]); 5] = [
     ("upstreams", &["name"]),
     ("targets", &["target", "upstream"]),
     ("services", &["host"]),
+    ("plugins", &["name", "config"]),
 ];
 /// The parents of those, and the fields that say whose they are.
 const PARENTS: [&str; 3] = ["services", "certificates", "upstreams"];
@@ -99,7 +100,10 @@ impl Ownership {
                 self.parents
                     .insert(key.clone(), PARENT_FIELDS.iter().filter_map(field).collect());
             }
-            let taker = TAKERS.iter().find(|(name, _)| *name == schema);
+            // Few plugins take anything, and the others need no guard.
+            let takes = |after: &Record| !Use::all(schema, after).is_empty();
+            let may_take = schema != "plugins" || after.as_ref().is_some_and(takes);
+            let taker = TAKERS.iter().find(|(name, _)| may_take && *name == schema);
             if let (Some((_, fields)), Some(entity)) = (taker, registry.entity(schema)) {
                 takers.push((entity, *fields, key, after));
             }

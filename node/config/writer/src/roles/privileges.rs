@@ -7,12 +7,13 @@ use troop_schema::Record;
 
 /// These run code, write files, or act with the identity of the machine, so who configures them can do more
 /// than change the configuration.
-pub const POWERFUL_PLUGINS: [&str; 8] = [
+pub const POWERFUL_PLUGINS: [&str; 9] = [
     "ai-proxy",
     "ai-proxy-advanced",
     "ai-request-transformer",
     "ai-response-transformer",
     "aws-lambda",
+    "exit-transformer",
     "file-log",
     "post-function",
     "pre-function",

@@ -13,12 +13,13 @@ use crate::{
 };
 
 /// Plugins that log, limit, cache or change requests, and never decide who may send them.
-const NO_GUARDS: [&str; 26] = [
+const NO_GUARDS: [&str; 27] = [
     "acme",
     "bot-detection",
     "correlation-id",
     "cors",
     "datadog",
+    "exit-transformer",
     "file-log",
     "grpc-gateway",
     "grpc-web",

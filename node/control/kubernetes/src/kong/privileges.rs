@@ -43,6 +43,8 @@ pub fn confine(namespace: &str, plugin: &mut Value) -> Result<(), String> {
         "it refers to a vault; configPatches takes values from Secrets".to_owned()
     } else if let Some((_, field)) = file {
         format!("config.{field} names a file of the nodes")
+    } else if name == "route-by-header" {
+        "its rules can name the upstreams of other namespaces".to_owned()
     } else if name == "ai-budget" {
         "budgets are shared among all namespaces".to_owned()
     } else if name == "oauth2" && config["global_credentials"] == true {
@@ -67,4 +69,19 @@ pub fn has_vault_reference(value: &Value) -> bool {
     let mut found = false;
     texts(value, &mut |text| found |= text.contains("{vault://"));
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// The registry of the other tests lacks the plugins that need Lua.
+    #[test]
+    fn plugins_that_run_lua_need_trust() {
+        for name in ["exit-transformer", "post-function", "pre-function"] {
+            let refused = confine("shop", &mut json!({ "name": name, "config": {} })).unwrap_err();
+            assert!(refused.contains("runs code"), "{refused}");
+        }
+    }
 }

@@ -224,6 +224,10 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
         ),
         (plugin("p", "oauth2", tokens), "valid in other namespaces"),
         (ordered, "ordering"),
+        (
+            plugin("p", "route-by-header", json!({})),
+            "upstreams of other namespaces",
+        ),
     ] {
         let objects = [service("web", json!({})), privileged.clone(), route_with("p")];
         let untrusted = cluster(&objects);
