@@ -9,10 +9,11 @@ use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Earlier releases did not bundle these, so people may run plugins of their own under these names.
-const BUNDLED_LATER: [&str; 10] = [
+const BUNDLED_LATER: [&str; 12] = [
     "ai-budget",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "exit-transformer",
     "forward-auth",
     "mtls-auth",
     "opa",
@@ -20,6 +21,7 @@ const BUNDLED_LATER: [&str; 10] = [
     "request-transformer-advanced",
     "request-validator",
     "response-transformer-advanced",
+    "route-by-header",
 ];
 
 /// A directory with plugins of these names. They refuse each request with the text in their field `fork`.

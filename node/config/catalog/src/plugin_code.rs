@@ -29,6 +29,7 @@ pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "ai-budget",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "exit-transformer",
     "forward-auth",
     "htpasswd-auth",
     "jwt-keycloak",
@@ -41,6 +42,7 @@ pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "request-transformer-advanced",
     "request-validator",
     "response-transformer-advanced",
+    "route-by-header",
 ];
 
 /// Those of them that older versions bundle too, and do not let code replace. With the other names they run the code.

@@ -34,13 +34,11 @@ const REPLACED: &[(&str, &str)] = &[
         "canary",
         "`backends` of a route, an upstream with weighted targets, or a route with `headers`",
     ),
-    ("route-by-header", "routes with `headers`"),
     (
         "route-transformer-advanced",
         "`filters.rewrite` of the route, or `kong.service.set_target` in `pre-function`",
     ),
     ("upstream-timeout", "`timeouts` of the route"),
-    ("exit-transformer", "custom error pages, or `post-function`"),
     ("mocking", "`request-termination`"),
     ("statsd-advanced", "`statsd`"),
     ("app-dynamics", "`opentelemetry`"),

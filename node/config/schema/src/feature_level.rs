@@ -13,6 +13,7 @@ const PLUGINS: &[&str] = &[
     "ai-budget",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "exit-transformer",
     "forward-auth",
     "htpasswd-auth",
     "mtls-auth",
@@ -21,6 +22,7 @@ const PLUGINS: &[&str] = &[
     "request-transformer-advanced",
     "request-validator",
     "response-transformer-advanced",
+    "route-by-header",
 ];
 
 /// Every other backend needs the level.

@@ -220,7 +220,7 @@ pub(crate) struct Schema {
 }
 
 /// The lists in the configuration of these plugins are code.
-const SCRIPTED: [&str; 2] = ["pre-function", "post-function"];
+const SCRIPTED: [&str; 3] = ["pre-function", "post-function", "exit-transformer"];
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 /// Members of a record in an example, if fewer are required.
 const EXAMPLE_MEMBERS: usize = 2;

@@ -77,6 +77,8 @@ const GROUPS: [Group; 6] = [
                 "response-transformer-advanced",
                 "Also changes nested JSON, by status, or with Lua.",
             ),
+            ("exit-transformer", "Lua changes the gateway's own responses."),
+            ("route-by-header", "Headers select another upstream."),
             ("correlation-id", "Each request gets an id for logs."),
             ("redirect", "Clients are sent to another address."),
             ("request-termination", "The gateway responds by itself."),
