@@ -78,6 +78,7 @@ pages! {
     guides_db_less_works: "docs/src/guides/db-less.md",
     guides_declarative_works: "docs/src/guides/declarative.md",
     guides_error_pages_works: "docs/src/guides/error-pages.md",
+    guides_exit_transformer_works: "docs/src/guides/exit-transformer.md",
     guides_expressions_works: "docs/src/guides/expressions.md",
     guides_external_authorization_works: "docs/src/guides/external-authorization.md",
     guides_grpc_works: "docs/src/guides/grpc.md",
