@@ -5,18 +5,21 @@
 use crate::{
     error::ExpressionError,
     field::{Field, Subsystem, field_schema},
-    normalize::normalize,
+    normalize::{normalize, with_stand_ins},
+    regexes::Regexes,
 };
 use atc_router::{
-    ast::{self, LogicalExpression, Predicate, Value},
+    ast::{self, BinaryOperator, LogicalExpression, Predicate, Value},
+    context::{Context, Match},
+    interpreter::Execute,
     parser,
     semantics::Validate,
 };
-use regex::Regex;
 
 #[derive(Debug)]
 pub struct Expression {
     tree: ast::Expression,
+    regexes: Regexes,
     fields: Box<[(Box<str>, Field)]>,
     groups: Box<[(Box<str>, usize)]>,
 }
@@ -28,26 +31,64 @@ impl Expression {
     /// See [`ExpressionError`].
     pub fn parse(text: &str, subsystem: Subsystem) -> Result<Expression, ExpressionError> {
         let normalized = normalize(text)?;
-        let mut tree =
-            parser::parse(&normalized).map_err(|error| ExpressionError::Wrong(error.to_string()))?;
-        lowercase_hosts(&mut tree);
+        let refused = |reason: String| refusal(&normalized, subsystem, reason);
+        let (changed, stand_ins) = with_stand_ins(&normalized);
+        let mut tree = parser::parse(&changed).map_err(|error| refused(error.to_string()))?;
+        let (mut regexes, mut groups, mut restored) = (Regexes::default(), Vec::new(), 0);
+        each_predicate(&mut tree, &mut |predicate| {
+            // Host names are case-insensitive (RFC 9110 §4.2.3). Those of requests are in lower case.
+            let is_host = matches!(predicate.lhs.var_name.as_str(), "http.host" | "tls.sni");
+            let regex = regexes.restore(predicate, is_host);
+            if let Some(regex) = regex.map_err(|error| refused(error.to_string()))? {
+                groups.extend(regex.names().map(|(name, index)| (Box::<str>::from(name), index)));
+                restored += 1;
+            } else if is_host && let Value::String(text) = &mut predicate.rhs {
+                text.make_ascii_lowercase();
+            }
+            Ok(())
+        })?;
+        if restored != stand_ins {
+            return Err(refused("only numbers can be compared with `>`".to_owned()));
+        }
         tree.validate(field_schema(subsystem))
             .map_err(ExpressionError::Wrong)?;
         let mut fields = Vec::new();
-        let mut groups = Vec::new();
-        each_predicate(&tree, &mut |predicate| {
-            collect_field(predicate, &mut fields)?;
-            collect_groups(predicate, &mut groups);
-            Ok(())
-        })?;
+        each_predicate(&mut tree, &mut |predicate| collect_field(predicate, &mut fields))?;
         Ok(Expression {
             tree,
+            regexes,
             fields: fields.into(),
             groups: groups.into(),
         })
     }
 
-    /// The syntax tree.
+    /// Whether it is true for these values. What has matched is added to `result`.
+    pub fn holds(&self, values: &mut Context<'_>, result: &mut Match) -> bool {
+        self.part_holds(&self.tree, values, result)
+    }
+
+    /// The same for a part of its own [`Expression::tree`].
+    pub fn part_holds(&self, part: &ast::Expression, values: &mut Context<'_>, result: &mut Match) -> bool {
+        match part {
+            ast::Expression::Predicate(predicate) => match (&predicate.op, &predicate.rhs) {
+                (BinaryOperator::Regex, Value::String(pattern)) => {
+                    self.regexes.hold(predicate, pattern, values, result)
+                }
+                _ => predicate.execute(values, result),
+            },
+            ast::Expression::Logical(logical) => match &**logical {
+                LogicalExpression::And(left, right) => {
+                    self.part_holds(left, values, result) && self.part_holds(right, values, result)
+                }
+                LogicalExpression::Or(left, right) => {
+                    self.part_holds(left, values, result) || self.part_holds(right, values, result)
+                }
+                LogicalExpression::Not(inner) => !self.part_holds(inner, values, result),
+            },
+        }
+    }
+
+    /// The syntax tree. The operand of `~` is a string in it.
     pub fn tree(&self) -> &ast::Expression {
         &self.tree
     }
@@ -63,46 +104,27 @@ impl Expression {
     }
 }
 
-fn each_predicate<'t>(
-    tree: &'t ast::Expression,
-    visit: &mut dyn FnMut(&'t Predicate) -> Result<(), ExpressionError>,
+/// The error in Kong's words, which quote the text as it was written; otherwise `reason`.
+fn refusal(text: &str, subsystem: Subsystem, reason: String) -> ExpressionError {
+    let error = match parser::parse(text) {
+        Ok(tree) => tree.validate(field_schema(subsystem)).err(),
+        Err(error) => Some(error.to_string()),
+    };
+    ExpressionError::Wrong(error.unwrap_or(reason))
+}
+
+fn each_predicate(
+    tree: &mut ast::Expression,
+    visit: &mut dyn FnMut(&mut Predicate) -> Result<(), ExpressionError>,
 ) -> Result<(), ExpressionError> {
     match tree {
         ast::Expression::Predicate(predicate) => visit(predicate),
-        ast::Expression::Logical(logical) => match &**logical {
+        ast::Expression::Logical(logical) => match &mut **logical {
             LogicalExpression::And(left, right) | LogicalExpression::Or(left, right) => {
                 each_predicate(left, visit)?;
                 each_predicate(right, visit)
             }
             LogicalExpression::Not(inner) => each_predicate(inner, visit),
-        },
-    }
-}
-
-/// Host names are case-insensitive (RFC 9110 §4.2.3). Those of requests are in lower case, so those of
-/// expressions have to be too.
-fn lowercase_hosts(tree: &mut ast::Expression) {
-    match tree {
-        ast::Expression::Predicate(predicate) => {
-            if matches!(predicate.lhs.var_name.as_str(), "http.host" | "tls.sni") {
-                match &mut predicate.rhs {
-                    Value::String(text) => text.make_ascii_lowercase(),
-                    Value::Regex(regex) => {
-                        // The flag cannot make a valid expression invalid.
-                        if let Ok(folded) = Regex::new(&format!("(?i){}", regex.as_str())) {
-                            *regex = folded;
-                        }
-                    }
-                    _ => {}
-                }
-            }
-        }
-        ast::Expression::Logical(logical) => match &mut **logical {
-            LogicalExpression::And(left, right) | LogicalExpression::Or(left, right) => {
-                lowercase_hosts(left);
-                lowercase_hosts(right);
-            }
-            LogicalExpression::Not(inner) => lowercase_hosts(inner),
         },
     }
 }
@@ -114,14 +136,6 @@ fn collect_field(predicate: &Predicate, fields: &mut Vec<(Box<str>, Field)>) -> 
         fields.push((name.into(), field));
     }
     Ok(())
-}
-
-fn collect_groups(predicate: &Predicate, groups: &mut Vec<(Box<str>, usize)>) {
-    let Value::Regex(regex) = &predicate.rhs else {
-        return;
-    };
-    let named = regex.capture_names().enumerate();
-    groups.extend(named.filter_map(|(index, name)| Some((name?.into(), index))));
 }
 
 #[cfg(test)]
@@ -181,6 +195,67 @@ mod tests {
     fn named_groups_map_to_their_numbers() {
         let read = Expression::parse(r##"http.path ~ r#"^/(\d+)/(?<name>\w+)"#"##, Subsystem::Http).unwrap();
         assert_eq!(read.groups(), [("name".into(), 2)]);
+    }
+
+    #[test]
+    fn a_class_of_letters_may_be_repeated_often() {
+        Expression::parse(r##"http.path ~ r#"^/\w{1,255}$"#"##, Subsystem::Http).unwrap();
+    }
+
+    #[test]
+    fn errors_near_a_regex_are_those_of_atc_router() {
+        for text in [
+            r#"http.path ~ "(""#,
+            r#"http.host ~ "*""#,
+            r#"http.path ~ "a" &&"#,
+            r#"http.path ~ "a"#,
+            "http.path ~ 5",
+            r#"http.path > "a""#,
+            r#"http.path ~ "a" && http.path > "(""#,
+            r#"net.dst.port ~ 5 && http.path > "a""#,
+            r#"net.dst.port ~ "5""#,
+        ] {
+            let theirs = match parser::parse(text) {
+                Ok(tree) => tree.validate(field_schema(Subsystem::Http)).unwrap_err(),
+                Err(error) => error.to_string(),
+            };
+            let ours = Expression::parse(text, Subsystem::Http).unwrap_err();
+            assert_eq!(ours.to_string(), theirs, "{text}");
+        }
+    }
+
+    #[test]
+    fn regexes_find_what_those_of_atc_router_find() {
+        let texts = [
+            r##"http.headers.a ~ r#"^(?<word>\w+)-(\d)?"#"##,
+            r##"any(http.headers.a)~r#"(?<word>\w)~"# || http.headers.a == "~ \"""##,
+            r#"lower(http.headers.a) ~ "^ä" && !(any(http.headers.a) ~ "7")"#,
+            r#"http.headers.a ~ "(-)" && any(lower(http.headers.a)) ~ "(b)(.)" && http.headers.a ~ "(-)""#,
+        ];
+        let lists: [&[&str]; 6] = [
+            &[],
+            &["Äb-"],
+            &["ab-7", "ä-"],
+            &["-", "B~"],
+            &["~ \""],
+            &["ä-7", "!"],
+        ];
+        for (text, list) in texts.into_iter().flat_map(|text| lists.map(|list| (text, list))) {
+            let mut values = Context::new(field_schema(Subsystem::Http));
+            for value in list {
+                values.add_value("http.headers.a", Value::String((*value).to_owned()));
+            }
+            let (mut ours, mut theirs) = (Match::new(), Match::new());
+            let expression = Expression::parse(text, Subsystem::Http).unwrap();
+            let expected = parser::parse(text).unwrap().execute(&mut values, &mut theirs);
+            assert_eq!(
+                expression.holds(&mut values, &mut ours),
+                expected,
+                "{text} {list:?}"
+            );
+            assert_eq!(ours.matches, theirs.matches, "{text} {list:?}");
+            assert_eq!(ours.captures, theirs.captures, "{text} {list:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The language of expression routes, such as `http.path ^= "/api" && http.headers.x_tenant == "a"`.
 //! Grammar and evaluation are those of the crate `atc-router`, which Kong itself uses, so an expression means
-//! the same here. This crate adds the fields and limits.
+//! the same here. This crate adds the fields and limits, and compiles regexes into less memory (`regexes.rs`).
 //!
 //! ```text
 //! text ─► normalize (old names, limits) ─► grammar ─► types of the fields ─► Expression
@@ -15,6 +15,7 @@ mod expression;
 mod field;
 mod flavor;
 mod normalize;
+mod regexes;
 mod route_regex;
 
 pub use crate::error::ExpressionError;
@@ -22,4 +23,4 @@ pub use crate::expression::Expression;
 pub use crate::field::{Field, Subsystem, field_schema};
 pub use crate::flavor::Flavor;
 pub use crate::route_regex::{RouteRegex, RouteRegexError};
-pub use atc_router::{ast, context, interpreter};
+pub use atc_router::{ast, context};

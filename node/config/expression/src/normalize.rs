@@ -4,7 +4,10 @@
 //! strings are not changed.
 //! Kong: `net.port` is the old name of `net.dst.port`, and still understood.
 
-use crate::error::{DEPTH_MAX, ExpressionError, LENGTH_MAX_BYTES, OPERATORS_MAX};
+use crate::{
+    error::{DEPTH_MAX, ExpressionError, LENGTH_MAX_BYTES, OPERATORS_MAX},
+    regexes::STAND_IN,
+};
 
 pub(crate) fn normalize(text: &str) -> Result<String, ExpressionError> {
     if text.len() > LENGTH_MAX_BYTES {
@@ -20,6 +23,22 @@ pub(crate) fn normalize(text: &str) -> Result<String, ExpressionError> {
         reader.step()?;
     }
     Ok(reader.normalized)
+}
+
+/// The text with [`STAND_IN`] for each `~` before a string, and their number.
+pub(crate) fn with_stand_ins(text: &str) -> (String, usize) {
+    let (mut rest, mut changed, mut count) = (text, String::with_capacity(text.len()), 0);
+    while let Some(first) = rest.chars().next() {
+        let (token, after) = rest.split_at(quoted(rest).max(first.len_utf8()));
+        if token == "~" && quoted(after.trim_ascii_start()) > 0 {
+            changed.push(STAND_IN);
+            count += 1;
+        } else {
+            changed.push_str(token);
+        }
+        rest = after;
+    }
+    (changed, count)
 }
 
 struct Reader<'t> {

@@ -91,6 +91,12 @@ impl RouteRegex {
             .collect()
     }
 
+    /// Name and number of the groups that have a name.
+    pub(crate) fn names(&self) -> impl Iterator<Item = (&str, usize)> {
+        let groups = self.0.engine.group_info().all_names();
+        groups.filter_map(|(_, index, name)| Some((name?, index)))
+    }
+
     fn spelled<'t>(&self, text: &'t str) -> Cow<'t, str> {
         if text.is_ascii() {
             Cow::Borrowed(text)

@@ -5,7 +5,6 @@
 
 use troop_expression::ast::Value;
 use troop_expression::context::{self, Context};
-use troop_expression::interpreter::Execute;
 use troop_expression::{Expression, Field, Subsystem, field_schema};
 use troop_web::query::{decode_lossy, pairs};
 
@@ -47,8 +46,7 @@ impl<'q, H: Headers + ?Sized> EvalContext<'q, H> {
         }
         let mut result = context::Match::new();
         expression
-            .tree()
-            .execute(field_values, &mut result)
+            .holds(field_values, &mut result)
             .then(|| PathMatch::Expression {
                 length: matched_length(&result, head.path),
                 groups: groups(result, expression),

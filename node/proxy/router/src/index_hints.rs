@@ -120,7 +120,7 @@ fn prefix(predicate: &Predicate) -> Option<Box<[u8]>> {
         (BinaryOperator::Equals | BinaryOperator::Prefix, Value::String(text)) => {
             Some(text.as_bytes().into())
         }
-        (BinaryOperator::Regex, Value::Regex(regex)) => Some(literal_prefix(regex.as_str()).into()),
+        (BinaryOperator::Regex, Value::String(pattern)) => Some(literal_prefix(pattern).into()),
         _ => None,
     }
 }

@@ -80,8 +80,8 @@ fn of_predicate(expression: &Expression, predicate: &Predicate, lists: &mut Vec<
         (Some(Field::Header(name)), BinaryOperator::Equals, Value::String(value)) if value.is_ascii() => {
             lists.push(vec![header(name, value)]);
         }
-        (Some(Field::Path), BinaryOperator::Regex, Value::Regex(regex)) => {
-            of_regexes([regex.as_str()].into_iter(), lists);
+        (Some(Field::Path), BinaryOperator::Regex, Value::String(pattern)) => {
+            of_regexes([pattern.as_str()].into_iter(), lists);
         }
         (Some(Field::Path), BinaryOperator::Contains | BinaryOperator::Postfix, Value::String(text))
             if !text.is_empty() =>

@@ -19,7 +19,6 @@ use troop_expression::{
     ast::{self, LogicalExpression},
     context::{self, Context},
     field_schema,
-    interpreter::Execute,
 };
 use uuid::Uuid;
 
@@ -198,25 +197,32 @@ impl PartialRequest<'_> {
                 each_value(&head, field, &mut |value| values.add_value(name, value));
             }
         }
-        truth_of(expression.tree(), &mut values, &missing)
+        truth_of(expression, expression.tree(), &mut values, &missing)
     }
 }
 
 /// Logic with three values: `false && unknown` is false, `true || unknown` is true.
-fn truth_of(tree: &ast::Expression, values: &mut Context<'_>, missing: &[&str]) -> Option<bool> {
+fn truth_of(
+    expression: &Expression,
+    tree: &ast::Expression,
+    values: &mut Context<'_>,
+    missing: &[&str],
+) -> Option<bool> {
     let logical = match tree {
         ast::Expression::Logical(logical) => &**logical,
         ast::Expression::Predicate(predicate) => {
             let is_known = !missing.contains(&predicate.lhs.var_name.as_str());
-            return is_known.then(|| predicate.execute(values, &mut context::Match::new()));
+            return is_known.then(|| expression.part_holds(tree, values, &mut context::Match::new()));
         }
     };
     let (left, right, decisive) = match logical {
-        LogicalExpression::Not(inner) => return truth_of(inner, values, missing).map(|holds| !holds),
+        LogicalExpression::Not(inner) => {
+            return truth_of(expression, inner, values, missing).map(|holds| !holds);
+        }
         LogicalExpression::And(left, right) => (left, right, false),
         LogicalExpression::Or(left, right) => (left, right, true),
     };
-    let sides = [truth_of(left, values, missing), truth_of(right, values, missing)];
+    let sides = [left, right].map(|side| truth_of(expression, side, values, missing));
     if sides.contains(&Some(decisive)) {
         return Some(decisive);
     }

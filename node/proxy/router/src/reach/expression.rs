@@ -64,7 +64,7 @@ fn area(predicate: &Predicate, subsystem: Subsystem) -> Option<Area> {
         _ if in_lower_case => return None,
         ("http.path", Equals, Value::String(text)) => area.path = PathPattern::exact(text),
         ("http.path", Prefix, Value::String(text)) => area.path = PathPattern::prefix(text),
-        ("http.path", Regex, Value::Regex(regex)) => area.path = PathPattern::regex(regex.as_str()),
+        ("http.path", Regex, Value::String(pattern)) => area.path = PathPattern::regex(pattern),
         ("http.path.segments.0", Equals, Value::String(text)) => {
             area.path = PathPattern::regex(&format!("^/{}(?:/|$)", regex_syntax::escape(text)));
         }

@@ -6,10 +6,9 @@
 use super::fields::{ConnectionInfo, Protocols};
 use troop_expression::{
     Expression, Field, Subsystem,
-    ast::{self, LogicalExpression, Predicate, Value},
+    ast::{self, LogicalExpression, Value},
     context::{Context, Match},
     field_schema,
-    interpreter::Execute,
 };
 
 /// `protocols` are the protocols of the route that apply to the connection.
@@ -18,7 +17,7 @@ use troop_expression::{
 /// visible to TLS routes, so that no other route depends on the ClientHello.
 pub(super) fn holds(expression: &Expression, connection: &ConnectionInfo<'_>, protocols: Protocols) -> bool {
     let mut field_values = field_values(expression, connection, protocols);
-    expression.tree().execute(&mut field_values, &mut Match::new())
+    expression.holds(&mut field_values, &mut Match::new())
 }
 
 /// Whether the expression is true for some SNI.
@@ -28,7 +27,7 @@ pub(super) fn could_hold(
     protocols: Protocols,
 ) -> bool {
     let mut field_values = field_values(expression, connection, protocols);
-    without_sni(expression.tree(), &mut field_values) != Some(false)
+    without_sni(expression, expression.tree(), &mut field_values) != Some(false)
 }
 
 fn field_values(
@@ -78,28 +77,27 @@ fn protocol(protocols: Protocols) -> &'static str {
 }
 
 /// The result, or `None` if it depends on the SNI.
-fn without_sni(tree: &ast::Expression, field_values: &mut Context<'_>) -> Option<bool> {
-    match tree {
-        ast::Expression::Predicate(predicate) => predicate_without_sni(predicate, field_values),
-        ast::Expression::Logical(logical) => match &**logical {
-            LogicalExpression::And(left, right) => {
-                both(without_sni(left, field_values), without_sni(right, field_values))
-            }
-            LogicalExpression::Or(left, right) => {
-                let neither = both(
-                    without_sni(left, field_values).map(|it| !it),
-                    without_sni(right, field_values).map(|it| !it),
-                );
-                neither.map(|it| !it)
-            }
-            LogicalExpression::Not(inner) => without_sni(inner, field_values).map(|it| !it),
-        },
+fn without_sni(
+    expression: &Expression,
+    tree: &ast::Expression,
+    field_values: &mut Context<'_>,
+) -> Option<bool> {
+    let logical = match tree {
+        ast::Expression::Logical(logical) => &**logical,
+        ast::Expression::Predicate(predicate) => {
+            let is_known = predicate.lhs.var_name != "tls.sni";
+            return is_known.then(|| expression.part_holds(tree, field_values, &mut Match::new()));
+        }
+    };
+    let mut of = |part: &ast::Expression| without_sni(expression, part, field_values);
+    match logical {
+        LogicalExpression::And(left, right) => both(of(left), of(right)),
+        LogicalExpression::Or(left, right) => {
+            let neither = both(of(left).map(|it| !it), of(right).map(|it| !it));
+            neither.map(|it| !it)
+        }
+        LogicalExpression::Not(inner) => of(inner).map(|it| !it),
     }
-}
-
-fn predicate_without_sni(predicate: &Predicate, field_values: &mut Context<'_>) -> Option<bool> {
-    let is_known = predicate.lhs.var_name != "tls.sni";
-    is_known.then(|| predicate.execute(field_values, &mut Match::new()))
 }
 
 fn both(left: Option<bool>, right: Option<bool>) -> Option<bool> {
