@@ -4,7 +4,7 @@
 //! Kong checks the id and the field an entity is found by. The store also enforces other unique fields and
 //! compound keys, so they are checked here too, before anything is written.
 
-use crate::{load_errors::LoadErrors, path::PathSegment, validate::Validated};
+use crate::{limits::INVALID_RECORDS_MAX, load_errors::LoadErrors, path::PathSegment, validate::Validated};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
 use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record, Registry};
@@ -19,10 +19,10 @@ pub(crate) fn duplicates(registry: &Registry, validated: &[Validated<'_>], load_
     let mut seen = HashSet::new();
     let mut all = Collections::new();
     let mut without_entity = Collections::new();
-    for one in validated {
-        let Some((fields, value)) = duplicate(one, &mut seen) else {
-            continue;
-        };
+    let found = validated
+        .iter()
+        .filter_map(|one| Some((one, duplicate(one, &mut seen)?)));
+    for (one, (fields, value)) in found.take(INVALID_RECORDS_MAX) {
         let text = duplicate_text(one, &fields, &value);
         let record = one.record.unpack();
         let redacted = registry.redacted(one.entity, record.clone());
@@ -177,7 +177,8 @@ fn together(fields: &[&'static str], record: &Record) -> String {
 /// refers.
 pub(crate) fn dangling(validated: &[Validated<'_>], load_errors: &mut LoadErrors) {
     let mut all: BTreeMap<&str, FieldErrors> = BTreeMap::new();
-    for one in validated.iter().filter(|one| !one.dangling.is_empty()) {
+    let found = validated.iter().filter(|one| !one.dangling.is_empty());
+    for one in found.take(INVALID_RECORDS_MAX) {
         let texts = one.dangling.iter().map(|dangling| Some(dangling.text().into()));
         let id = one.id.to_string();
         let errors = all.entry(one.entity.name()).or_default();
