@@ -9,14 +9,21 @@ use crate::{
     diagnostic::Diagnostic,
     header,
     identity::{self, Parent},
+    limits::INVALID_RECORDS_MAX,
     memberships::{self, GROUPS},
+    packed::PackedList,
+    packed_document::PackedDocument,
     partials::Partials,
     path::Path,
 };
 use serde_json::Value;
-use troop_schema::{Child, Entity, FieldError, FieldErrors, MEMBERSHIPS, Record, Registry, WriteContext};
+use troop_schema::{Child, Entity, FieldError, FieldErrors, MEMBERSHIPS, Record, Registry};
+use uuid::Uuid;
 
 pub(crate) type List<'r> = Vec<Item<'r>>;
+
+/// The collections at the top of a document. All their elements are records.
+pub(crate) type Collections<'r> = Vec<(&'r Entity, PackedList)>;
 
 /// Values that Kong keeps for itself, such as the id of its cluster. `kong config db_export` writes them, too.
 const PARAMETERS: &str = "parameters";
@@ -60,39 +67,54 @@ pub(crate) struct NestedIn {
     name: Option<String>,
 }
 
-pub(crate) struct Unpacker<'r, 'd, 's> {
+pub(crate) struct Unpacker<'r, 'd> {
     pub(crate) registry: &'r Registry,
     pub(crate) dialect: Dialect,
     pub(crate) deck_options: &'d DeckOptions,
     pub(crate) partials: &'d mut Partials,
-    pub(crate) context: &'d mut WriteContext<'s>,
+    /// The id of an item that has neither an id nor a name.
+    pub(crate) random_id: &'d mut dyn FnMut() -> Uuid,
     /// Names of variables that stand for their values.
     pub(crate) unknown: &'d [String],
     pub(crate) warnings: &'d mut Vec<Diagnostic>,
 }
 
-impl<'r> Unpacker<'r, '_, '_> {
-    /// The collections of a document without its header. Errors of other members are added to `errors`.
-    pub(crate) fn document(
-        &mut self,
-        document: Record,
-        errors: &mut FieldErrors,
-    ) -> Vec<(&'static str, List<'r>)> {
-        let mut collections = Vec::new();
-        for (name, value) in document {
-            match self.registry.entity(&name) {
-                None if name == PARAMETERS => {}
-                None => errors.set(&name, "unknown field"),
-                Some(entity) => match as_list(value) {
-                    Err(error) => errors.set(&name, error),
-                    Ok(list) => {
-                        let list = self.list(entity, list, &Path::root().key(&name), None);
-                        collections.push((entity.name(), list));
-                    }
-                },
+/// The collections of a document without its header. Errors of other members are added to `errors`.
+pub(crate) fn collections<'r>(
+    registry: &'r Registry,
+    document: PackedDocument,
+    errors: &mut FieldErrors,
+) -> Collections<'r> {
+    let PackedDocument { members, mut lists } = document;
+    let mut collections = Vec::new();
+    for (name, value) in members {
+        let Some(entity) = registry.entity(&name) else {
+            if name != PARAMETERS {
+                errors.set(&name, "unknown field");
             }
+            continue;
+        };
+        let list = match lists.remove(&name) {
+            Some(list) => Ok(list),
+            None => elements(value).map(PackedList::from_iter),
+        };
+        let checked = list.and_then(|list| {
+            check_records(list.are_records())?;
+            Ok(list)
+        });
+        match checked {
+            Ok(list) => collections.push((entity, list)),
+            Err(error) => errors.set(&name, error),
         }
-        collections
+    }
+    collections
+}
+
+impl<'r> Unpacker<'r, '_> {
+    /// An element of one of the [`Collections`].
+    pub(crate) fn at_top(&mut self, entity: &'r Entity, index: usize, element: Value) -> Item<'r> {
+        let path = Path::root().key(entity.name()).index(index);
+        self.item(entity, into_record(element), path, None)
     }
 
     fn list(
@@ -173,7 +195,7 @@ impl<'r> Unpacker<'r, '_, '_> {
         });
         match identity::stable_id(entity, given, parent) {
             Some(id) => Id::Stable(id.to_string()),
-            None => Id::Random(self.context.uuid().to_string()),
+            None => Id::Random((self.random_id)().to_string()),
         }
     }
 
@@ -226,28 +248,39 @@ impl<'r> Unpacker<'r, '_, '_> {
 ///
 /// Kong: null is no collection, and an empty table is either, a collection or a record.
 fn as_list(value: Value) -> Result<Vec<Record>, FieldError> {
-    let list = match value {
-        Value::Null => Vec::new(),
-        Value::Array(list) => list,
-        Value::Object(table) if table.is_empty() => Vec::new(),
-        _ => return Err("expected an array".into()),
-    };
-    let mut records = Vec::with_capacity(list.len());
+    let list = elements(value)?;
+    let is_record = |element: &Value| element.is_object() || element.as_array().is_some_and(Vec::is_empty);
+    check_records(list.iter().map(is_record))?;
+    Ok(list.into_iter().map(into_record).collect())
+}
+
+fn elements(collection: Value) -> Result<Vec<Value>, FieldError> {
+    match collection {
+        Value::Null => Ok(Vec::new()),
+        Value::Array(list) => Ok(list),
+        Value::Object(table) if table.is_empty() => Ok(Vec::new()),
+        _ => Err("expected an array".into()),
+    }
+}
+
+fn check_records(are_records: impl Iterator<Item = bool>) -> Result<(), FieldError> {
+    let others = are_records.enumerate().filter(|(_, is_record)| !is_record);
     let mut errors = Vec::new();
-    for (at, element) in list.into_iter().enumerate() {
-        match element {
-            Value::Object(record) => records.push(record),
-            Value::Array(list) if list.is_empty() => records.push(Record::new()),
-            _ => {
-                errors.resize(at, None);
-                errors.push(Some("expected a record".into()));
-            }
-        }
+    for (at, _) in others.take(INVALID_RECORDS_MAX) {
+        errors.resize(at, None);
+        errors.push(Some("expected a record".into()));
     }
     if errors.is_empty() {
-        Ok(records)
+        Ok(())
     } else {
         Err(FieldError::List(errors))
+    }
+}
+
+fn into_record(element: Value) -> Record {
+    match element {
+        Value::Object(record) => record,
+        _ => Record::new(),
     }
 }
 

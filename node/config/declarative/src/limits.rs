@@ -23,3 +23,7 @@ pub const DIAGNOSTICS_MAX: usize = 100;
 
 /// Invalid records after which the others are not validated. The errors of one take some KiB in their three forms.
 pub const INVALID_RECORDS_MAX: usize = 1_000;
+
+/// Objects of a packed document that are unpacked together: one entity with those nested in it, and all that is
+/// no collection. They take 70 MB or more.
+pub const UNPACKED_OBJECTS_MAX: usize = 100_000;

@@ -8,9 +8,11 @@ use crate::{
     diagnostic::Diagnostic,
     enterprise, environment,
     header::{self, Header},
-    item::{List, Unpacker},
+    item::{self, Collections, Unpacker},
     load_errors::{LoadError, LoadErrors},
     memberships, migrate,
+    packed::PackedLists,
+    packed_document::PackedDocument,
     partials::Partials,
     records::{Records, has_tags},
     reference::Index,
@@ -156,7 +158,7 @@ impl<'r> Loader<'r> {
         if self.dialect == Dialect::Detected && self.dialect.of(&reading.value) == Dialect::Deck {
             refuse_placeholders(text)?;
         }
-        let mut loaded = self.load(reading.value, reading.warnings, context);
+        let mut loaded = self.load(reading.value, reading.lists, reading.warnings, context);
         match &mut loaded {
             Ok(document) => positions::add_positions(&mut document.warnings, text),
             Err(LoadError::Invalid(load_errors)) => {
@@ -172,12 +174,33 @@ impl<'r> Loader<'r> {
     /// # Errors
     /// All errors of the document.
     pub fn load_value(&self, value: Value, context: &mut WriteContext<'_>) -> Result<Document, LoadError> {
-        self.load(value, Vec::new(), context)
+        self.load(value, PackedLists::new(), Vec::new(), context)
+    }
+
+    /// Loads a document in little memory, if it is in Kong's dialect. Errors have no lines.
+    ///
+    /// # Errors
+    /// All errors of the document.
+    pub fn load_packed(
+        &self,
+        mut document: PackedDocument,
+        context: &mut WriteContext<'_>,
+    ) -> Result<Document, LoadError> {
+        let is_kong = self.dialect == Dialect::Kong;
+        document.unpack_others(|name| is_kong && self.registry.entity(name).is_some())?;
+        memberships::unpack_if_listed(&mut document);
+        self.load(
+            Value::Object(document.members),
+            document.lists,
+            Vec::new(),
+            context,
+        )
     }
 
     fn load(
         &self,
         value: Value,
+        mut lists: PackedLists,
         mut warnings: Vec<Diagnostic>,
         context: &mut WriteContext<'_>,
     ) -> Result<Document, LoadError> {
@@ -187,6 +210,7 @@ impl<'r> Loader<'r> {
         let mut header = header::take(&mut document, dialect, &mut errors);
         if !header.is_current {
             migrate::old_paths(&mut document);
+            migrate::old_packed_paths(&mut lists);
             if dialect == Dialect::Deck {
                 migrate::old_plugins(&mut document);
             }
@@ -200,31 +224,27 @@ impl<'r> Loader<'r> {
         enterprise::drop_unused(self.registry, &mut document, &mut warnings);
         memberships::list_in_consumers(&mut document);
         // A plugin may have an entity of this name.
-        let mut partials = match self.registry.entity("partials") {
+        let partials = match self.registry.entity("partials") {
             None => Partials::take(&mut document, &mut errors),
             Some(_) => Partials::default(),
         };
-        let mut unpacker = Unpacker {
-            registry: self.registry,
+        let document = PackedDocument {
+            members: document,
+            lists,
+        };
+        let collections = item::collections(self.registry, document, &mut errors);
+        let mut items = Items {
+            collections,
             dialect,
             deck_options: &deck_options,
-            partials: &mut partials,
-            context: &mut *context,
-            unknown: self.unknown,
-            warnings: &mut warnings,
+            partials,
+            random_ids: Vec::new(),
         };
-        let collections = unpacker.document(document, &mut errors);
-        partials.finish(&mut errors, &mut warnings);
+        let index = self.index(&mut items, context, &mut errors, &mut warnings);
         let mut load_errors = LoadErrors::default();
         load_errors.add_document(errors);
-        let select_tags = &deck_options.select_tags;
-        let validated = self.validated(
-            collections,
-            select_tags,
-            header.transform,
-            context,
-            &mut load_errors,
-        );
+        let validated = self.validated(items, &index, header.transform, context, &mut load_errors);
+        drop(index);
         let own = validated.iter().map(|one| (one.entity.name(), &one.record));
         if let (Some(tag), Outside::Cluster { records, .. }) = (&deck_options.workspace_tag, self.outside)
             && let Some(error) = workspace::conflict(tag, own, records)
@@ -240,33 +260,82 @@ impl<'r> Loader<'r> {
         Ok(finished(validated, header, deck_options, warnings))
     }
 
-    fn validated(
+    /// Unpacks every item to learn its name and id, and what is wrong with the form of the document.
+    fn index(
         &self,
-        collections: Vec<(&'static str, List<'r>)>,
-        select_tags: &[String],
-        transform: bool,
+        items: &mut Items<'r, '_>,
         context: &mut WriteContext<'_>,
-        load_errors: &mut LoadErrors,
-    ) -> Vec<Validated<'r>> {
-        let mut index = Index::of(&collections);
+        errors: &mut FieldErrors,
+        warnings: &mut Vec<Diagnostic>,
+    ) -> Index {
+        let (mut index, mut partials) = (Index::default(), items.partials.clone());
+        let random_ids = &mut items.random_ids;
+        let mut random_id = || {
+            let id = context.uuid();
+            random_ids.push(id);
+            id
+        };
+        let mut unpacker = Unpacker {
+            registry: self.registry,
+            dialect: items.dialect,
+            deck_options: items.deck_options,
+            partials: &mut partials,
+            random_id: &mut random_id,
+            unknown: self.unknown,
+            warnings: &mut *warnings,
+        };
+        for (entity, list) in &items.collections {
+            for (at, element) in list.iter().enumerate() {
+                index.add(&unpacker.at_top(entity, at, element));
+            }
+        }
+        partials.finish(errors, warnings);
         if let Outside::Cluster {
             records,
             keeps_others,
         } = self.outside
         {
-            let stays = |record: &Record| keeps_others || !has_tags(record, select_tags);
+            let stays = |record: &Record| keeps_others || !has_tags(record, &items.deck_options.select_tags);
             index.add_existing(self.registry, records, stays);
         }
+        index
+    }
+
+    fn validated(
+        &self,
+        mut items: Items<'r, '_>,
+        index: &Index,
+        transform: bool,
+        context: &mut WriteContext<'_>,
+        load_errors: &mut LoadErrors,
+    ) -> Vec<Validated<'r>> {
+        let mut random_ids = items.random_ids.into_iter();
+        let mut random_id = || {
+            random_ids
+                .next()
+                .expect("invariant: the same items as for the index")
+        };
+        let mut known_warnings = Vec::new();
+        let mut unpacker = Unpacker {
+            registry: self.registry,
+            dialect: items.dialect,
+            deck_options: items.deck_options,
+            partials: &mut items.partials,
+            random_id: &mut random_id,
+            unknown: self.unknown,
+            warnings: &mut known_warnings,
+        };
         let validator = Validator {
             registry: self.registry,
-            index: &index,
+            index,
             transform,
             context,
             load_errors: &mut *load_errors,
             validated: Vec::new(),
             invalid: 0,
         };
-        let validated = validator.document(collections);
+        let validated = validator.document(items.collections, &mut unpacker);
+        let select_tags = &items.deck_options.select_tags;
         if load_errors.is_empty() {
             constraints::duplicates(self.registry, &validated, load_errors);
         }
@@ -276,6 +345,17 @@ impl<'r> Loader<'r> {
         }
         validated
     }
+}
+
+/// What the items of a document are unpacked from. That is done twice, for the index and for validation, so that they
+/// need not be kept: an item takes more than a KiB.
+struct Items<'r, 'd> {
+    collections: Collections<'r>,
+    dialect: Dialect,
+    deck_options: &'d DeckOptions,
+    partials: Partials,
+    /// Those that the first time has given, in order.
+    random_ids: Vec<Uuid>,
 }
 
 /// decK would replace them. Left as it is, `${{ env "DECK_KEY" }}` would be a key that everybody knows.

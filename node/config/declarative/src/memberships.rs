@@ -1,6 +1,7 @@
 //! decK's two ways to put a consumer into a consumer group: `groups` of the consumer, and `consumers` of the group.
 //! The second is rewritten as the first, whose entries become records of their own.
 
+use crate::packed_document::PackedDocument;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use troop_schema::Record;
@@ -12,6 +13,21 @@ const CONSUMERS: &str = "consumers";
 
 /// The fields by which a group names a consumer.
 const KEYS: [&str; 3] = ["id", "username", "custom_id"];
+
+/// Unpacks the collections that [`list_in_consumers`] would change.
+pub(crate) fn unpack_if_listed(document: &mut PackedDocument) {
+    let groups = document.lists.get("consumer_groups");
+    let is_packed_with_members = groups.is_some_and(|groups| groups.iter().any(|group| has_members(&group)));
+    let groups = document.members.get("consumer_groups").and_then(Value::as_array);
+    if is_packed_with_members || groups.is_some_and(|groups| groups.iter().any(has_members)) {
+        document.unpack("consumer_groups");
+        document.unpack(CONSUMERS);
+    }
+}
+
+fn has_members(group: &Value) -> bool {
+    group.get(CONSUMERS).is_some()
+}
 
 /// Moves the `consumers` of all groups into the `groups` of these consumers. What has another form stays, and is
 /// reported by validation.

@@ -4,6 +4,7 @@
 //! Before 3.0 Kong guessed whether a path was a regular expression; since then it is one if it begins with
 //! `~`. In older documents a path with other than plain characters becomes a regular expression.
 
+use crate::packed::PackedLists;
 use serde_json::Value;
 use std::borrow::Cow;
 use troop_schema::{Record, typedef};
@@ -18,6 +19,21 @@ const META: &[u8] = b".^-{}\\|";
 pub(crate) fn old_paths(document: &mut Record) {
     routes(document);
     each(document, "services", routes);
+}
+
+/// The same for the collections that are packed.
+pub(crate) fn old_packed_paths(lists: &mut PackedLists) {
+    for name in ["routes", "services"] {
+        let Some(list) = lists.get_mut(name) else {
+            continue;
+        };
+        let migrated = list.iter().map(|element| {
+            let mut document = Record::from_iter([(name.to_owned(), Value::Array(vec![element]))]);
+            old_paths(&mut document);
+            document[name][0].take()
+        });
+        *list = migrated.collect();
+    }
 }
 
 fn routes(holder: &mut Record) {

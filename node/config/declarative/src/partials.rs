@@ -18,13 +18,14 @@ const LINKS: &str = "plugins_partials";
 const TYPES: [&str; 2] = ["redis-ce", "redis-ee"];
 const USUAL_PATH: &str = "config.redis";
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Partials {
     all: Vec<Partial>,
     /// Those of `plugins_partials`; `None` once the plugin is found.
     links: Vec<Option<Value>>,
 }
 
+#[derive(Clone)]
 struct Partial {
     record: Value,
     is_used: bool,

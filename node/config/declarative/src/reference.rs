@@ -2,7 +2,7 @@
 //! are found only if they were added to the index.
 
 use crate::{
-    item::{Item, List},
+    item::{Id, Item},
     records::Records,
 };
 use serde_json::{Value, json};
@@ -40,21 +40,16 @@ impl Dangling {
 
 impl Index {
     /// Includes nested items.
-    pub(crate) fn of(collections: &[(&'static str, List<'_>)]) -> Self {
-        let mut index = Index::default();
-        for (_, list) in collections {
-            list.iter().for_each(|item| index.add(item));
-        }
-        index
-    }
-
-    fn add(&mut self, item: &Item<'_>) {
+    pub(crate) fn add(&mut self, item: &Item<'_>) {
         let (entity, id) = (item.entity, item.id.text());
         if let Some(name) = name(entity, &item.given) {
             let names = self.by_name.entry(entity.name()).or_default();
             names.insert(name.to_owned(), id.to_owned());
         }
-        self.ids.entry(entity.name()).or_default().insert(id.to_owned());
+        // Nothing can refer to a random id.
+        if !matches!(item.id, Id::Random(_)) {
+            self.ids.entry(entity.name()).or_default().insert(id.to_owned());
+        }
         for (_, list) in &item.children {
             list.iter().for_each(|item| self.add(item));
         }

@@ -5,6 +5,7 @@
 
 mod events;
 mod json;
+mod packing;
 pub(crate) mod positions;
 mod reading;
 mod scalar;
@@ -32,18 +33,35 @@ pub enum Format {
 /// # Errors
 /// Why it cannot be parsed. Kong: where both formats were tried, in the words of YAML's parser.
 pub(crate) fn read(text: &str, format: Format) -> Result<Reading, ReadError> {
+    read_with(text, format, false)
+}
+
+/// The same, and packs the lists at the top.
+pub(crate) fn read_packed(text: &str, format: Format) -> Result<Reading, ReadError> {
+    read_with(text, format, true)
+}
+
+pub(crate) fn read_packed_json(text: &str) -> Result<Reading, ReadError> {
+    json::read(text, true)
+}
+
+fn read_with(text: &str, format: Format, packs: bool) -> Result<Reading, ReadError> {
     if text.len() > DOCUMENT_MAX_BYTES {
         return Err(ReadError::TooLong { bytes: text.len() });
     }
     let text = &*troop_text::clean(text, Syntax::Yaml)?;
     let json = || match text.find(UNDECODABLE) {
         Some(at) => Err(NotText::undecodable(text, at).into()),
-        None => json::read(text),
+        None => json::read(text, packs),
     };
+    let yaml = || yaml::read(text, packs, &mut |_, _| {});
     match format {
         Format::Json => json(),
-        Format::Yaml => yaml::read(text, &mut |_, _| {}),
-        Format::Either => json().or_else(|_| yaml::read(text, &mut |_, _| {})),
+        Format::Yaml => yaml(),
+        Format::Either => json().or_else(|error| match error {
+            ReadError::TooManyObjects => Err(error),
+            _ => yaml(),
+        }),
     }
 }
 

@@ -9,7 +9,7 @@
 
 use crate::{
     flatten::is_id,
-    item::{Id, Item, List},
+    item::{Collections, Id, Item, Unpacker},
     limits::INVALID_RECORDS_MAX,
     load_errors::LoadErrors,
     packed::PackedRecord,
@@ -51,10 +51,16 @@ pub(crate) struct Validator<'r, 'd, 's> {
 }
 
 impl<'r> Validator<'r, '_, '_> {
-    pub(crate) fn document(mut self, collections: Vec<(&'static str, List<'r>)>) -> Vec<Validated<'r>> {
-        for (name, list) in collections {
-            if let Some(error) = self.list(list) {
-                self.load_errors.add_collection(name, error);
+    pub(crate) fn document(
+        mut self,
+        collections: Collections<'r>,
+        unpacker: &mut Unpacker<'r, '_>,
+    ) -> Vec<Validated<'r>> {
+        for (entity, list) in collections {
+            let elements = list.iter().enumerate();
+            let items = elements.map(|(at, element)| unpacker.at_top(entity, at, element));
+            if let Some(error) = self.list(items) {
+                self.load_errors.add_collection(entity.name(), error);
             }
         }
         if self.invalid >= INVALID_RECORDS_MAX {
@@ -64,7 +70,7 @@ impl<'r> Validator<'r, '_, '_> {
         self.validated
     }
 
-    fn list(&mut self, list: List<'r>) -> Option<FieldError> {
+    fn list(&mut self, list: impl IntoIterator<Item = Item<'r>>) -> Option<FieldError> {
         let mut errors = Vec::new();
         for (at, item) in list.into_iter().enumerate() {
             if self.invalid >= INVALID_RECORDS_MAX {

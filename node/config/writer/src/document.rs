@@ -15,7 +15,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
 use troop_declarative::{
-    Change, ChangeSet, Dialect, Document, Format, LoadError, Loader, ReadError, Records, diff, each_change,
+    Change, ChangeSet, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records, diff,
+    each_change,
 };
 use troop_schema::{Registry, WriteContext, managed::is_managed};
 use troop_stdx::clock::now_ms;
@@ -33,7 +34,7 @@ pub enum Source {
     Text(String),
     /// The text in the settings of a node, which may be in decK's dialect.
     Settings(String),
-    /// JSON that was parsed before, so it is neither cleaned nor searched for the lines of errors.
+    /// JSON that was parsed before, so it is not cleaned.
     Values(String),
 }
 
@@ -47,16 +48,13 @@ impl Source {
     fn load(&self, registry: &Registry, context: &mut WriteContext<'_>) -> Result<Document, LoadError> {
         let loader = Loader::new(registry);
         match self {
-            Source::Text(text) => loader.load_text(text, Format::Either, context),
+            Source::Text(text) => loader.load_packed(PackedDocument::from_text(text)?, context),
             Source::Settings(text) => {
                 loader
                     .dialect(Dialect::Detected)
                     .load_text(text, Format::Either, context)
             }
-            Source::Values(json) => {
-                let value = serde_json::from_str(json).map_err(|_| ReadError::NotAnObject)?;
-                loader.load_value(value, context)
-            }
+            Source::Values(json) => loader.load_packed(PackedDocument::from_json(json)?, context),
         }
     }
 }

@@ -230,9 +230,10 @@ impl Schemas {
         let content_type = headers
             .get(header::CONTENT_TYPE)
             .map(|value| value.to_str().unwrap_or("?"));
-        if !is_document {
-            check_objects(content_type, body)?;
+        if is_document {
+            return Payload::read_document(content_type, body, &self.api.options);
         }
+        check_objects(content_type, body)?;
         Payload::read(content_type, body, &self.api.options)
     }
 }

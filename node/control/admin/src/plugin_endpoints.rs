@@ -99,7 +99,7 @@ impl WithPluginEndpoints {
         let (fields, is_form) = match payload {
             Payload::Json(fields) => (fields, false),
             Payload::Form(fields) => (fields, true),
-            Payload::Text(_) => return Err(ApiError::UnsupportedMediaType),
+            Payload::Text(_) | Payload::Document(_) => return Err(ApiError::UnsupportedMediaType),
         };
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let response = self.plugins.respond(AdminRequest {

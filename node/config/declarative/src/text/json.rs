@@ -1,6 +1,9 @@
 //! Parses JSON. Unlike `serde_json`'s own parser it warns about duplicate keys.
 
-use super::reading::{ReadError, Reading, warn_twice};
+use super::{
+    packing::Packer,
+    reading::{ReadError, Reading, warn_twice},
+};
 use crate::{
     diagnostic::Diagnostic,
     limits::DEPTH_MAX,
@@ -10,14 +13,18 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess,
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
-pub(super) fn read(text: &str) -> Result<Reading, ReadError> {
+pub(super) fn read(text: &str, packs: bool) -> Result<Reading, ReadError> {
     let mut json = serde_json::Deserializer::from_str(text);
-    let mut reader = Reader::default();
+    let mut reader = Reader {
+        packer: Packer::new(packs),
+        ..Reader::default()
+    };
     let value = reader.deserialize(&mut json);
     let value = value.and_then(|value| json.end().map(|()| value));
     match value {
         Ok(value) => Ok(Reading {
             value,
+            lists: reader.packer.lists,
             warnings: reader.warnings,
             second_document: None,
         }),
@@ -30,10 +37,16 @@ struct Reader {
     path: Path,
     warnings: Vec<Diagnostic>,
     too_deep: bool,
+    packer: Packer,
+    /// The limit that ended the parsing.
+    exceeded: Option<ReadError>,
 }
 
 impl Reader {
     fn refused(&self, error: &serde_json::Error) -> ReadError {
+        if let Some(exceeded) = &self.exceeded {
+            return exceeded.clone();
+        }
         let position = Position {
             line: error.line(),
             column: error.column(),
@@ -102,22 +115,28 @@ impl<'de> Visitor<'de> for &mut Reader {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Value, A::Error> {
-        let mut list = Vec::new();
+        let (mut list, mut count, objects) = (Vec::new(), 0, self.packer.objects());
         loop {
-            self.enter(PathSegment::Index(list.len()))?;
+            self.enter(PathSegment::Index(count))?;
             let Some(element) = elements.next_element_seed(&mut *self)? else {
                 self.path.leave();
                 return Ok(Value::Array(list));
             };
-            list.push(element);
             self.path.leave();
+            list.extend(self.packer.pack(&self.path, element, objects));
+            count += 1;
         }
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
+        if let Err(error) = self.packer.begin_object() {
+            self.exceeded = Some(error);
+            return Err(A::Error::custom("too many objects"));
+        }
         let mut map = Map::new();
         while let Some(key) = members.next_key::<String>()? {
             self.enter(PathSegment::Key(key.clone()))?;
+            self.packer.begin_member(&self.path);
             let value = members.next_value_seed(&mut *self).map_err(A::Error::custom)?;
             if let Some(first) = map.get(&key) {
                 warn_twice(&mut self.warnings, &self.path, None, (first, &value));

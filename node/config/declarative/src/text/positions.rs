@@ -37,7 +37,7 @@ fn locate(text: &str, wanted: &[Path]) -> Vec<Option<Position>> {
     };
     // Positions found before a syntax error are still correct.
     if let Ok(text) = troop_text::clean(text, troop_text::Syntax::Yaml) {
-        let _read_as_far_as_it_goes = yaml::read(&text, &mut observe);
+        let _read_as_far_as_it_goes = yaml::read(&text, false, &mut observe);
     }
     found
         .into_iter()

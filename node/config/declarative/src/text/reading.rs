@@ -2,7 +2,8 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
-    limits::{DEPTH_MAX, DOCUMENT_MAX_BYTES, UNFOLDED_MAX_BYTES, WARNINGS_MAX},
+    limits::{DEPTH_MAX, DOCUMENT_MAX_BYTES, UNFOLDED_MAX_BYTES, UNPACKED_OBJECTS_MAX, WARNINGS_MAX},
+    packed::PackedLists,
     path::{Path, Position},
 };
 use serde_json::Value;
@@ -19,6 +20,11 @@ pub enum ReadError {
         /// The anchor or alias that exceeds the limit.
         position: Position,
     },
+    #[error(
+        "more than {UNPACKED_OBJECTS_MAX} objects are in one entity or outside the collections; list entities at the top \
+         of the document, or use `troop config apply`"
+    )]
+    TooManyObjects,
     #[error("{position}: {reason}")]
     Syntax {
         position: Position,
@@ -44,6 +50,8 @@ impl From<troop_text::NotText> for ReadError {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Reading {
     pub(crate) value: Value,
+    /// The content of the lists at the top of `value`, if they were packed.
+    pub(crate) lists: PackedLists,
     pub(crate) warnings: Vec<Diagnostic>,
     /// Where a second YAML document begins. It was not read.
     pub(crate) second_document: Option<Position>,

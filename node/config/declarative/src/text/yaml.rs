@@ -6,6 +6,7 @@
 
 use super::{
     events::{Anchor, Event, Events, Libyaml, Scalar, Yaml12},
+    packing::Packer,
     reading::{ReadError, Reading, warn_twice},
     scalar,
 };
@@ -25,13 +26,13 @@ const MERGE: &str = "<<";
 pub(super) type Observe<'o> = &'o mut dyn FnMut(&Path, Position);
 
 /// Parses the first document of a text: as YAML 1.2 or, if it is not, as libyaml does.
-pub(super) fn read(text: &str, observe: Observe<'_>) -> Result<Reading, ReadError> {
+pub(super) fn read(text: &str, packs: bool, observe: Observe<'_>) -> Result<Reading, ReadError> {
     let damaged = Some(text).filter(|text| text.contains(UNDECODABLE));
-    let (first, first_reason) = match read_events(&mut Yaml12::new(text), damaged, &mut *observe) {
+    let (first, first_reason) = match read_events(&mut Yaml12::new(text), damaged, packs, &mut *observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
-    let (second, second_reason) = match read_events(&mut Libyaml::new(text), damaged, observe) {
+    let (second, second_reason) = match read_events(&mut Libyaml::new(text), damaged, packs, observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
@@ -68,11 +69,13 @@ fn no_break_space(text: &str) -> Option<usize> {
 fn read_events(
     events: &mut dyn Events,
     damaged: Option<&str>,
+    packs: bool,
     observe: Observe<'_>,
 ) -> Result<Reading, ReadError> {
     let mut reader = Reader {
         events,
         damaged,
+        packer: Packer::new(packs),
         anchors: HashMap::new(),
         path: Path::root(),
         is_anchored: false,
@@ -85,6 +88,7 @@ fn read_events(
     let value = reader.stream()?;
     Ok(Reading {
         value,
+        lists: reader.packer.lists,
         warnings: reader.warnings,
         second_document: reader.second_document,
     })
@@ -94,6 +98,7 @@ struct Reader<'e, 'o> {
     events: &'e mut dyn Events,
     /// The text, if it has lost characters. In comments they do no harm.
     damaged: Option<&'e str>,
+    packer: Packer,
     anchors: HashMap<Anchor, Value>,
     path: Path,
     /// Whether the value that is read is within an anchor.
@@ -199,20 +204,29 @@ impl Reader<'_, '_> {
     }
 
     fn sequence(&mut self) -> Result<Value, ReadError> {
-        let mut list = Vec::new();
+        let (mut list, mut count, objects) = (Vec::new(), 0, self.packer.objects());
+        // Aliases and merges need the elements.
+        let is_merged = matches!(self.path.segments(), [PathSegment::Key(key)] if key == MERGE);
+        let stays_whole = self.is_anchored || is_merged;
         loop {
             let next_event = self.next()?;
             if next_event.0 == Event::SequenceEnd {
                 return Ok(Value::Array(list));
             }
-            let element = self.at(PathSegment::Index(list.len()), next_event.1, |reader| {
+            let element = self.at(PathSegment::Index(count), next_event.1, |reader| {
                 reader.node(next_event)
             })?;
-            list.push(element);
+            if stays_whole {
+                list.push(element);
+            } else {
+                list.extend(self.packer.pack(&self.path, element, objects));
+            }
+            count += 1;
         }
     }
 
     fn mapping(&mut self) -> Result<Value, ReadError> {
+        self.packer.begin_object()?;
         let mut map = Map::new();
         let mut merged = HashSet::new();
         loop {
@@ -222,6 +236,7 @@ impl Reader<'_, '_> {
             }
             let (key, merges) = self.key(event, position)?;
             let value = self.at(PathSegment::Key(key.clone()), position, |reader| {
+                reader.packer.begin_member(&reader.path);
                 let next_event = reader.next()?;
                 reader.node(next_event)
             })?;
@@ -351,7 +366,7 @@ mod tests {
     use serde_json::json;
 
     fn reading(text: &str) -> Result<Reading, ReadError> {
-        read(text, &mut |_, _| {})
+        read(text, false, &mut |_, _| {})
     }
 
     #[track_caller]
@@ -543,7 +558,7 @@ mod tests {
     #[test]
     fn every_value_is_reported_with_its_position() {
         let mut seen = Vec::new();
-        read("a:\n- x\n-  b: 1\n", &mut |path, at| {
+        read("a:\n- x\n-  b: 1\n", false, &mut |path, at| {
             seen.push(format!("{path} {}:{}", at.line, at.column))
         })
         .unwrap();

@@ -19,10 +19,7 @@ use crate::{
 };
 use http::{HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 use tokio::task::spawn_blocking;
 use troop_api_types::history::PreviewHead;
 use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
@@ -111,10 +108,10 @@ fn loaded(api: &ApiContext, document: &Document, info: ResponseInfo) -> Response
     let mut entities: Vec<&Entity> = registry.entities().collect();
     entities.sort_by_key(|entity| entity.name());
     // Written record by record: as one tree of values, the response would take eight times its size.
-    let mut collections = Vec::new();
+    let mut text = String::from("{");
     for entity in entities {
         let mut names = entity.names().map(|names| (names.field, nested(document, names)));
-        let mut members = Vec::new();
+        let mut is_empty = true;
         for (id, mut record) in document.records().of(entity.name()) {
             if hides_secrets {
                 record = masked(registry, entity, record);
@@ -123,13 +120,20 @@ fn loaded(api: &ApiContext, document: &Document, info: ResponseInfo) -> Response
                 let own = nested.remove(&id.to_string());
                 record.insert((*field).to_owned(), own.map_or(Value::Null, Value::Array));
             }
-            members.push(format!("\"{id}\":{}", Value::Object(record)));
+            if text.len() > 1 {
+                text.push(',');
+            }
+            if std::mem::take(&mut is_empty) {
+                text.push_str(&format!("{}:{{", json!(entity.name())));
+            }
+            text.push_str(&format!("\"{id}\":{}", Value::Object(record)));
         }
-        if !members.is_empty() {
-            collections.push(format!("{}:{{{}}}", json!(entity.name()), members.join(",")));
+        if !is_empty {
+            text.push('}');
         }
     }
-    let mut response = response::json_text(format!("{{{}}}", collections.join(",")).into());
+    text.push('}');
+    let mut response = response::json_text(text.into());
     *response.status_mut() = StatusCode::CREATED;
     info.on(response)
 }
@@ -237,16 +241,12 @@ fn source(payload: &Payload) -> Option<Source> {
         Payload::Text(text) => Some(Source::Text(text.clone())),
         Payload::Form(form) if form.is_empty() => None,
         Payload::Form(form) => Some(Source::Text(config_of(form).unwrap_or_default())),
-        Payload::Json(record) => Some(match config_of(record) {
+        Payload::Document(document) => Some(match config_of(document.members()) {
             Some(text) => Source::Text(text),
-            None => {
-                let members = record
-                    .iter()
-                    .filter(|(name, _)| !OPTIONS.contains(&name.as_str()));
-                let members: BTreeMap<_, _> = members.collect();
-                Source::Values(serde_json::to_string(&members).ok()?)
-            }
+            None => Source::Values(document.to_json_without(&OPTIONS)),
         }),
+        // A list, whose members are numbers.
+        Payload::Json(record) => serde_json::to_string(record).ok().map(Source::Values),
     }
 }
 

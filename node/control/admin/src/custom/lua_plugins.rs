@@ -214,7 +214,7 @@ fn files(payload: &Payload) -> Result<Files, ApiError> {
             }
         }
         Payload::Form(form) => flatten("", form, &mut files),
-        Payload::Text(_) => {}
+        Payload::Text(_) | Payload::Document(_) => {}
     }
     check(&files)?;
     Ok(files)

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Map, Value};
 use std::sync::LazyLock;
+use troop_declarative::{PackedDocument, ReadError};
 use troop_schema::{Entity, Record, Registry};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +24,8 @@ pub enum Payload {
     Form(Record),
     /// YAML, unparsed. Few endpoints accept it.
     Text(String),
+    /// JSON for an endpoint that takes a declarative document.
+    Document(PackedDocument),
 }
 
 enum Kind {
@@ -47,6 +50,24 @@ const OBJECTS_MAX: usize = 100_000;
 impl Payload {
     pub fn read(content_type: Option<&str>, body: &Bytes, options: &Options) -> Result<Self, ApiError> {
         Payload::read_with(content_type, body, options, BinaryParts::Refused)
+    }
+
+    pub fn read_document(
+        content_type: Option<&str>,
+        body: &Bytes,
+        options: &Options,
+    ) -> Result<Self, ApiError> {
+        if !matches!(kind(content_type, body.is_empty())?, Kind::Json) {
+            return Payload::read(content_type, body, options);
+        }
+        let text = troop_text::from_bytes(body, troop_text::Syntax::Plain);
+        let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
+        match PackedDocument::from_json(&text) {
+            Ok(document) => Ok(Payload::Document(document)),
+            Err(ReadError::NotAnObject) => json(body).map(Payload::Json),
+            Err(ReadError::Syntax { .. }) => Err(ApiError::BadJson),
+            Err(limit) => Err(ApiError::bad(format!("{}: {limit}", ApiError::BadJson))),
+        }
     }
 
     /// A plugin gets the body too, and finds uploaded files there.
@@ -87,7 +108,7 @@ impl Payload {
         match self {
             Payload::Json(record) => record.clone(),
             Payload::Form(record) => with_typed_ttl(entity, registry.infer(entity, record.clone())),
-            Payload::Text(_) => Record::new(),
+            Payload::Text(_) | Payload::Document(_) => Record::new(),
         }
     }
 
@@ -95,6 +116,7 @@ impl Payload {
         static NONE: LazyLock<Record> = LazyLock::new(Record::new);
         match self {
             Payload::Json(record) | Payload::Form(record) => record,
+            Payload::Document(document) => document.members(),
             Payload::Text(_) => LazyLock::force(&NONE),
         }
     }
