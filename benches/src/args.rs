@@ -37,6 +37,10 @@ pub enum Subject {
     Document(DocumentArgs),
     /// Each kind of entity with N and with 10 N: whether time or memory grows faster than that
     Growth(GrowthArgs),
+    /// Memory for large bodies of `POST /config`, and for an export
+    LargeInputs,
+    /// Consistent hashing with many targets: their shares, and the time to add one
+    Hashing,
     /// Whether latency increases while the configuration changes
     Churn(ChurnArgs),
     /// CPU time per TLS handshake, compared with nginx
@@ -57,7 +61,7 @@ pub enum Subject {
     Snapshot(SnapshotArgs),
     /// The controller with a real API server, compared with Traefik: time until a route is served, failed requests, memory
     Kubernetes(KubernetesArgs),
-    /// All figures of docs/src/reference/performance.md about whole processes, except for growth, the large document, the snapshot
+    /// All figures of docs/src/reference/performance.md about whole processes, except for growth, large inputs, hashing, the large document, the snapshot
     /// and the comparisons with etcd and Traefik
     Compare(CompareArgs),
     /// Be the baseline `relay`

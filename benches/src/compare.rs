@@ -6,7 +6,8 @@ use crate::{
     args::{CompareArgs, Subject},
     churn, compression, connections, distance, document, etcd,
     figure::Report,
-    growth, handshakes, instructions, kubernetes, memory, plugins, proxy, snapshot, workers, writes,
+    growth, handshakes, hashing, instructions, kubernetes, large_inputs, memory, plugins, proxy, snapshot,
+    workers, writes,
 };
 use anyhow::Result;
 use std::path::Path;
@@ -25,6 +26,10 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
         Subject::Document(args) => part(report, "document", |report| {
             document::measure(troop, *args, report)
         }),
+        Subject::LargeInputs => part(report, "large inputs", |report| {
+            large_inputs::measure(troop, report)
+        }),
+        Subject::Hashing => part(report, "hashing", |report| hashing::measure(troop, report)),
         Subject::Growth(args) => part(report, "growth", |report| growth::measure(troop, args, report)),
         Subject::Churn(args) => part(report, "churn", |report| churn::measure(troop, *args, report)),
         Subject::Handshakes(args) => part(report, "handshakes", |report| {

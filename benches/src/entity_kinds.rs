@@ -14,6 +14,8 @@ pub enum Kind {
     RegexRoutes,
     /// With classes of letters and digits.
     ClassRoutes,
+    /// The same as expressions.
+    ExpressionRoutes,
     /// With one path.
     HeaderRoutes,
     /// Each with a key and a group.
@@ -61,6 +63,13 @@ impl Kind {
             Kind::ClassRoutes => {
                 document["routes"] = each(&|n| route(n, format!(r"~/api/p{n}/(?<id>\w+)/\d+$"))).into();
             }
+            Kind::ExpressionRoutes => {
+                let with_expression = |n: usize| {
+                    let expression = format!(r##"http.path ~ r#"^/api/p{n}/(?<id>\w+)/\d+$"#"##);
+                    json!({"name": format!("e{n}"), "expression": expression, "service": "plain"})
+                };
+                document["routes"] = each(&with_expression).into();
+            }
             Kind::HeaderRoutes => {
                 let with_header = |n| {
                     let mut route = route(n, "/api".to_owned());
@@ -107,7 +116,7 @@ impl Kind {
         let tags = json!({"tags": [format!("round-{round}")]});
         let collection = match self {
             Kind::Services => "services",
-            Kind::RegexRoutes | Kind::ClassRoutes | Kind::HeaderRoutes => "routes",
+            Kind::RegexRoutes | Kind::ClassRoutes | Kind::ExpressionRoutes | Kind::HeaderRoutes => "routes",
             Kind::Consumers => "consumers",
             Kind::Upstreams => "upstreams",
             Kind::Certificates => "certificates",
@@ -125,7 +134,9 @@ impl Kind {
         let (path, headers) = match self {
             Kind::Services => (format!("/e{CHOSEN}/"), String::new()),
             Kind::RegexRoutes => (format!("/api/v2/p{CHOSEN}/orders"), String::new()),
-            Kind::ClassRoutes => (format!("/api/p{CHOSEN}/orders/12"), String::new()),
+            Kind::ClassRoutes | Kind::ExpressionRoutes => {
+                (format!("/api/p{CHOSEN}/orders/12"), String::new())
+            }
             Kind::HeaderRoutes => ("/api".to_owned(), format!("X-Tenant: t{CHOSEN}\r\n")),
             Kind::Consumers => ("/keyed".to_owned(), format!("apikey: key-{CHOSEN}\r\n")),
             Kind::Upstreams => ("/balanced".to_owned(), String::new()),

@@ -25,31 +25,87 @@ const CHANGES: usize = 100;
 const REQUESTS: usize = 10_000;
 const START_TIMEOUT: Duration = Duration::from_secs(240);
 
+/// Enough for 250,000 consumers with their keys.
+const BODY_MAX: &str = "64m";
+
+// Steps that are also compared with each other.
+const MAKE: &str = "make";
+const FOUND: &str = "10,000 requests";
+const PLAIN: &str = "10,000 requests to a plain route";
+const MEMORY: &str = "memory after the start";
+const DELETE: &str = "delete";
+
 /// The cost of each step, and its unit.
 type Costs = Vec<(&'static str, f64, &'static str)>;
 
 pub fn measure(troop: &Path, args: &GrowthArgs, report: &mut Report) -> Result<()> {
     let origin = origin::start(machine::cores())?;
     for kind in &args.kinds {
-        let (few, many) = (args.entities_few, args.entities_few * 10);
-        let run = |count| costs(troop, *kind, count, origin).with_context(|| format!("{count} {kind:?}"));
-        for ((step, small, unit), (_, large, _)) in run(few)?.into_iter().zip(run(many)?) {
-            let floor = if unit == "MiB" { MEMORY_MIN_MIB } else { TIME_MIN_S };
-            let note = format!("{large:.2} {unit} with {many}, {small:.2} {unit} with {few}");
-            let ratio = large.max(floor) / small.max(floor);
-            report.count(format!("{kind:?}: {step}"), ratio, "x", "growth_ratio", note);
+        if let Err(error) = compare(troop, *kind, args.entities_few, origin, report) {
+            report.failed(&format!("{kind:?}"), &error);
         }
     }
     Ok(())
 }
 
+fn compare(troop: &Path, kind: Kind, few: usize, origin: SocketAddr, report: &mut Report) -> Result<()> {
+    let many = few * 10;
+    let run = |count| costs(troop, kind, count, origin).with_context(|| format!("{count} entities"));
+    let (with_few, with_many) = (run(few)?, run(many)?);
+    for ((step, small, unit), (_, large, _)) in with_few.iter().zip(&with_many) {
+        let floor = if *unit == "MiB" {
+            MEMORY_MIN_MIB
+        } else {
+            TIME_MIN_S
+        };
+        let note = format!("{large:.2} {unit} with {many}, {small:.2} {unit} with {few}");
+        let ratio = large.max(floor) / small.max(floor);
+        report.count(format!("{kind:?}: {step}"), ratio, "x", "growth_ratio", note);
+    }
+    let of = |costs: &Costs, step: &str| {
+        costs
+            .iter()
+            .find(|cost| cost.0 == step)
+            .map_or(f64::NAN, |cost| cost.1)
+    };
+    for (what, step, baseline, ceiling) in [
+        ("a request over a plain one", FOUND, PLAIN, "growth_request_ratio"),
+        ("deleting over making", DELETE, MAKE, "growth_delete_ratio"),
+    ] {
+        let ratio = of(&with_many, step).max(TIME_MIN_S) / of(&with_many, baseline).max(TIME_MIN_S);
+        report.time(
+            format!("{kind:?}: {what}"),
+            ratio,
+            "x",
+            ceiling,
+            format!("with {many}"),
+        );
+    }
+    let kib = (of(&with_many, MEMORY) - of(&with_few, MEMORY)) * 1024.0 / (many - few) as f64;
+    let has_classes = matches!(kind, Kind::ClassRoutes | Kind::ExpressionRoutes);
+    let ceiling = if has_classes { "growth_class_route_kib" } else { "" };
+    report.count(
+        format!("{kind:?}: memory of one"),
+        kib,
+        "KiB",
+        ceiling,
+        "after the start",
+    );
+    Ok(())
+}
+
 fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<Costs> {
     let dir = tempfile::tempdir()?;
-    let mut node = Node::create(&Setup::plain(troop), dir.path())?;
+    let mut setup = Setup::plain(troop);
+    setup.more = words(["--admin-client-max-body-size", BODY_MAX]);
+    if kind == Kind::ExpressionRoutes {
+        setup.more.extend(words(["--router-flavor", "expressions"]));
+    }
+    let mut node = Node::create(&setup, dir.path())?;
     let document = kind.document(count, origin)?;
     let idle_mib = node.program.rss_mib()?;
     let apply = |node: &Node| node.admin()?.post("/config", &document).map(drop);
-    let mut costs = vec![("make", seconds(&node, apply)?, "s")];
+    let mut costs = vec![(MAKE, seconds(&node, apply)?, "s")];
     costs.push((
         "peak memory of making",
         node.program.rss_peak_mib()? - idle_mib,
@@ -62,9 +118,9 @@ fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<C
         "s",
     ));
     let found = seconds(&node, |node| request(node, &kind.probe()))?;
-    costs.push(("10,000 requests", found, "s"));
+    costs.push((FOUND, found, "s"));
     let plain = seconds(&node, |node| request(node, &Probe::plain()))?;
-    costs.push(("10,000 requests to a plain route", plain, "s"));
+    costs.push((PLAIN, plain, "s"));
     let export = |node: &Node| {
         let mut command = words([troop]);
         command.extend(words(["config", "export", "--admin", &node.admin.to_string()]));
@@ -77,14 +133,10 @@ fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<C
         cpu_seconds(&node.program.pid().to_string(), OWN_TIMES)?,
         "s",
     ));
-    costs.push((
-        "memory after the start",
-        node.program.rss_mib()? - idle_mib,
-        "MiB",
-    ));
+    costs.push((MEMORY, node.program.rss_mib()? - idle_mib, "MiB"));
     let empty = json!({"_format_version": "3.0"});
     let delete = |node: &Node| node.admin()?.post("/config", &empty).map(drop);
-    costs.push(("delete", seconds(&node, delete)?, "s"));
+    costs.push((DELETE, seconds(&node, delete)?, "s"));
     Ok(costs)
 }
 

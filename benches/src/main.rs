@@ -12,6 +12,7 @@
 //! | `etcd.rs`, `etcd/` | the comparison with etcd |
 //! | `kubernetes.rs`, `kubernetes/` | the controller, compared with Traefik |
 //! | `growth.rs`, `entity_kinds.rs` | costs with N and with 10 N entities |
+//! | `large_inputs.rs`, `hashing.rs` | memory for large bodies and exports; consistent hashing with many targets |
 //! | `args.rs` | the command line |
 //! | `compare.rs` | selection of measurements |
 //! | `callgrind.rs`, `hot.rs` | counting instructions, and where they are spent |
@@ -44,9 +45,11 @@ mod etcd;
 mod figure;
 mod growth;
 mod handshakes;
+mod hashing;
 mod hot;
 mod instructions;
 mod kubernetes;
+mod large_inputs;
 mod load;
 mod machine;
 mod memory;
