@@ -27,6 +27,8 @@ pub enum ApiError {
     OlderData { version: u64, known: u64 },
     #[error("the API server belongs to another cluster than before, or has lost its data. {ACCEPT_HINT}")]
     OtherCluster,
+    #[error("the API server has no namespace kube-system: it is starting, or has lost its data")]
+    NoSystemNamespace,
 }
 
 impl ApiError {

@@ -50,7 +50,7 @@ impl Position {
     }
 
     /// Checks a list of `version` against this position, as it was before the list was requested. `system` is the
-    /// namespace `kube-system`, or null.
+    /// namespace `kube-system`.
     pub(super) fn check(&self, system: &Value, kind: &str, version: Option<u64>) -> Result<(), ApiError> {
         let now = Position::of(system);
         if now.accepted > self.accepted || self.cluster.is_empty() {
@@ -96,7 +96,6 @@ mod tests {
             (system("a", "99"), "Ingress", 49, "Err(OlderData"),
             (system("a", "101"), "Ingress", 49, "Ok"),
             (system("b", ""), "Ingress", 60, "Err(OtherCluster"),
-            (Value::Null, "Ingress", 60, "Err(OtherCluster"),
             (system("b", "101"), "Ingress", 1, "Ok"),
         ] {
             let checked = format!("{:?}", position.check(&system, kind, Some(version)));

@@ -17,12 +17,13 @@ use tokio::{
 };
 
 const THING: &Kind = &Kind::new("a.test", &["v2", "v1"], "Thing", "things");
+const SYSTEM: &str = "/namespaces/kube-system";
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A part of the expected target, and the status and the body of the response.
 type Exchange = (&'static str, u16, String);
 
-/// The first updates, in words. `kube-system` is always the same, and after the script the server is silent.
+/// The first updates, in words. `kube-system` is the same unless it is scripted. After the script the server is silent.
 async fn updates(script: Vec<Exchange>, count: usize) -> Vec<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let server = format!("http://{}", listener.local_addr().expect("an address"));
@@ -67,7 +68,8 @@ async fn serve(listener: TcpListener, mut script: VecDeque<Exchange>, unexpected
             head.push(stream.read_u8().await.expect("a request"));
         }
         let head = String::from_utf8_lossy(&head).into_owned();
-        let (status, body) = if head.contains("/namespaces/kube-system") {
+        let is_scripted = script.front().is_some_and(|(target, ..)| *target == SYSTEM);
+        let (status, body) = if head.contains(SYSTEM) && !is_scripted {
             (200, json!({"metadata": {"uid": "cluster"}}).to_string())
         } else if let Some((target, status, body)) = script.pop_front() {
             if !head.contains(target) {
@@ -150,4 +152,17 @@ async fn a_kind_is_empty_until_its_crd_is_installed_but_not_when_that_is_missed_
         "the API server responds with 404",
     ];
     assert_eq!(updates(script, expected.len()).await, expected);
+}
+
+#[tokio::test]
+async fn not_even_the_first_list_is_passed_on_while_the_cluster_cannot_be_identified() {
+    let script = vec![
+        ("limit=", 200, page(&[], 1, "")),
+        (SYSTEM, 404, "{}".to_owned()),
+        ("limit=", 200, page(&[], 2, "")),
+        (SYSTEM, 200, "{}".to_owned()),
+        ("limit=", 200, page(&["a"], 3, "")),
+    ];
+    let missing = "the API server has no namespace kube-system";
+    assert_eq!(updates(script, 3).await, [missing, missing, "listed a"]);
 }

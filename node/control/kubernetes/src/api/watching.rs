@@ -175,7 +175,8 @@ impl<T: Send> Watcher<T> {
 
     async fn check(&self, before: &Position, version: Option<u64>) -> Result<(), ApiError> {
         let system = self.api.get_path("/api/v1/namespaces/kube-system").await?;
-        let system = system.unwrap_or_default();
+        let system = system.filter(|system| system["metadata"]["uid"].is_string());
+        let system = system.ok_or(ApiError::NoSystemNamespace)?;
         before.check(&system, self.source.kind.name, version)?;
         self.api.continue_from(&Position::of(&system));
         Ok(())
