@@ -5,6 +5,7 @@
 mod client;
 mod credentials;
 mod error;
+mod json;
 mod position;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::{
     credentials::{Credentials, Material},
     error::ApiError,
+    json,
     position::Position,
 };
 use crate::model::{Kind, ObjectRef, Options};
@@ -217,14 +218,14 @@ impl Api {
     async fn send(&self, request: http::Result<Request<Bytes>>) -> Result<Value, ApiError> {
         let request = request.map_err(|_| HttpError::Url)?;
         let response = self.0.http.send_repeatable(request).await?;
-        let body = serde_json::from_slice::<Value>(response.body());
+        let body = json::parse(response.body());
         if !response.status().is_success() {
             return Err(ApiError::of(
                 response.status().as_u16(),
                 &body.unwrap_or_default(),
             ));
         }
-        body.map_err(|_| ApiError::Invalid("not JSON"))
+        body.ok_or(ApiError::Invalid("not JSON"))
     }
 }
 

@@ -166,3 +166,14 @@ async fn not_even_the_first_list_is_passed_on_while_the_cluster_cannot_be_identi
     let missing = "the API server has no namespace kube-system";
     assert_eq!(updates(script, 3).await, [missing, missing, "listed a"]);
 }
+
+#[tokio::test]
+async fn an_object_that_is_nested_very_deeply_fails_no_list_and_no_watch() {
+    let deep = format!(r#""deep":{}{},"name""#, "[".repeat(500), "]".repeat(500));
+    let deepened = |text: String| text.replacen(r#""name""#, &deep, 1);
+    let script = vec![
+        ("limit=", 200, deepened(page(&["a", "b"], 10, ""))),
+        ("watch=true", 200, deepened(event("ADDED", "c", 11))),
+    ];
+    assert_eq!(updates(script, 2).await, ["listed ab", "put c"]);
+}

@@ -5,6 +5,7 @@
 use super::{
     client::{Api, JSON, Source, collection_path, encoded},
     error::ApiError,
+    json,
     position::Position,
 };
 use http_body_util::{BodyExt, Limited};
@@ -256,11 +257,9 @@ impl Events {
         let mut searched = self.start;
         loop {
             if let Some(at) = self.buffer[searched..].iter().position(|byte| *byte == b'\n') {
-                let event = serde_json::from_slice(&self.buffer[self.start..searched + at]);
+                let event = json::parse(&self.buffer[self.start..searched + at]);
                 self.start = searched + at + 1;
-                return event
-                    .map(Some)
-                    .map_err(|_| ApiError::Invalid("an event is not JSON"));
+                return event.map(Some).ok_or(ApiError::Invalid("an event is not JSON"));
             }
             self.buffer.drain(..self.start);
             (self.start, searched) = (0, self.buffer.len());

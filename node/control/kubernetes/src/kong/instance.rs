@@ -8,6 +8,7 @@ use super::{
 };
 use crate::model::{Meta, Object, ObjectRef, Output, Secret, View};
 use serde_json::{Value, json};
+use troop_declarative::limits::DEPTH_MAX;
 
 /// The members of a patch's path. Deeper values would exhaust the stack of whatever walks them.
 const PATCH_DEPTH_MAX: usize = 32;
@@ -77,6 +78,10 @@ impl<'a> Source<'a> {
         };
         let tags = annotations.tags(&[], out);
         let mut record = json!({ "name": spec.plugin, "config": self.config(view)?, "tags": tags });
+        // The client of the API server may have cut it.
+        if depth(&record["config"]) > DEPTH_MAX {
+            return Err(format!("config is nested more than {DEPTH_MAX} levels deep"));
+        }
         if !spec.protocols.is_empty() {
             record["protocols"] = json!(spec.protocols);
         }
@@ -142,6 +147,14 @@ impl<'a> Source<'a> {
             Some(text) => Ok((text, place)),
             None => Err(format!("{place} is missing or not text")),
         }
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(list) => 1 + list.iter().map(depth).max().unwrap_or(0),
+        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 

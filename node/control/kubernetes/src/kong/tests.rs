@@ -136,6 +136,21 @@ fn a_missing_or_invalid_plugin_keeps_the_route_closed_until_it_is_corrected() {
 }
 
 #[test]
+fn a_configuration_that_is_nested_too_deeply_closes_its_route() {
+    let mut deep = plugin("p", "cors", json!({}));
+    let source = json!({ "secretKeyRef": { "name": "s", "key": "deep" } });
+    deep["configPatches"] = json!([{ "path": "/origins", "valueFrom": source }]);
+    let value = secret(
+        "s",
+        json!({ "deep": format!("{}{}", "[".repeat(64), "]".repeat(64)) }),
+    );
+    assert_closed(
+        &cluster(&[value, deep, route_with("p")]),
+        "more than 64 levels deep",
+    );
+}
+
+#[test]
 fn a_plugin_of_another_namespace_needs_a_grant() {
     let mut cluster = cluster(&[limit("other/p"), route_with("other:p")]);
     assert_closed(&cluster, "no ReferenceGrant allows the use of KongPlugin other/p");

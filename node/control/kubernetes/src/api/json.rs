@@ -1,0 +1,52 @@
+//! Parses what the API server sends. Kubernetes stores objects that are nested deeper than `serde_json` reads, and one of
+//! them must not fail the list that it is in: that would hold up the changes of all namespaces.
+
+use serde_json::Value;
+
+/// Below the 128 levels of `serde_json`, and above what is accepted in the configuration of a plugin. So a resource
+/// that has lost a part is refused, or the part is one that no translation reads, such as `managedFields`.
+const DEPTH_MAX: usize = 100;
+
+/// `None` if the text is not JSON. What is nested too deeply becomes null.
+pub(super) fn parse(text: &[u8]) -> Option<Value> {
+    let whole = serde_json::from_slice::<Value>(text);
+    whole.or_else(|_| serde_json::from_slice(&cut(text))).ok()
+}
+
+fn cut(text: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    let (mut depth, mut is_in_string, mut is_escaped) = (0_usize, false, false);
+    for &byte in text {
+        let before = depth;
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_in_string,
+            b'"' => is_in_string = !is_in_string,
+            b'{' | b'[' if !is_in_string => depth += 1,
+            b'}' | b']' if !is_in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if before.max(depth) <= DEPTH_MAX {
+            kept.push(byte);
+        } else if before == DEPTH_MAX {
+            kept.extend_from_slice(b"null");
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_too_deep_is_lost() {
+        let nested = |depth: usize, inner: &str| format!("{}{inner}{}", "[".repeat(depth), "]".repeat(depth));
+        let text = r#""]\"}[\\""#;
+        let object = |deep: String| format!(r#"{{"a":{text},"b":{deep},"c":[1]}}"#);
+        let expected = serde_json::from_str::<Value>(&object(nested(DEPTH_MAX - 1, "null"))).unwrap();
+        assert_eq!(parse(object(nested(5_000, text)).as_bytes()), Some(expected));
+        assert_eq!(parse("[".repeat(5_000).as_bytes()), None);
+        assert_eq!(parse(b"404 page not found"), None);
+    }
+}
