@@ -27,7 +27,7 @@ use troop_client::{HttpClient, HttpError, Trust};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A page of a list: 250 objects of 512 KiB.
-const RESPONSE_MAX_BYTES: usize = 128 << 20;
+pub(super) const RESPONSE_MAX_BYTES: usize = 128 << 20;
 /// As many as the controller has requests at a time.
 const IDLE_CONNECTIONS_MAX: usize = 32;
 

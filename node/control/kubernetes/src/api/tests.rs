@@ -1,6 +1,6 @@
 //! Watches against a server that answers from a script.
 
-use super::{Api, Source, Update, watch};
+use super::{Api, Source, Update, client::RESPONSE_MAX_BYTES, watch};
 use crate::model::{Kind, Options};
 use serde_json::{Value, json};
 use std::{
@@ -79,8 +79,10 @@ async fn serve(listener: TcpListener, mut script: VecDeque<Exchange>, unexpected
         } else {
             return std::future::pending().await;
         };
-        let response = format!("HTTP/1.1 {status} x\r\nconnection: close\r\n\r\n{body}");
-        stream.write_all(response.as_bytes()).await.expect("a response");
+        let head = format!("HTTP/1.1 {status} x\r\nconnection: close\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.expect("a response");
+        // The client hangs up on a body that is too large.
+        _ = stream.write_all(body.as_bytes()).await;
     }
 }
 
@@ -176,4 +178,14 @@ async fn an_object_that_is_nested_very_deeply_fails_no_list_and_no_watch() {
         ("watch=true", 200, deepened(event("ADDED", "c", 11))),
     ];
     assert_eq!(updates(script, 2).await, ["listed ab", "put c"]);
+}
+
+#[tokio::test]
+async fn a_page_that_is_too_large_is_asked_for_in_smaller_ones() {
+    let script = vec![
+        ("limit=250 ", 200, page(&["a"], 10, "x")),
+        ("limit=250&continue=x", 200, " ".repeat(RESPONSE_MAX_BYTES + 1)),
+        ("limit=25&continue=x", 200, page(&["b"], 10, "")),
+    ];
+    assert_eq!(updates(script, 1).await, ["listed ab"]);
 }

@@ -16,9 +16,12 @@ use tokio::{
     sync::mpsc::Sender,
     time::{Instant, sleep, timeout},
 };
+use troop_client::HttpError;
 use troop_stdx::Backoff;
 
 const PAGE_OBJECTS: usize = 250;
+/// After a page that was too large. 25 of the largest objects that etcd stores fit into one.
+const PAGE_DIVISOR: usize = 10;
 /// Below the minute after which load balancers close idle connections. Up to [`WATCH_JITTER_SECONDS`] are added.
 const WATCH_SECONDS: u64 = 40;
 const WATCH_JITTER_SECONDS: u64 = 10;
@@ -159,9 +162,17 @@ impl<T: Send> Watcher<T> {
         let accept = if kind.is_on_demand { NAMES_LIST } else { JSON };
         let mut objects = Vec::new();
         // Without a `resourceVersion` the list is current, and its pages are of one moment.
-        let mut path = format!("{collection}?limit={PAGE_OBJECTS}");
+        let (mut limit, mut position) = (PAGE_OBJECTS, String::new());
         loop {
-            let page = self.api.read(&path, accept).await?;
+            let path = format!("{collection}?limit={limit}{position}");
+            let page = match self.api.read(&path, accept).await {
+                // The large objects of one namespace must not fail the list for all.
+                Err(ApiError::Unreachable(HttpError::TooLarge(_))) if limit > 1 => {
+                    limit = limit.div_ceil(PAGE_DIVISOR);
+                    continue;
+                }
+                page => page?,
+            };
             let version = page["metadata"]["resourceVersion"].as_str();
             let (Some(version), Some(items)) = (version, page.get("items")) else {
                 return Err(ApiError::Invalid("not a list"));
@@ -169,7 +180,7 @@ impl<T: Send> Watcher<T> {
             objects.extend(items.as_array().into_iter().flatten().map(self.parse));
             match page["metadata"]["continue"].as_str().unwrap_or_default() {
                 "" => return Ok((objects, version.to_owned())),
-                next => path = format!("{collection}?limit={PAGE_OBJECTS}&continue={}", encoded(next)),
+                next => position = format!("&continue={}", encoded(next)),
             }
         }
     }
