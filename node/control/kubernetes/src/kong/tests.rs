@@ -151,6 +151,17 @@ fn a_configuration_that_is_nested_too_deeply_closes_its_route() {
 }
 
 #[test]
+fn a_long_message_is_cut_so_that_kubernetes_takes_the_status() {
+    let config: Value = (0..3_000).map(|number| (format!("field{number}"), 1)).collect();
+    let cluster = cluster(&[plugin("p", "cors", config), route_with("p")]);
+    let status = cluster.status("KongPlugin", "default", "p");
+    assert_eq!(
+        status["conditions"][0]["message"].as_str().map(str::len),
+        Some(4_096)
+    );
+}
+
+#[test]
 fn a_plugin_of_another_namespace_needs_a_grant() {
     let mut cluster = cluster(&[limit("other/p"), route_with("other:p")]);
     assert_closed(&cluster, "no ReferenceGrant allows the use of KongPlugin other/p");

@@ -7,6 +7,10 @@ use uuid::Uuid;
 /// The namespace of the ids. Changing it would replace every entity.
 const IDS: Uuid = Uuid::from_u128(0x6b38_7374_726f_4f70_9d1c_52e0_a7f4_3b19);
 
+/// Messages quote what users wrote. With one of more than 32,768 letters, Kubernetes refuses the whole status, and the
+/// last one stays.
+const MESSAGE_MAX_BYTES: usize = 4_096;
+
 /// The id of an entity. `key` is any text that identifies it within its collection.
 pub fn entity_id(collection: &str, key: &str) -> Uuid {
     let hash = Uuid::new_v5(&IDS, format!("{collection}\0{key}").as_bytes());
@@ -15,6 +19,7 @@ pub fn entity_id(collection: &str, key: &str) -> Uuid {
 
 /// A condition of a status. `observedGeneration` and `lastTransitionTime` are added when it is written.
 pub fn condition(name: &str, holds: bool, reason: &str, message: &str) -> Value {
+    let message = &message[..message.floor_char_boundary(MESSAGE_MAX_BYTES)];
     let status = if holds { "True" } else { "False" };
     json!({ "type": name, "status": status, "reason": reason, "message": message })
 }
