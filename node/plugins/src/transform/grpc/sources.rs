@@ -95,14 +95,39 @@ pub(super) fn compile(path: &Path) -> Result<DescriptorPool, String> {
     compiler.include_imports(true);
     match compiler.open_file(path) {
         Ok(compiler) => Ok(compiler.descriptor_pool()),
-        Err(error) => Err(format!("{}: {error}", path.display())),
+        Err(error) => Err(format!("{}: {}", path.display(), without_content(&error))),
     }
+}
+
+/// The parser quotes the word at which it stopped. The file may be any of the node, such as one with a token, and the
+/// message is in the log and in traffic reports. `Debug` has the line and the column.
+fn without_content(error: &Error) -> String {
+    if !error.is_parse() {
+        return error.to_string();
+    }
+    let mut message = format!("{error:?}");
+    message.truncate(message.find(", but found '").unwrap_or(message.len()));
+    message
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::fs;
+
+    #[test]
+    fn an_error_quotes_nothing_of_a_file_that_is_no_proto() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("token");
+        for text in ["hunter2", "\"hunter2\"", "// a\npackage a hunter2"] {
+            fs::write(&path, text).unwrap();
+            let refused = compile(&path).unwrap_err();
+            assert!(
+                refused.contains(": expected ") && !refused.contains("hunter2"),
+                "{refused}"
+            );
+        }
+    }
 
     #[test]
     fn files_and_their_imports_are_read_as_they_were_saved() {
