@@ -96,6 +96,9 @@ spec:
               value: /var/lib/troop/data
             - name: TROOP_STATUS_LISTEN
               value: 0.0.0.0:8007
+            # Every pod can reach that port, and a drain through it needs no credentials.
+            - name: TROOP_STATUS_DRAIN
+              value: "off"
             # Clients use the ports of the service `troop`.
             - name: TROOP_PORT_MAPS
               value: 80:8000, 443:8443

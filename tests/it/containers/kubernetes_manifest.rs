@@ -1,7 +1,7 @@
 //! The three pods that `node/package/kubernetes.yaml` describes, as containers: command, variables, volumes, names,
 //! probes and restrictions are read from the manifest.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs;
 use tempfile::TempDir;
 use troop_tests::{
@@ -213,6 +213,9 @@ fn three_pods_are_one_cluster_also_after_the_first_one_lost_its_volume() {
         .collect();
     pods.iter().for_each(|pod| pod.start(&network, &manifest));
     pods.iter().for_each(|pod| wait_ready(&network, &manifest, pod));
+    let status = network.address(&pods[0].name, manifest.port(&"status".into()));
+    let drain = Request::new("POST", "/status/ready").json(&json!({"status": "draining"}));
+    assert_eq!(send(status, &drain).expect("a response").status, 403);
     let cluster = cluster_of(&network, &pods, &pods[0]);
     // The image's own check, for compose files that run the same command.
     podman(&["healthcheck", "run", &network.container(&pods[0].name)]).expecting(0);
