@@ -15,6 +15,7 @@ pub mod ingress;
 pub mod ingress_kinds;
 pub mod ingress_rule;
 pub mod kong;
+mod masking;
 pub mod model;
 mod nginx;
 pub mod reference_grant;

@@ -1,14 +1,13 @@
 //! The stored form of an entity that a translation gave. What the schema generates, such as times, salts and secrets,
 //! is taken from the stored record, so the same input gives the same record on every leader.
 
+use crate::masking::without_secrets;
 use serde_json::{Value, json};
 use std::cell::Cell;
 use troop_schema::{Auto, Entity, Record, Registry, Sent, WriteContext};
 
 /// Half a log entry, so that no record is too large for the log with its index rows.
 const RECORD_MAX_BYTES: usize = 512 << 10;
-/// Shorter secrets are not searched for in messages: they would match parts of words.
-const SECRET_MIN_BYTES: usize = 3;
 
 /// The record to store, or why the schema refuses it. The message holds no secret of the record.
 pub fn completed(
@@ -23,11 +22,7 @@ pub fn completed(
     }
     let given: Record = serde_json::from_str(text).map_err(|_| "it is not an object".to_owned())?;
     let completed = complete(registry, entity, &given, stored, now_ms);
-    completed.map_err(|mut message| {
-        let shown = Value::Object(registry.redacted(entity, given.clone()));
-        hide_secrets(&mut message, &Value::Object(given), &shown);
-        message
-    })
+    completed.map_err(|message| without_secrets(message, registry, entity, given))
 }
 
 /// Whether two records differ in more than the time of their last write.
@@ -105,25 +100,5 @@ fn keep_generated(record: &mut Record, again: &Record, stored: &Record) {
             }
             _ => {}
         }
-    }
-}
-
-/// Replaces the texts of `given` that `shown` lacks.
-fn hide_secrets(message: &mut String, given: &Value, shown: &Value) {
-    match given {
-        Value::String(text) if given != shown && text.len() >= SECRET_MIN_BYTES => {
-            *message = message.replace(text.as_str(), troop_schema::MASK);
-        }
-        Value::Object(members) => {
-            for (name, inner) in members {
-                hide_secrets(message, inner, &shown[name]);
-            }
-        }
-        Value::Array(elements) => {
-            for (at, inner) in elements.iter().enumerate() {
-                hide_secrets(message, inner, &shown[at]);
-            }
-        }
-        _ => {}
     }
 }

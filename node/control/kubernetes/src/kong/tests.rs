@@ -119,6 +119,14 @@ fn a_missing_or_invalid_plugin_keeps_the_route_closed_until_it_is_corrected() {
         ),
         (plugin("p", "cors", json!({})), "are both cors"),
         (
+            plugin(
+                "p",
+                "rate-limiting",
+                json!({ "minute": 1, "redis_password": "hunter2", "redis": { "password": "hunter3" } }),
+            ),
+            "redis_password = ****** vs redis.password = ******",
+        ),
+        (
             plugin("p", "jwt", json!({ "claims_to_verify": ["iat"] })),
             "config.claims_to_verify: { ",
         ),

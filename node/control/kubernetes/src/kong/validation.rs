@@ -1,7 +1,7 @@
 //! Checks a record against its schema during the translation, so that the error names the object that caused it.
 //! The schema's messages quote values; for a record with values from a Secret, only the fields are named.
 
-use crate::model::View;
+use crate::{masking::without_secrets, model::View};
 use serde_json::Value;
 use troop_schema::{ENTITY, FieldError, FieldErrors, ValidationError, WriteContext};
 
@@ -9,10 +9,13 @@ use troop_schema::{ENTITY, FieldError, FieldErrors, ValidationError, WriteContex
 const ANY_TIME_MS: u64 = 1_700_000_000_000;
 
 /// # Errors
-/// The message of the schema, on one line.
+/// The message of the schema, on one line and without the values of secret fields.
 pub fn check(view: &View<'_>, collection: &str, record: &Value) -> Result<(), String> {
     validate(view, collection, record).map_err(|error| {
-        let message = error.message();
+        let (mut message, registry) = (error.message(), view.registry());
+        if let (Some(entity), Some(record)) = (registry.entity(collection), record.as_object()) {
+            message = without_secrets(message, registry, entity, record.clone());
+        }
         message.lines().map(str::trim).collect::<Vec<_>>().join(" ")
     })
 }
