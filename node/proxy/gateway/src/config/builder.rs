@@ -263,7 +263,16 @@ impl ConfigBuilder {
             .listeners
             .finish(&config.certificates, &config.upstream_tls, provider);
         if are_changed || self.streams_changed {
-            let missing = config.listeners.missing(config.streams.listener_names());
+            let mut missing = config.listeners.missing(config.streams.listener_names());
+            if !missing.is_empty() {
+                // What a route from Kubernetes lacks is in the status of its Gateway, and is no fault of the node.
+                let routes = config.routes.iter();
+                let routes = routes.map(|(id, entry)| (*id, entry.listeners.as_deref().unwrap_or_default()));
+                let routes = routes.chain(config.streams.attachments());
+                let own = routes.filter(|(id, _)| !troop_schema::managed::is_id(*id));
+                let named: BTreeSet<&str> = own.flat_map(|(_, names)| names).map(|name| &**name).collect();
+                missing.retain(|name| named.contains(*name));
+            }
             let names = missing.into_iter().collect::<Vec<_>>().join(", ");
             let problem =
                 (!names.is_empty()).then(|| format!("routes name listeners that do not exist: {names}"));

@@ -138,6 +138,12 @@ impl StreamRoutes {
         self.of_listeners.keys()
     }
 
+    /// The id of each route, with the names of its listeners.
+    pub fn attachments(&self) -> impl Iterator<Item = (Uuid, &[Arc<str>])> {
+        let entries = self.entries.values();
+        entries.map(|entry| (entry.id, entry.listeners.as_deref().unwrap_or_default()))
+    }
+
     /// Whether any route uses this service.
     pub fn any_to_service(&self, service: &Service) -> bool {
         let is_it = |backend: &Backend| match &backend.service {

@@ -91,6 +91,9 @@ fn closed(harness: &TestGateway) -> Vec<String> {
 async fn a_route_is_served_on_its_listeners_and_nowhere_else() {
     let (harness, one, two, three) = (gateway().await, ports::free(), ports::free(), ports::free());
     let (route, _origin) = attach(&harness, &["one", "two"]).await;
+    let of_kubernetes =
+        json!({"id": troop_schema::managed::id([0; 16]), "listeners": ["waits"], "paths": ["/"]});
+    harness.insert("routes", of_kubernetes).await;
     let warnings = harness.gateway.status().warnings();
     assert_eq!(warnings, ["routes name listeners that do not exist: one, two"]);
     assert_eq!(answer(harness.address(), "a.test").await, "404");
