@@ -171,6 +171,8 @@ pub(crate) struct Field {
     /// Made by the gateway if it is empty: keys, passwords.
     pub(crate) is_generated: bool,
     pub(crate) is_secret: bool,
+    /// Of a list: it may be null, but not empty.
+    pub(crate) is_null_when_empty: bool,
     pub(crate) default: Value,
     /// The values that are allowed, if these are few.
     pub(crate) choices: Vec<Value>,
@@ -196,6 +198,7 @@ impl Field {
             is_auto: false,
             is_generated: false,
             is_secret: false,
+            is_null_when_empty: false,
             default: Value::Null,
             choices: Vec::new(),
             takes_others: false,
@@ -293,6 +296,7 @@ fn field(name: &str, properties: &Value) -> Field {
         is_secret: properties["encrypted"] == true
             || has_secret(&properties["elements"])
             || has_secret(&properties["values"]),
+        is_null_when_empty: properties["len_min"].as_u64() > Some(0) && properties["required"] != true,
         default: properties["default"].clone(),
         choices: if takes_others {
             METHODS.map(Value::from).to_vec()

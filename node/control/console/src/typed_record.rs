@@ -62,6 +62,9 @@ fn changed_in(
             continue;
         }
         match parsed(&field.shape, text.trim()) {
+            Ok(_) if field.is_null_when_empty && text.trim().is_empty() => {
+                changed.insert(field.name.clone(), Value::Null);
+            }
             Ok(value) => drop(changed.insert(field.name.clone(), value)),
             Err(reason) => drop(errors.insert(field.name.clone(), json!(reason))),
         }
@@ -227,6 +230,20 @@ mod tests {
             Value::Object(changed),
             json!({"name": null, "paths": [], "service": {"name": "b"}})
         );
+    }
+
+    #[test]
+    fn a_list_that_must_not_be_empty_is_cleared_with_null() {
+        let listeners = Field {
+            is_null_when_empty: true,
+            ..field("listeners", Shape::List(Box::new(Shape::Text)))
+        };
+        let changed = changed(
+            &[listeners],
+            &Form::parse(b"listeners="),
+            &json!({"listeners": ["a"]}),
+        );
+        assert_eq!(Value::Object(changed.unwrap()), json!({"listeners": null}));
     }
 
     #[test]
