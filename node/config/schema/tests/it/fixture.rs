@@ -69,6 +69,17 @@ pub fn validate_by(registry: &Registry, entity: &str, input: Value) -> Result<Re
     })
 }
 
+/// `message` is a part of the error message, or empty if a record with these fields is valid.
+#[track_caller]
+pub fn check_message(entity: &str, fields: &Value, message: &str) {
+    let error = validate(entity, fields.clone()).err();
+    let found = error.map(|error| error.message()).unwrap_or_default();
+    assert!(
+        found.contains(message) && found.is_empty() == message.is_empty(),
+        "{fields}: {found}"
+    );
+}
+
 /// Applies a change to a stored record.
 pub fn change(entity: &str, stored: &Record, body: Value) -> Result<Record, ValidationError> {
     let registry = registry();

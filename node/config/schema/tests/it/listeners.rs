@@ -1,6 +1,6 @@
 //! Listeners, and routes that are attached to them.
 
-use crate::fixture::{validate, validate_by};
+use crate::fixture::{check_message, validate, validate_by};
 use serde_json::{Value, json};
 use troop_expression::Flavor;
 use troop_schema::Registry;
@@ -21,12 +21,7 @@ fn check(protocol: &str, mut fields: Value, message: &str) {
             .entry(field)
             .or_insert(value);
     }
-    let error = validate("listeners", fields.clone()).err();
-    let found = error.map(|error| error.message()).unwrap_or_default();
-    assert!(
-        found.contains(message) && found.is_empty() == message.is_empty(),
-        "{fields}: {found}"
-    );
+    check_message("listeners", &fields, message);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `match`, `backends`, `filters`, `timeouts` and `retry` of routes.
 
-use crate::fixture::{registry, validate, validate_by};
+use crate::fixture::{check_message, registry, validate, validate_by};
 use serde_json::{Value, json};
 use troop_expression::Flavor;
 use troop_schema::{MASK, Registry};
@@ -11,12 +11,7 @@ fn check(mut fields: Value, message: &str) {
     if fields["match"].is_null() {
         fields["match"] = json!({"order": "1"});
     }
-    let error = validate("routes", fields.clone()).err();
-    let found = error.map(|error| error.message()).unwrap_or_default();
-    assert!(
-        found.contains(message) && found.is_empty() == message.is_empty(),
-        "{fields}: {found}"
-    );
+    check_message("routes", &fields, message);
 }
 
 #[test]
