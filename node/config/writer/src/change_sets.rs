@@ -75,7 +75,7 @@ impl ChangeSets {
     /// Opens a change set for the state of `since`, and returns its id. Fails if too many are open. Abandoned ones are
     /// removed first.
     pub fn open(&self, writer: &Writer, author: Author, since: Revision) -> Result<String, ChangeError> {
-        let open = OpenChangeSet::new(since, writer.staging(author));
+        let open = OpenChangeSet::new(since, writer.staging(author).beside_controller());
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, open| open.idle() < IDLE_MAX);
         if all.len() >= OPEN_MAX {

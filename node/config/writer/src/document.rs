@@ -220,7 +220,7 @@ impl Writer {
                     if ops.is_empty() {
                         return Ok(Ok(Loaded::done(document, since, changed)));
                     }
-                    let staging = self.staging(author.clone());
+                    let staging = self.staging(author.clone()).beside_controller();
                     if let Some(revision) = staging.commit_ops(ops, since).await? {
                         return Ok(Ok(Loaded::done(document, revision, changed)));
                     }

@@ -4,6 +4,8 @@
 //! concerns them: where people log in, there are new ones all the time. Chunks that a crashed node left behind
 //! are removed by the leader.
 
+mod controller_writes;
+
 use crate::{
     author::Author,
     error::ChangeError,
@@ -11,6 +13,7 @@ use crate::{
     request_ids::RequestIds,
     roles::Role,
 };
+use controller_writes::{ControllerWrites, is_apart_since};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
@@ -60,6 +63,8 @@ pub struct Staging {
     needs_level: bool,
     /// Conditions of the entry that applies it, whatever its size.
     required: Vec<Guard>,
+    /// `None` if every write of the Kubernetes controller counts.
+    controller: Option<ControllerWrites>,
 }
 
 impl Staging {
@@ -78,6 +83,7 @@ impl Staging {
             is_limited: false,
             needs_level: false,
             required: Vec::new(),
+            controller: None,
             stage: StageId::new(now_ms(), rand::random()),
             chunks: 0,
             ops: VecDeque::new(),
@@ -88,6 +94,12 @@ impl Staging {
 
     pub(crate) fn of_role(mut self, role: &Role) -> Self {
         self.is_limited = role.limits().is_some();
+        self
+    }
+
+    /// For a change set that was prepared without looking at the entities of the Kubernetes controller, as a document is.
+    pub(crate) fn beside_controller(mut self) -> Self {
+        self.controller = Some(ControllerWrites::default());
         self
     }
 
@@ -120,7 +132,12 @@ impl Staging {
     /// Adds ops in order, and writes full chunks.
     pub async fn add(&mut self, ops: Vec<Op>) -> Result<(), ChangeError> {
         self.bytes += ops.iter().map(|op| self.log_len(op)).sum::<usize>();
-        ops.iter().for_each(|op| self.note_entity(op));
+        for op in &ops {
+            self.note_entity(op);
+            if let Some(controller) = &mut self.controller {
+                controller.note(op);
+            }
+        }
         self.needs_level |= ops.iter().any(is_mark);
         self.ops.extend(ops);
         // One chunk more than fits one entry: from then on it is certain that several are needed.
@@ -222,10 +239,17 @@ impl Staging {
             if history.floor()? > first {
                 return Ok(None);
             }
+            let is_apart = is_apart_since(view, since)?;
+            let controller = self.controller.as_ref().filter(|_| is_apart);
+            let is_harmless =
+                |event: &EventBody| controller.is_some_and(|own| own.is_harmless(&self.registry, event));
             let mut next = (first, 0);
             loop {
                 let events = history.from(next.0, next.1, EVENTS_PER_READ)?;
-                if events.iter().any(|event| self.depends_on(&event.body)) {
+                if events
+                    .iter()
+                    .any(|event| self.depends_on(&event.body) && !is_harmless(&event.body))
+                {
                     return Ok(None);
                 }
                 match events.last() {

@@ -2,11 +2,14 @@
 
 use super::*;
 use futures_util::future::BoxFuture;
+use serde_json::json;
 use std::sync::Mutex;
 use tokio::sync::watch;
+use troop_catalog::{BulkWrite, Catalog};
 use troop_store::{
     EventPage, EventsError, Key, MemoryStore, ReadError, ReadView, ViewError, state::StateSummary,
 };
+use uuid::Uuid;
 
 /// Records what is proposed.
 #[derive(Default)]
@@ -60,6 +63,10 @@ impl Store for Recorder {
 }
 
 async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revision>, ChangeError> {
+    staging(recorder).commit_ops(ops, Revision::ZERO).await
+}
+
+fn staging(recorder: &Arc<Recorder>) -> Staging {
     let author = Author {
         actor: "admin".to_owned(),
         comment: Some("rollout".to_owned()),
@@ -67,8 +74,7 @@ async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revisio
     };
     let store = Arc::clone(recorder);
     let registry = Arc::new(Registry::new(Vec::new()).unwrap());
-    let staging = Staging::new(store, Arc::new(RequestIds::random()), author, registry);
-    staging.commit_ops(ops, Revision::ZERO).await
+    Staging::new(store, Arc::new(RequestIds::random()), author, registry)
 }
 
 /// Commits a change set of two entries' size.
@@ -82,18 +88,22 @@ async fn commit_to(recorder: &Arc<Recorder>) -> Result<Option<Revision>, ChangeE
 
 /// Somebody writes a record before the first proposal.
 fn overtaken_by(entity: &str) -> Recorder {
-    let other = Txn {
+    Recorder {
+        overtaken_by: Mutex::new(Some(of_others(vec![put(entity)]))),
+        ..Recorder::default()
+    }
+}
+
+fn of_others(ops: Vec<Op>) -> Txn {
+    let txn = Txn {
         request: RequestIds::random().next(),
         guards: Vec::new(),
-        ops: vec![put(entity)],
+        ops,
         ensures: Vec::new(),
         stamped_at_ms: 0,
         actor: "node".to_owned(),
     };
-    Recorder {
-        overtaken_by: Mutex::new(Some(other.with_note(None))),
-        ..Recorder::default()
-    }
+    txn.with_note(None)
 }
 
 fn put(entity: &str) -> Op {
@@ -117,6 +127,46 @@ async fn new_tokens_refuse_only_a_change_set_that_they_concern() {
     ] {
         let applied = commit(&Arc::new(overtaken_by(meanwhile)), vec![op.clone()]).await;
         assert_eq!(applied.unwrap().is_some(), expected, "{op:?} {meanwhile}");
+    }
+}
+
+#[tokio::test]
+async fn the_kubernetes_controller_refuses_only_a_change_set_whose_name_it_takes() {
+    let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
+    let consumer = |id: Uuid, name: &str| {
+        let record = json!({"id": id, "username": name}).as_object().cloned();
+        read(&MemoryStore::new(), |view| {
+            let mut write = BulkWrite::new(1);
+            write.add(&catalog, view, "consumers", id, record).unwrap();
+            write.finish(&catalog, view).unwrap()
+        })
+    };
+    let state = || {
+        let (key, value) = (crate::managed::state_key(), vec![0].into());
+        vec![Op::Put { key, value }]
+    };
+    let (own, managed) = (Uuid::from_u128(1), troop_schema::managed::id([0; 16]));
+    let of_controller = |name| [consumer(managed, name), state()].concat();
+    for (case, before, meanwhile, expected) in [
+        ("another name", state(), of_controller("bob"), true),
+        ("the same name", state(), of_controller("ann"), false),
+        (
+            "its first write",
+            vec![put("routes")],
+            of_controller("bob"),
+            false,
+        ),
+        ("a person", state(), consumer(Uuid::from_u128(2), "bob"), false),
+    ] {
+        let recorder = Arc::new(Recorder {
+            overtaken_by: Mutex::new(Some(of_others(meanwhile))),
+            ..Recorder::default()
+        });
+        recorder.store.apply(&of_others(before)).unwrap();
+        let since = read(&*recorder, |view| view.revision());
+        let staging = staging(&recorder).beside_controller();
+        let applied = staging.commit_ops(consumer(own, "ann"), since).await;
+        assert_eq!(applied.unwrap().is_some(), expected, "{case}");
     }
 }
 
