@@ -18,7 +18,7 @@ pub use core_kinds::{
 pub use kind::{Kind, StatusShape};
 pub use object::{IndexKeys, Key, Meta, Object, ObjectRef, Resource};
 pub use options::Options;
-pub use output::{Output, Problem, WantedEntity, WantedService, condition, entity_id};
+pub use output::{Output, Problem, WantedEntity, WantedService, condition, digest, entity_id};
 pub use ports::Ports;
 pub use resources::{Input, Parsed, Parser, Resources};
 pub use selector::LabelSelector;

@@ -1,7 +1,7 @@
 //! The Service that gives a Gateway its own address, and the addresses in the Gateway's status.
 
 use super::{refusal::Refusal, types::Gateway};
-use crate::model::{Object, Service, View, entity_id};
+use crate::model::{Object, Service, View, digest};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
@@ -116,10 +116,7 @@ fn requested(gateway: &Object<Gateway>) -> impl Iterator<Item = IpAddr> {
 /// The Services of all namespaces' Gateways are in one. The hash is too long for anybody to find a name with that of
 /// another Gateway.
 fn service_name(gateway: &Object<Gateway>) -> String {
-    let id = entity_id("gateways", &gateway.meta.key().to_string())
-        .simple()
-        .to_string();
-    let hash = format!("{}{}", &id[..12], &id[28..]);
+    let hash = digest(&gateway.meta.key().to_string());
     let name = gateway.meta.name.replace('.', "-");
     let room = NAME_LENGTH_MAX - "gw--".len() - hash.len();
     format!("gw-{}-{hash}", shortened(&name, room))

@@ -9,7 +9,7 @@ use super::{
     privileges::is_trusted,
     upstream_policy, validation,
 };
-use crate::model::{ConfigMap, Object, Output, Secret, Service, ServicePort, TargetPort, View, entity_id};
+use crate::model::{ConfigMap, Object, Output, Secret, Service, ServicePort, TargetPort, View, digest};
 use serde_json::{Value, json};
 use std::{fmt, net::IpAddr};
 use troop_schema::Record;
@@ -193,11 +193,10 @@ impl Target<'_> {
         if port == self.number && !cluster_ip && fields.is_empty() && upstream.is_empty() {
             return String::new();
         }
-        let digest = entity_id(
-            "services",
-            &json!([port, cluster_ip, fields, upstream]).to_string(),
-        );
-        format!(".{}", &digest.simple().to_string()[..12])
+        format!(
+            ".{}",
+            digest(&json!([port, cluster_ip, fields, upstream]).to_string())
+        )
     }
 
     fn address(&self, view: &View<'_>) -> Result<(String, u16), String> {

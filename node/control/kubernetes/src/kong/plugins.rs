@@ -8,7 +8,7 @@ use super::{
     subjects::{self, Subject},
 };
 use crate::{
-    model::{Key, Meta, Object, ObjectRef, Output, Resource, View, condition, entity_id},
+    model::{Key, Meta, Object, ObjectRef, Output, Resource, View, condition, digest, entity_id},
     reference_grant::permits,
 };
 use serde_json::{Value, json};
@@ -190,8 +190,7 @@ impl<'a> Attached<'a> {
                 key = format!("{key} {id}");
             }
             if let Some(name) = record["instance_name"].as_str() {
-                let suffix = entity_id("plugins", &key).simple().to_string();
-                record["instance_name"] = format!("{name}-{}", &suffix[..9]).into();
+                record["instance_name"] = format!("{name}-{}", digest(&key)).into();
             }
             match subject {
                 // If the store refuses the consumer, there is nobody that the pair would run for.

@@ -105,6 +105,18 @@ fn plugins_are_attached_to_what_names_them() {
 }
 
 #[test]
+fn instances_whose_ids_begin_alike_have_different_names() {
+    let mut named = plugin("auth", "key-auth", json!({}));
+    named["instance_name"] = "auth".into();
+    let route = |name: &str| ingress(name, plugins("auth"), &["- Prefix / web"]);
+    let cluster = cluster(&[named, route("i180"), route("i252")]);
+    let ids = column(&cluster, "plugins", "id");
+    assert_eq!(ids[0][..10], ids[1][..10]);
+    let names = column(&cluster, "plugins", "instance_name");
+    assert_ne!(names[0], names[1]);
+}
+
+#[test]
 fn a_missing_or_invalid_plugin_keeps_the_route_closed_until_it_is_corrected() {
     for (broken, reason) in [
         (

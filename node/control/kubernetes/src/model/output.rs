@@ -17,6 +17,13 @@ pub fn entity_id(collection: &str, key: &str) -> Uuid {
     troop_schema::managed::id(hash.into_bytes())
 }
 
+/// 15 hexadecimal digits that make a name unique. Not a part of an [id](entity_id): some digits are the same in all.
+pub fn digest(text: &str) -> String {
+    let (_, low) = Uuid::new_v5(&IDS, text.as_bytes()).as_u64_pair();
+    // The first digit has the variant.
+    format!("{:015x}", low & (u64::MAX >> 4))
+}
+
 /// A condition of a status. `observedGeneration` and `lastTransitionTime` are added when it is written.
 pub fn condition(name: &str, holds: bool, reason: &str, message: &str) -> Value {
     let message = &message[..message.floor_char_boundary(MESSAGE_MAX_BYTES)];

@@ -137,6 +137,15 @@ fn each_port_of_each_gateway_has_its_own_port_on_the_nodes_and_keeps_it() {
 }
 
 #[test]
+fn gateways_of_one_name_in_two_namespaces_have_different_services() {
+    let spec = format!("gatewayClassName: troop, listeners: [{HTTP}]");
+    // Ids made from these have the same first twelve digits.
+    let cluster = cluster(&["n41683/gw", "n45113/gw"].map(|name| object("Gateway", name, &spec)));
+    let services = cluster.services();
+    assert_ne!(services[0]["metadata"]["name"], services[1]["metadata"]["name"]);
+}
+
+#[test]
 fn a_listener_waits_for_a_free_port() {
     let mut cluster = Cluster::new(|options| options.gateway_ports = 20_000..=20_000);
     cluster.apply(&class("troop", "troop.internal/controller"));
