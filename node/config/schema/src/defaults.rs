@@ -166,7 +166,7 @@ impl Defaults<'_, '_> {
                 }
                 Ok(())
             }
-            Kind::Number | Kind::Integer | Kind::Boolean => Ok(()),
+            Kind::Number | Kind::Integer | Kind::Boolean | Kind::Json => Ok(()),
         }
     }
 

@@ -198,6 +198,7 @@ fn kind(kind: &Kind, out: &mut Record) {
         Kind::Number => "number",
         Kind::Integer => "integer",
         Kind::Boolean => "boolean",
+        Kind::Json => "json",
         Kind::Array(elements) => container("array", "elements", elements, out),
         Kind::Set(elements) => container("set", "elements", elements, out),
         Kind::Map(keys, values) => {

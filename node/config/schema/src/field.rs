@@ -30,6 +30,8 @@ pub enum Kind {
     Map(Box<Field>, Box<Field>),
     /// An object with fixed fields.
     Record(Box<Shape>),
+    /// Any JSON object, stored as it is.
+    Json,
     /// A reference to a record of this schema.
     Foreign(&'static str),
 }
@@ -164,6 +166,11 @@ impl Field {
         let mut field = Field::of(Kind::Record(Box::new(Shape::new(Vec::new()))));
         field.is_abstract = true;
         field
+    }
+
+    /// Any JSON object, such as a part of an OpenAPI document.
+    pub fn json() -> Self {
+        Field::of(Kind::Json)
     }
 
     pub fn foreign(schema: &'static str) -> Self {

@@ -38,6 +38,11 @@ pub(crate) fn infer(registry: &Registry, field: &Field, value: &mut Value) {
             Some("false") => *value = Value::Bool(false),
             _ => {}
         },
+        Kind::Json => {
+            if let Some(parsed) = value.as_str().and_then(|text| serde_json::from_str(text).ok()) {
+                *value = parsed;
+            }
+        }
         Kind::Array(elements) | Kind::Set(elements) => list(registry, elements, value),
         Kind::Map(_, values) => {
             let members = value.as_object_mut().into_iter().flat_map(Record::values_mut);

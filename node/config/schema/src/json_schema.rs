@@ -255,6 +255,7 @@ impl Writer<'_> {
             Kind::Number => json!({ "type": "number" }),
             Kind::Integer => json!({ "type": "integer" }),
             Kind::Boolean => json!({ "type": "boolean" }),
+            Kind::Json => json!({ "type": "object" }),
             Kind::Array(elements) => json!({ "type": "array", "items": self.whole().field(elements) }),
             Kind::Set(elements) => self.set(elements),
             Kind::Map(keys, values) => json!({

@@ -102,6 +102,7 @@ fn type_name(kind: &Kind) -> String {
         Kind::Number => "number".to_owned(),
         Kind::Integer => "integer".to_owned(),
         Kind::Boolean => "boolean".to_owned(),
+        Kind::Json => "JSON object".to_owned(),
         Kind::Array(elements) => format!("array of {}", element(elements)),
         Kind::Set(elements) => format!("set of {}", element(elements)),
         Kind::Map(keys, values) => format!("map of {} to {}", element(keys), element(values)),

@@ -104,6 +104,7 @@ impl<'r> Validator<'r> {
         match (kind, value) {
             (Kind::String, Value::String(_))
             | (Kind::Boolean, Value::Bool(_))
+            | (Kind::Json, Value::Object(_))
             | (Kind::Number, Value::Number(_)) => Ok(()),
             (Kind::Integer, Value::Number(n)) if n.as_f64().is_some_and(|n| n.fract() == 0.0) => Ok(()),
             (Kind::Array(elements) | Kind::Set(elements), Value::Array(list)) => {
@@ -196,6 +197,7 @@ fn expected(kind: &Kind) -> &'static str {
         Kind::Array(_) => text::ARRAY,
         Kind::Set(_) => text::SET,
         Kind::Map(..) => text::MAP,
+        Kind::Json => "expected a JSON object",
         Kind::Record(_) | Kind::Foreign(_) => text::RECORD,
     }
 }

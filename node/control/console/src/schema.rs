@@ -337,6 +337,7 @@ fn example(properties: &Value) -> Value {
         }
         "integer" | "number" => json!(1),
         "boolean" => json!(true),
+        "json" => json!({}),
         _ => json!("…"),
     }
 }
