@@ -8,6 +8,7 @@
 //! | `open_ports` | opens and closes the ports of the entities `listeners` |
 //! | `worker` | one thread with its runtime: accept loop and sockets |
 //! | `trial` | requests that people try, with a record of each step |
+//! | `subrequests` | requests that plugins send through the routes |
 //! | `stream` | TCP, TLS passthrough and UDP proxying |
 //! | `downstream` | listeners, PROXY protocol, TLS termination, HTTP/1.1 and HTTP/2 connections, WebSocket tunnels |
 //! | `proxy` | the phases of a request: validate, route, plugins, forward, respond, log |
@@ -44,6 +45,7 @@ mod proxy;
 mod records;
 mod slow_bodies;
 mod stream;
+mod subrequests;
 mod timer;
 mod tls;
 mod trial;

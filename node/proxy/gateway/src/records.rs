@@ -115,6 +115,7 @@ pub(crate) struct PluginRecord {
     pub consumer: Option<Reference>,
     pub consumer_group: Option<Reference>,
     pub ordering: Option<Arc<OrderingRecord>>,
+    pub tags: Option<Vec<String>>,
 }
 
 /// The plugins that an instance runs before and after.

@@ -10,6 +10,7 @@ use crate::{
     options::ListenOptions,
     proxy::worker::{Worker, WorkerParts},
     stream::udp,
+    subrequests,
     trial::{self, Trial},
     worker::{
         accept::{ListenerProtocol, accept_all},
@@ -40,6 +41,7 @@ pub(crate) fn run(
         let started = start_new(&mut plugins, &Arc::default());
         tokio::task::spawn_local(start_later(plugins, started));
         let worker = Worker::new(parts);
+        subrequests::enable(&worker);
         if let Some(trials) = sockets.trials {
             tokio::task::spawn_local(trial::serve(Rc::clone(&worker), trials));
         }

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
 use http::HeaderName;
-use std::future::Future;
+use std::{any::Any, future::Future, sync::Arc};
 
 /// The result of `rewrite` and `access`. Most handlers decide at once; some have to wait, for a lookup for
 /// example.
@@ -71,6 +71,11 @@ pub trait Handler: Send + Sync {
 
     /// Whether the clients of its routes are asked for a certificate.
     fn certificate_request(&self) -> Option<&CertificateRequest> {
+        None
+    }
+
+    /// What other instances of the same plugin get from [`Gateway::offers`](crate::gateway::Gateway::offers).
+    fn offer(&self) -> Option<Arc<dyn Any + Send + Sync>> {
         None
     }
 

@@ -20,6 +20,7 @@ mod edit_buffer;
 pub mod edited_head;
 pub mod exchange;
 pub mod exit;
+pub mod gateway;
 pub mod handler;
 pub mod head;
 pub mod host_names;

@@ -26,7 +26,7 @@ use std::{
     },
 };
 use troop_expression::Flavor;
-use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, runs_before};
+use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
 use troop_schema::{PluginSchema, Record};
 use troop_vault::Secrets;
 use uuid::Uuid;
@@ -108,6 +108,8 @@ pub(crate) struct PluginInstance {
     pub handler: Arc<dyn Handler>,
     /// The handler, if the instance cannot be used.
     pub unusable: Option<Arc<UnusableInstance>>,
+    /// Empty unless the handler has an offer.
+    pub tags: Box<[String]>,
 }
 
 #[derive(Clone, Default)]
@@ -245,7 +247,9 @@ impl PluginRegistry {
                 (Arc::clone(&unusable) as Arc<dyn Handler>, Some(unusable))
             }
         };
+        let tags = handler.offer().and_then(|_| record.tags.clone());
         Some(PluginInstance {
+            tags: tags.unwrap_or_default().into(),
             id: record.id,
             position,
             scope,
@@ -452,9 +456,20 @@ impl PluginInstances {
             subsystems: Subsystems::of(None),
             handler: recorder.last_handler(),
             unusable: None,
+            tags: Box::default(),
         });
         recorded.recorder = Some(recorder);
         recorded
+    }
+
+    /// What the instances of a plugin with this tag offer.
+    pub fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
+        let plugins = self.by_position.iter();
+        let own = plugins.filter(|(position, _)| position.plugin == plugin);
+        own.flat_map(|(_, scopes)| scopes.values())
+            .filter(|instance| instance.tags.iter().any(|own| own == tag))
+            .filter_map(|instance| instance.handler.offer())
+            .collect()
     }
 
     /// Whether any instance is limited to this consumer.

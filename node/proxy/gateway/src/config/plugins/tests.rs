@@ -21,6 +21,7 @@ fn instance(id: u128, priority: i32, scope: Scope) -> PluginInstance {
         subsystems: Subsystems::of(None),
         handler: Arc::new(Named),
         unusable: None,
+        tags: Box::default(),
     }
 }
 

@@ -1,0 +1,186 @@
+//! Requests that a plugin sends through the routes in the name of its client. Each has a connection of its own within
+//! the worker, so it is checked, limited, counted and logged as any other, and other requests cost nothing more.
+
+use crate::{
+    config::listeners::ports::PortNumber,
+    downstream::{client_io::ClientIo, http1},
+    proxy::{
+        client::{Client, ClientSource},
+        client_tls::TlsInfo,
+        port_connection::PortConnection,
+        worker::Worker,
+    },
+};
+use bytes::Bytes;
+use futures_util::future::{join, ready};
+use http::{Request, Response, header, uri::Authority};
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1::handshake;
+use hyper_util::rt::TokioIo;
+use rustc_hash::FxHashMap;
+use std::{
+    cell::RefCell,
+    fmt::Display,
+    net::SocketAddr,
+    rc::{Rc, Weak},
+};
+use tokio::{net::UnixStream, task::spawn_local};
+use troop_plugin_api::{
+    Client as PluginClient, RequestInfo, Scheme,
+    gateway::{self, Gateway, Offer, Subrequest, SubrequestError, SubrequestFuture},
+};
+use troop_runtime::Socket;
+use uuid::Uuid;
+
+/// Of one worker. Each takes two file descriptors, and memory for its response.
+const OPEN_MAX: usize = 512;
+
+/// The sender of each open subrequest, by the number of its connection.
+type Senders = Rc<RefCell<FxHashMap<u64, Uuid>>>;
+
+struct Subrequests {
+    /// Weak, because the thread outlives the worker.
+    worker: Weak<Worker>,
+    senders: Senders,
+}
+
+/// An entry of [`Senders`]. It is removed also if a plugin panics.
+struct OpenSubrequest {
+    senders: Senders,
+    connection: u64,
+}
+
+impl Drop for OpenSubrequest {
+    fn drop(&mut self) {
+        self.senders.borrow_mut().remove(&self.connection);
+    }
+}
+
+/// Lets the plugins on this thread call the worker.
+pub(crate) fn enable(worker: &Rc<Worker>) {
+    gateway::set_current(Rc::new(Subrequests {
+        worker: Rc::downgrade(worker),
+        senders: Senders::default(),
+    }));
+}
+
+impl Gateway for Subrequests {
+    fn send(&self, parent: &RequestInfo<'_>, subrequest: Subrequest) -> SubrequestFuture {
+        match self.connect(parent, &subrequest) {
+            Ok(stream) => Box::pin(exchange(
+                stream,
+                subrequest.request,
+                subrequest.response_max_bytes,
+            )),
+            Err(error) => Box::pin(ready(Err(error))),
+        }
+    }
+
+    fn sender_of(&self, client: &PluginClient) -> Option<Uuid> {
+        self.senders.borrow().get(&client.connection).copied()
+    }
+
+    fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
+        let worker = self.worker.upgrade();
+        worker.map_or_else(Vec::new, |worker| worker.config().instances.offers(plugin, tag))
+    }
+}
+
+impl Subrequests {
+    /// The client's end of a new connection. The worker's end is served until that is closed.
+    fn connect(
+        &self,
+        parent: &RequestInfo<'_>,
+        subrequest: &Subrequest,
+    ) -> Result<UnixStream, SubrequestError> {
+        if self.sender_of(&parent.client).is_some() {
+            return Err(SubrequestError::Nested);
+        }
+        if self.senders.borrow().len() >= OPEN_MAX {
+            return Err(SubrequestError::Busy);
+        }
+        let worker = self
+            .worker
+            .upgrade()
+            .ok_or_else(|| broken("the worker has ended"))?;
+        let (ours, theirs) = UnixStream::pair().map_err(broken)?;
+        let client = Rc::new(client_like(&worker, parent, subrequest));
+        self.senders.borrow_mut().insert(client.number, subrequest.sender);
+        let open = OpenSubrequest {
+            senders: Rc::clone(&self.senders),
+            connection: client.number,
+        };
+        spawn_local(async move {
+            http1::serve_connection(client, ClientIo::Plain(Socket::Unix(theirs))).await;
+            drop(open);
+        });
+        Ok(ours)
+    }
+}
+
+fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subrequest) -> Client {
+    let (config, port) = (worker.config(), PortNumber::Tcp(parent.port));
+    let settings = config.listeners.ports.get(port).map(|own| own.settings);
+    let has_tls = match settings {
+        Some(_) => parent.tls.is_some(),
+        None => subrequest.scheme == Scheme::Https,
+    };
+    let host = subrequest.request.headers().get(header::HOST);
+    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let sni = host.as_ref().map(Authority::host).filter(|_| has_tls);
+    let tls = has_tls.then(|| TlsInfo {
+        protocol: match parent.tls {
+            Some(tls) if tls.protocol == "TLSv1.2" => "TLSv1.2",
+            _ => "TLSv1.3",
+        },
+        // Nothing is encrypted within the process.
+        cipher: "NONE",
+        sni: sni.map(str::to_owned),
+        http2: false,
+        asked_for_certificate: true,
+        certificates: parent.tls.map_or_else(Vec::new, |tls| tls.certificates.to_vec()),
+    });
+    let address = parent.client.address.ip();
+    let source = ClientSource {
+        address: address.map(|address| SocketAddr::new(address, parent.peer.port)),
+        forwarded_address: None,
+        permit: None,
+    };
+    worker.metrics.accepted.increment();
+    let (listener, number) = (parent.client.listener, worker.next_connection());
+    let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
+    // The address is final. No header of the subrequest may replace it.
+    client.trusted = false;
+    match settings {
+        // Not verified yet: the host may belong to another listener than the parent's.
+        Some(settings) => client.on_port(settings, PortConnection::new(port, sni, None)),
+        None => client,
+    }
+}
+
+async fn exchange(
+    stream: UnixStream,
+    request: Request<Bytes>,
+    max_bytes: usize,
+) -> Result<Response<Bytes>, SubrequestError> {
+    let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let receiving = async move {
+        let response = sender.send_request(request.map(Full::new)).await;
+        let (head, mut body) = response.map_err(broken)?.into_parts();
+        let mut whole = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let data = frame.map_err(broken)?.into_data().unwrap_or_default();
+            if whole.len() + data.len() > max_bytes {
+                return Err(SubrequestError::TooLarge(max_bytes));
+            }
+            whole.extend_from_slice(&data);
+        }
+        Ok(Response::from_parts(head, Bytes::from(whole)))
+    };
+    // The connection ends when sender and body are dropped.
+    join(receiving, connection).await.0
+}
+
+fn broken(reason: impl Display) -> SubrequestError {
+    SubrequestError::Broken(reason.to_string())
+}
