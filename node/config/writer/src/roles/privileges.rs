@@ -5,9 +5,10 @@ use serde_json::Value;
 use std::collections::HashSet;
 use troop_schema::Record;
 
-/// These run code, write files, or act with the identity of the machine, so who configures them can do more
-/// than change the configuration.
-pub const POWERFUL_PLUGINS: [&str; 9] = [
+/// These run code, write files, act with the identity of the machine, or use the tools of other instances, so who
+/// configures them can do more than change the configuration.
+pub const POWERFUL_PLUGINS: [&str; 10] = [
+    "ai-mcp-proxy",
     "ai-proxy",
     "ai-proxy-advanced",
     "ai-request-transformer",

@@ -32,7 +32,9 @@ pub fn confine(namespace: &str, plugin: &mut Value) -> Result<(), String> {
     let file = FILES
         .iter()
         .find(|(of, field)| *of == name && !config[*field].is_null());
-    let what = if POWERFUL_PLUGINS.contains(&name) {
+    let what = if name == "ai-mcp-proxy" {
+        "the plugin ai-mcp-proxy shares tools among all namespaces".to_owned()
+    } else if POWERFUL_PLUGINS.contains(&name) {
         format!("the plugin {name} runs code, writes files or uses the cloud identity of the nodes")
     } else if plugin
         .as_object()

@@ -271,6 +271,10 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
         (plugin("p", "oauth2", tokens), "valid in other namespaces"),
         (ordered, "ordering"),
         (
+            plugin("p", "ai-mcp-proxy", json!({ "mode": "conversion-only" })),
+            "shares tools among all namespaces",
+        ),
+        (
             plugin("p", "route-by-header", json!({})),
             "upstreams of other namespaces",
         ),
