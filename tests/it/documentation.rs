@@ -68,6 +68,7 @@ pages! {
     guides_admin_api_works: "docs/src/guides/admin-api.md",
     guides_ai_balancing_works: "docs/src/guides/ai-balancing.md",
     guides_ai_budgets_works: "docs/src/guides/ai-budgets.md",
+    guides_mcp_works: "docs/src/guides/mcp.md",
     guides_ai_works: "docs/src/guides/ai.md",
     guides_authentication_works: "docs/src/guides/authentication.md",
     guides_consumer_groups_works: "docs/src/guides/consumer-groups.md",

@@ -69,6 +69,7 @@ mod log_level;
 mod log_records;
 mod lost_and_copied_directories;
 mod lua;
+mod mcp;
 mod membership;
 mod metrics;
 mod missing_secrets;

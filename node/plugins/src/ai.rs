@@ -4,6 +4,7 @@
 //! Clients use OpenAI's format. `formats.rs` translates it for each provider.
 
 pub mod ai_budget;
+pub mod ai_mcp_proxy;
 pub mod ai_prompt_decorator;
 pub mod ai_prompt_guard;
 pub mod ai_prompt_template;

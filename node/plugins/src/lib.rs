@@ -48,6 +48,7 @@ pub fn bundled_with(
         Arc::new(auth::acl::Acl),
         Arc::new(security::acme::Acme::default()),
         Arc::new(ai::ai_budget::AiBudget::with(ledger)),
+        Arc::new(ai::ai_mcp_proxy::AiMcpProxy),
         Arc::new(ai::ai_prompt_decorator::AiPromptDecorator),
         Arc::new(ai::ai_prompt_guard::AiPromptGuard),
         Arc::new(ai::ai_prompt_template::AiPromptTemplate),

@@ -27,6 +27,7 @@ pub const LIBRARY_DIRECTORY: &str = "_lib/";
 /// of the bundled plugin.
 pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "ai-budget",
+    "ai-mcp-proxy",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
     "exit-transformer",

@@ -64,7 +64,7 @@ const REPLACED: &[(&str, &str)] = &[
         "`ai-prompt-guard`, which matches patterns",
     ),
     ("ai-sanitizer ai-prompt-compressor", "`ai-request-transformer`"),
-    ("ai-mcp-proxy ai-a2a-proxy", "a plain route to the server"),
+    ("ai-a2a-proxy", "a plain route to the server"),
     ("ai-mcp-oauth2", "`openid-connect`"),
 ];
 

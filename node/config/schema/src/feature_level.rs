@@ -11,6 +11,7 @@ const ENTITIES: &[&str] = &["consumer_groups", "listeners", "mtls_auth_credentia
 
 const PLUGINS: &[&str] = &[
     "ai-budget",
+    "ai-mcp-proxy",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
     "exit-transformer",

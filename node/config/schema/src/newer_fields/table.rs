@@ -47,6 +47,18 @@ pub(super) const FIELDS: &[NewerField] = &[
         Accepts::Default("0"),
         "other types are users of Kong Manager; use Admin tokens",
     ),
+    field(
+        "ai-mcp-proxy",
+        "config.server.session",
+        Accepts::SwitchedOff("strategy", "null"),
+        "troop serves MCP without sessions, on any node; leave it out",
+    ),
+    field(
+        "ai-mcp-proxy",
+        "config.acl_attribute_type config.access_token_claim_field",
+        Accepts::Default("\"consumer\""),
+        "access lists name consumers and groups; `openid-connect` can find them by claims",
+    ),
     field("keys", "x5t", Accepts::Blank, "tokens select a key by `kid`"),
     field(
         "*",

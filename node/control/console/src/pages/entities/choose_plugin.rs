@@ -119,6 +119,7 @@ const GROUPS: [Group; 6] = [
                 "Limits tokens or costs per minute or hour.",
             ),
             ("ai-budget", "Limits tokens or money per day or month."),
+            ("ai-mcp-proxy", "APIs as MCP tools, and access lists for tools."),
             ("ai-prompt-decorator", "Adds messages to each prompt."),
             ("ai-prompt-guard", "Refuses some prompts."),
             ("ai-prompt-template", "Clients fill in prepared prompts."),

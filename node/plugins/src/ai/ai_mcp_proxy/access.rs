@@ -1,0 +1,140 @@
+//! Access lists for tools, and the names under which a client appears in them.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use troop_plugin_api::{Exchange, PluginError};
+use uuid::Uuid;
+
+#[derive(Clone, Default, Deserialize)]
+pub(super) struct Acl {
+    /// An empty list allows nobody.
+    allow: Option<Vec<String>>,
+    deny: Option<Vec<String>>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ConsumerIdentifier {
+    ConsumerId,
+    CustomId,
+    Username,
+}
+
+/// What the entries of lists stand for.
+#[derive(Clone, Copy)]
+pub(super) struct Subjects {
+    pub identifier: ConsumerIdentifier,
+    pub includes_groups: bool,
+}
+
+/// A client. It has no names if it is not authenticated.
+#[derive(Default)]
+pub(super) struct Subject {
+    consumer: Option<Uuid>,
+    /// Each with its kind, as the audit log calls it.
+    names: Vec<(String, &'static str)>,
+}
+
+impl Acl {
+    pub fn merged(lists: &[Acl]) -> Acl {
+        let mut all = Acl::default();
+        for own in lists {
+            for (all, own) in [(&mut all.allow, &own.allow), (&mut all.deny, &own.deny)] {
+                if let Some(own) = own {
+                    all.get_or_insert_default().extend_from_slice(own);
+                }
+            }
+        }
+        all
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.allow.is_some() || self.deny.is_some()
+    }
+
+    /// Kong: own lists replace both lists of the default.
+    pub fn or<'a>(&'a self, default: &'a Acl) -> &'a Acl {
+        if self.is_set() { self } else { default }
+    }
+
+    pub fn allows(&self, subject: &Subject) -> bool {
+        let is_allowed = self.allow.is_none() || subject.name_in(self.allow.as_deref()).is_some();
+        is_allowed && subject.name_in(self.deny.as_deref()).is_none()
+    }
+
+    /// The decision about a tool as an entry of the audit log, with the name that caused it.
+    pub fn audit(&self, subject: &Subject, tool: &str) -> Value {
+        let denied = subject.name_in(self.deny.as_deref());
+        let listed = denied.or_else(|| subject.name_in(self.allow.as_deref()));
+        let name = listed.or(subject.names.first());
+        json!({
+            "primitive": "tool",
+            "primitive_name": tool,
+            "scope": "primitive",
+            "action": if self.allows(subject) { "allow" } else { "deny" },
+            "consumer": {
+                "id": subject.consumer.map(|id| id.to_string()),
+                "name": name.map(|(name, _)| name),
+                "identifier": name.map(|(_, kind)| kind),
+            },
+        })
+    }
+}
+
+impl Subjects {
+    pub async fn of(self, exchange: &Exchange<'_>) -> Result<Subject, PluginError> {
+        let mut subject = Subject::default();
+        if let Some(identity) = exchange.identity() {
+            let consumer = &identity.consumer;
+            let (name, kind) = match self.identifier {
+                ConsumerIdentifier::ConsumerId => (Some(&consumer.id_text), "consumer_id"),
+                ConsumerIdentifier::CustomId => (consumer.custom_id.as_ref(), "custom_id"),
+                ConsumerIdentifier::Username => (consumer.username.as_ref(), "username"),
+            };
+            let name = name.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
+            subject.consumer = Some(consumer.id);
+            subject.names.extend(name.map(|name| (name, kind)));
+        }
+        if self.includes_groups {
+            let groups = exchange.consumer_groups().await;
+            let groups =
+                groups.map_err(|error| PluginError::caused_by("consumer group lookup failed", error))?;
+            for group in groups.iter().flat_map(|groups| groups.iter()) {
+                subject.names.push((group.name.clone(), "consumer_group"));
+            }
+        }
+        Ok(subject)
+    }
+}
+
+impl Subject {
+    fn name_in(&self, list: Option<&[String]>) -> Option<&(String, &'static str)> {
+        let list = list?;
+        self.names.iter().find(|(name, _)| list.contains(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deny_comes_first_and_an_allow_list_admits_only_its_entries() {
+        let ann = Subject {
+            consumer: None,
+            names: vec![("ann".into(), "username"), ("staff".into(), "consumer_group")],
+        };
+        for (lists, allows_ann, allows_anonymous) in [
+            (json!([]), true, true),
+            (json!([{"allow": []}]), false, false),
+            (json!([{"allow": ["staff"]}]), true, false),
+            (json!([{"allow": ["bob"]}, {"allow": ["ann"]}]), true, false),
+            (json!([{"deny": ["staff"]}]), false, true),
+            (json!([{"allow": ["ann"]}, {"deny": ["staff"]}]), false, false),
+        ] {
+            let acl = Acl::merged(&Vec::<Acl>::deserialize(&lists).unwrap());
+            let decided = (acl.allows(&ann), acl.allows(&Subject::default()));
+            assert_eq!(decided, (allows_ann, allows_anonymous), "{lists}");
+        }
+    }
+}

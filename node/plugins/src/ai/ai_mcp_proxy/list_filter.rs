@@ -1,0 +1,141 @@
+//! Removes tools from the lists in a server's response: a JSON document or a stream of events. Events pass as soon as
+//! they are whole. What cannot be read is an error, because it might be a list.
+
+use serde_json::Value;
+use std::mem::take;
+
+/// Of a document or an event. Lists of hundreds of tools have some hundred kilobytes.
+const MESSAGE_MAX_BYTES: usize = 8 << 20;
+
+/// Whether the client may see the tool of this name.
+type Allows<'a> = &'a mut dyn FnMut(&str) -> bool;
+
+#[derive(Default)]
+pub(super) struct ListFilter {
+    is_stream: bool,
+    /// The line or the document so far.
+    pending: Vec<u8>,
+    follows_carriage_return: bool,
+    /// Of the event so far: its data, and its other lines.
+    data: Option<Vec<u8>>,
+    fields: Vec<u8>,
+}
+
+impl ListFilter {
+    pub fn new(is_stream: bool) -> Self {
+        ListFilter {
+            is_stream,
+            ..ListFilter::default()
+        }
+    }
+
+    /// What the client gets for this chunk.
+    pub fn apply(&mut self, chunk: &[u8], last: bool, allows: Allows<'_>) -> Result<Vec<u8>, &'static str> {
+        let mut out = Vec::new();
+        if self.is_stream {
+            for &byte in chunk {
+                match byte {
+                    b'\n' if self.follows_carriage_return => {}
+                    b'\n' | b'\r' => self.end_line(&mut out, allows)?,
+                    _ => self.pending.push(byte),
+                }
+                self.follows_carriage_return = byte == b'\r';
+            }
+        } else {
+            self.pending.extend_from_slice(chunk);
+        }
+        if self.pending.len() + self.fields.len() + self.data.as_ref().map_or(0, Vec::len) > MESSAGE_MAX_BYTES
+        {
+            return Err("a message of the MCP server is too large");
+        }
+        if last && !self.is_stream {
+            return filtered(take(&mut self.pending), allows);
+        }
+        Ok(out)
+    }
+
+    fn end_line(&mut self, out: &mut Vec<u8>, allows: Allows<'_>) -> Result<(), &'static str> {
+        let whole = take(&mut self.pending);
+        let line = without_byte_order_mark(&whole);
+        if line.is_empty() {
+            out.append(&mut self.fields);
+            if let Some(data) = self.data.take() {
+                for line in filtered(data, allows)?.split(|byte| *byte == b'\n') {
+                    out.extend([b"data: ".as_slice(), line, b"\n"].concat());
+                }
+            }
+            out.push(b'\n');
+        } else if let Some(value) = line.strip_prefix(b"data:") {
+            if let Some(earlier) = &mut self.data {
+                earlier.push(b'\n');
+            }
+            let data = self.data.get_or_insert_default();
+            data.extend_from_slice(value.strip_prefix(b" ").unwrap_or(value));
+        } else {
+            // Comments keep the connection alive, so they do not wait.
+            let to = if line.starts_with(b":") {
+                out
+            } else {
+                &mut self.fields
+            };
+            to.extend_from_slice(line);
+            to.push(b'\n');
+        }
+        Ok(())
+    }
+}
+
+fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
+
+fn filtered(text: Vec<u8>, allows: Allows<'_>) -> Result<Vec<u8>, &'static str> {
+    // Such as the URL with which a stream of the protocol of 2024 begins.
+    if !text.contains(&b'{') {
+        return Ok(text);
+    }
+    let parsed = serde_json::from_slice::<Value>(without_byte_order_mark(&text));
+    let parsed = parsed.ok().filter(Value::is_object);
+    let mut message = parsed.ok_or("a message of the MCP server is no JSON object")?;
+    let Some(Value::Array(tools)) = message.pointer_mut("/result/tools") else {
+        return Ok(text);
+    };
+    tools.retain(|tool| tool["name"].as_str().is_some_and(&mut *allows));
+    // The list now depends on the client.
+    if let Some(scope) = message.pointer_mut("/result/cacheScope") {
+        *scope = "private".into();
+    }
+    Ok(message.to_string().into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The response arrives byte by byte.
+    fn through(is_stream: bool, response: &str) -> Result<String, &'static str> {
+        let (mut filter, mut out) = (ListFilter::new(is_stream), Vec::new());
+        for chunk in response.as_bytes().chunks(1).chain([b"".as_slice()]) {
+            out.extend(filter.apply(chunk, chunk.is_empty(), &mut |name| name == "a")?);
+        }
+        Ok(String::from_utf8_lossy(&out).into_owned())
+    }
+
+    #[test]
+    fn tools_are_removed_from_documents_and_events() {
+        let (start, end) = (r#"{"result":{"tools":[{"name":"a"},"#, r#"{"name":"b"}]}}"#);
+        let left = r#"{"result":{"tools":[{"name":"a"}]}}"#;
+        assert_eq!(through(false, &format!("{start}\n{end}")).as_deref(), Ok(left));
+        for eol in ["\n", "\r\n", "\r"] {
+            let stream = format!("\u{feff}data:{start}{eol}id: 1{eol}data: {end}{eol}{eol}: ping{eol}");
+            assert_eq!(
+                through(true, &stream),
+                Ok(format!("id: 1\ndata: {left}\n\n: ping\n"))
+            );
+        }
+        let others = "id: 0\ndata: \n\nevent: message\ndata: {\"method\": \"ping\"}\n\n";
+        assert_eq!(through(true, others).as_deref(), Ok(others));
+        assert!(through(false, start).is_err());
+        assert!(through(true, &format!("data: [{start}{end}]\n\n")).is_err());
+    }
+}
