@@ -46,6 +46,12 @@ fn libraries_see_no_failover_and_understand_limits_and_budgets() {
 
 #[test]
 #[ignore = "needs the libraries of model providers"]
+fn the_sdk_of_mcp_works_as_client_and_as_server() {
+    passes("test_mcp");
+}
+
+#[test]
+#[ignore = "needs the libraries of model providers"]
 fn failures_and_enums_of_a_grpc_server_are_transcoded() {
     passes("test_transcoding");
 }
