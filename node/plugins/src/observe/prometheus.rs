@@ -2,6 +2,7 @@
 
 mod cleanup;
 mod handler;
+mod known_rows;
 mod metric_store;
 mod model_metrics;
 

@@ -1,11 +1,15 @@
 //! Records requests and sessions in the metrics that the instance has enabled.
 
 use super::{
-    metric_store::{Entities, MetricStore, Span},
+    known_rows::{self, KnownRows, Subject},
+    metric_store::{Entities, Latency, MetricStore, Span},
     model_metrics::ModelMetrics,
 };
 use crate::{ai::usage, shared::config::Config};
-use std::{borrow::Cow, sync::Arc};
+use std::{
+    borrow::Cow,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 use troop_plugin_api::{Handler, Head, LogRecord, Matched, Misconfigured, Phases, SessionRecord, Source};
 use troop_schema::Record;
 
@@ -40,6 +44,66 @@ impl Counter {
             _target_health: switch("upstream_health_metrics").then(|| Arc::clone(target_health)),
         })
     }
+
+    /// Counts in `rows`, and completes them with those that it has to find by their labels.
+    fn count(&self, record: &LogRecord<'_>, entities: Entities, consumer: &str, rows: &mut KnownRows) {
+        let metric_store = &self.metric_store;
+        let service = || record.service.as_ref().map(label).unwrap_or_default();
+        let route = || record.route.as_ref().map(label).unwrap_or_default();
+        if self.statuses {
+            if let Some(row) = &rows.requests {
+                row.fetch_add(1, Relaxed);
+            } else {
+                let source = match record.source {
+                    Source::Upstream => "service",
+                    Source::Gateway => "kong",
+                };
+                let code = record.status.to_string();
+                rows.requests =
+                    metric_store.count_request(entities, [&service(), &route(), &code, source, consumer]);
+            }
+        }
+        if self.bandwidth {
+            let ingress = record.request_body_bytes + head_bytes(record.request);
+            let egress = record.response_body_bytes + head_bytes(record.response);
+            for (known, direction, bytes) in [
+                (&mut rows.ingress, "ingress", ingress),
+                (&mut rows.egress, "egress", egress),
+            ] {
+                if let Some(row) = known.as_deref() {
+                    row.fetch_add(bytes, Relaxed);
+                } else {
+                    *known = metric_store.count_bytes(
+                        entities,
+                        [&service(), &route(), direction, consumer],
+                        bytes,
+                    );
+                }
+            }
+        }
+        if self.latencies {
+            let count = |known: &mut Option<Arc<Latency>>, span: Span, ms: u32| {
+                if let Some(row) = known.as_deref() {
+                    row.count(span, ms.into());
+                } else {
+                    *known = metric_store.count_latency(span, entities, [&service(), &route()], ms.into());
+                }
+            };
+            let timing = record.timing;
+            count(&mut rows.gateway_latency, Span::Gateway, timing.gateway_ms);
+            count(&mut rows.request_latency, Span::Request, timing.request_ms);
+            if let Some(ms) = timing.upstream_ms {
+                count(&mut rows.upstream_latency, Span::Upstream, ms);
+            }
+        }
+    }
+}
+
+/// Empty if the label is the id, or there is no entity.
+fn name_of(entity: Option<Matched<'_>>) -> &str {
+    entity
+        .and_then(|entity| entity.name.or(entity.host))
+        .unwrap_or_default()
 }
 
 /// Kong: the host of a service stands for a missing name.
@@ -69,10 +133,9 @@ impl Handler for Counter {
                 .for_each(|call| model_metrics.count(call));
         }
         // Kong: requests without a route are not counted.
-        let Some(route) = record.route.as_ref().map(label) else {
+        if record.route.is_none() || !(self.statuses || self.bandwidth || self.latencies) {
             return;
-        };
-        let service = record.service.as_ref().map(label).unwrap_or_default();
+        }
         let username = record
             .identity
             .and_then(|identity| identity.consumer.username.as_ref());
@@ -88,39 +151,16 @@ impl Handler for Counter {
                 .map(|identity| identity.consumer.id),
         };
         let consumer = consumer.unwrap_or_default();
-        let metric_store = &self.metric_store;
-        if self.statuses {
-            let source = match record.source {
-                Source::Upstream => "service",
-                Source::Gateway => "kong",
-            };
-            let code = record.status.to_string();
-            metric_store.count_request(entities, [&service, &route, &code, source, consumer]);
-        }
-        if self.bandwidth {
-            let ingress = record.request_body_bytes + head_bytes(record.request);
-            let egress = record.response_body_bytes + head_bytes(record.response);
-            metric_store.count_bytes(entities, [&service, &route, "ingress", consumer], ingress);
-            metric_store.count_bytes(entities, [&service, &route, "egress", consumer], egress);
-        }
-        if self.latencies {
-            let timing = record.timing;
-            metric_store.count_latency(
-                Span::Gateway,
-                entities,
-                [&service, &route],
-                timing.gateway_ms.into(),
-            );
-            metric_store.count_latency(
-                Span::Request,
-                entities,
-                [&service, &route],
-                timing.request_ms.into(),
-            );
-            if let Some(ms) = timing.upstream_ms {
-                metric_store.count_latency(Span::Upstream, entities, [&service, &route], ms.into());
-            }
-        }
+        let subject = Subject {
+            version: self.metric_store.version(),
+            entities,
+            status: record.status,
+            source: record.source,
+        };
+        let names = [name_of(record.service), name_of(record.route), consumer];
+        known_rows::with(subject, names, |rows| {
+            self.count(record, entities, consumer, rows)
+        });
     }
 
     fn session_log(&self, record: &SessionRecord<'_>) {

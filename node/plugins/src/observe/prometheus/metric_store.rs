@@ -10,7 +10,10 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
 };
 use troop_telemetry::{Exposition, Kind};
@@ -99,7 +102,7 @@ impl Entities {
 }
 
 /// A histogram.
-struct Latency {
+pub(super) struct Latency {
     /// One per bucket, and one for larger values.
     counts: Vec<AtomicU64>,
     sum_ms: AtomicU64,
@@ -121,6 +124,24 @@ pub(super) struct MetricStore {
     session_bytes: Rows<AtomicU64>,
     latencies: [Rows<Latency>; 4],
     errors: AtomicU64,
+    version: Version,
+}
+
+/// No two stores ever have the same one.
+struct Version(AtomicU64);
+
+static VERSIONS: AtomicU64 = AtomicU64::new(0);
+
+impl Default for Version {
+    fn default() -> Self {
+        Version(AtomicU64::new(VERSIONS.fetch_add(1, Relaxed)))
+    }
+}
+
+impl Version {
+    fn change(&self) {
+        self.0.store(VERSIONS.fetch_add(1, Relaxed), Release);
+    }
 }
 
 impl Span {
@@ -160,14 +181,29 @@ impl Latency {
             sum_ms: AtomicU64::new(0),
         }
     }
+
+    /// `span` is the one that the row belongs to.
+    pub fn count(&self, span: Span, ms: u64) {
+        // Most times are in the first buckets.
+        let at = span.buckets().iter().take_while(|bucket| **bucket < ms).count();
+        self.counts[at].fetch_add(1, Relaxed);
+        if ms > 0 {
+            self.sum_ms.fetch_add(ms, Relaxed);
+        }
+    }
 }
 
 impl MetricStore {
+    /// A row that a method returns may be counted in for as long as this is what it was before that call.
+    pub fn version(&self) -> u64 {
+        self.version.0.load(Acquire)
+    }
+
     /// Labels: service, route, code, source, consumer.
-    pub fn count_request(&self, entities: Entities, labels: [&str; 5]) {
-        if let Some(row) = self.row(&self.requests, entities, &labels, AtomicU64::default) {
-            row.fetch_add(1, Relaxed);
-        }
+    pub fn count_request(&self, entities: Entities, labels: [&str; 5]) -> Option<Arc<AtomicU64>> {
+        let row = self.row(&self.requests, entities, &labels, AtomicU64::default)?;
+        row.fetch_add(1, Relaxed);
+        Some(row)
     }
 
     /// Labels: service, route, code, source.
@@ -185,21 +221,25 @@ impl MetricStore {
     }
 
     /// Labels: service, route, direction, consumer.
-    pub fn count_bytes(&self, entities: Entities, labels: [&str; 4], bytes: u64) {
-        if let Some(row) = self.row(&self.bytes, entities, &labels, AtomicU64::default) {
-            row.fetch_add(bytes, Relaxed);
-        }
+    pub fn count_bytes(&self, entities: Entities, labels: [&str; 4], bytes: u64) -> Option<Arc<AtomicU64>> {
+        let row = self.row(&self.bytes, entities, &labels, AtomicU64::default)?;
+        row.fetch_add(bytes, Relaxed);
+        Some(row)
     }
 
     /// Labels: service, route.
-    pub fn count_latency(&self, span: Span, entities: Entities, labels: [&str; 2], ms: u64) {
+    pub fn count_latency(
+        &self,
+        span: Span,
+        entities: Entities,
+        labels: [&str; 2],
+        ms: u64,
+    ) -> Option<Arc<Latency>> {
         let make = || Latency::new(span.buckets());
         let rows = &self.latencies[span as usize];
-        if let Some(row) = self.row(rows, entities.without_consumer(), &labels, make) {
-            let at = span.buckets().partition_point(|bucket| *bucket < ms);
-            row.counts[at].fetch_add(1, Relaxed);
-            row.sum_ms.fetch_add(ms, Relaxed);
-        }
+        let row = self.row(rows, entities.without_consumer(), &labels, make)?;
+        row.count(span, ms);
+        Some(row)
     }
 
     fn row<T>(
@@ -220,7 +260,7 @@ impl MetricStore {
             // A new row, or the label now names another entity, which takes over the row.
             _ => {}
         }
-        rows.rcu(|rows| {
+        let before = rows.rcu(|rows| {
             let mut more = OrdMap::clone(rows);
             // Another worker may have added the row in the meantime.
             let counted = match rows.get(&key) {
@@ -230,6 +270,9 @@ impl MetricStore {
             more.insert(key.clone(), Row { entities, counted });
             more
         });
+        if before.get(&key).is_some_and(|row| row.entities != entities) {
+            self.version.change();
+        }
         rows.load().get(&key).map(|row| Arc::clone(&row.counted))
     }
 
@@ -249,6 +292,7 @@ impl MetricStore {
             remove_rows(rows, gone);
         }
         self.latencies.iter().for_each(|rows| remove_rows(rows, gone));
+        self.version.change();
     }
 
     pub fn report(&self, out: &mut Exposition) {

@@ -1,6 +1,7 @@
-//! The metrics of sessions.
+//! The metrics of requests and sessions.
 
 use super::*;
+use crate::test_exchange::TestExchange;
 use serde_json::json;
 use troop_telemetry::Exposition;
 use uuid::Uuid;
@@ -41,6 +42,48 @@ fn a_service_without_a_name_is_labelled_with_its_host() {
         ..service
     };
     assert_eq!(label(&route), "00000000-0000-0000-0000-000000000002");
+}
+
+#[test]
+fn requests_are_counted_in_known_rows_until_these_are_removed() {
+    let switches = ["status_code_metrics", "latency_metrics", "bandwidth_metrics"];
+    let config: Record = switches
+        .iter()
+        .map(|name| ((*name).to_owned(), json!(true)))
+        .collect();
+    let request = TestExchange {
+        headers: vec![("a", "bc")],
+        matched: Some((Uuid::from_u128(1), Uuid::from_u128(2))),
+        ..TestExchange::default()
+    };
+    // The second store must not count in the rows of the first.
+    for _ in 0..2 {
+        let metric_store = Arc::new(MetricStore::default());
+        let counter = Counter::configure(
+            &config,
+            Arc::clone(&metric_store),
+            Arc::default(),
+            &Arc::default(),
+        );
+        let counter = counter.expect("a counter");
+        for requests in [3, 2] {
+            for _ in 0..requests {
+                request.run(&counter);
+            }
+            let mut out = Exposition::default();
+            metric_store.report(&mut out);
+            let text = out.finish();
+            for (part, count) in [
+                ("kong_http_requests_total{", requests),
+                ("kong_request_latency_ms_count{", requests),
+                ("direction=\"ingress\"", 7 * requests),
+            ] {
+                let line = text.lines().find(|line| line.contains(part)).expect("a row");
+                assert!(line.ends_with(&format!(" {count}")), "{count} in {line}");
+            }
+            metric_store.remove(&metric_store.entities());
+        }
+    }
 }
 
 /// The metrics of an instance with these options after two sessions, one of them without an upstream.

@@ -1,0 +1,108 @@
+//! The rows in which this worker has counted requests. Finding a row by its labels costs several times as much as
+//! counting in it, and a request has up to six.
+//! Entries hold for one version of the store and for the names that the entities had. At [`ENTRIES_MAX`] all are dropped.
+
+use super::metric_store::{Entities, Latency};
+use std::{
+    cell::RefCell,
+    collections::HashMap,
+    sync::{Arc, atomic::AtomicU64},
+};
+use troop_plugin_api::Source;
+use uuid::Uuid;
+
+/// For each worker: about 2 MiB.
+const ENTRIES_MAX: usize = 7_000;
+
+/// All that the rows of a request depend on, apart from names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Subject {
+    /// That of the store.
+    pub version: u64,
+    pub entities: Entities,
+    pub status: u16,
+    pub source: Source,
+}
+
+/// Each is `None` until something was counted in it.
+#[derive(Default)]
+pub(super) struct KnownRows {
+    pub requests: Option<Arc<AtomicU64>>,
+    pub ingress: Option<Arc<AtomicU64>>,
+    pub egress: Option<Arc<AtomicU64>>,
+    pub gateway_latency: Option<Arc<Latency>>,
+    pub request_latency: Option<Arc<Latency>>,
+    pub upstream_latency: Option<Arc<Latency>>,
+}
+
+struct Entry {
+    subject: Subject,
+    names: [Box<str>; 3],
+    rows: KnownRows,
+}
+
+thread_local! {
+    static ENTRIES: RefCell<HashMap<u64, Entry>> = RefCell::default();
+}
+
+/// `names` are those of service, route and consumer.
+pub(super) fn with(subject: Subject, names: [&str; 3], count: impl FnOnce(&mut KnownRows)) {
+    let mut uncounted = Some(count);
+    // Requests that are open when the thread ends are counted too.
+    let _ = ENTRIES.try_with(|entries| {
+        if let Some(count) = uncounted.take() {
+            count_in(&mut entries.borrow_mut(), subject, names, count);
+        }
+    });
+    if let Some(count) = uncounted {
+        count(&mut KnownRows::default());
+    }
+}
+
+fn count_in(
+    entries: &mut HashMap<u64, Entry>,
+    subject: Subject,
+    names: [&str; 3],
+    count: impl FnOnce(&mut KnownRows),
+) {
+    let key = subject.key();
+    if let Some(entry) = entries.get_mut(&key)
+        && entry.subject == subject
+        && entry
+            .names
+            .iter()
+            .zip(names)
+            .all(|(own, name)| is_same(own, name))
+    {
+        return count(&mut entry.rows);
+    }
+    let mut rows = KnownRows::default();
+    count(&mut rows);
+    if entries.len() >= ENTRIES_MAX {
+        entries.clear();
+    }
+    let names = names.map(Box::<str>::from);
+    entries.insert(key, Entry { subject, names, rows });
+}
+
+/// Mostly the name of the consumer is empty, which needs no call of `memcmp`.
+fn is_same(one: &str, other: &str) -> bool {
+    one.len() == other.len() && (one.is_empty() || one == other)
+}
+
+impl Subject {
+    /// Without the version, so that an outdated entry is replaced. Subjects with the same key replace each other.
+    fn key(&self) -> u64 {
+        let Entities {
+            service,
+            route,
+            consumer,
+        } = self.entities;
+        let mut key = (u64::from(self.status) << 1) | u64::from(self.source == Source::Upstream);
+        for id in [service, route, consumer] {
+            let (high, low) = id.unwrap_or(Uuid::nil()).as_u64_pair();
+            key = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ high.rotate_left(32)).wrapping_add(low);
+        }
+        key
+    }
+}
