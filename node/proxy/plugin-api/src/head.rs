@@ -18,6 +18,13 @@ pub trait Head {
 
     /// Calls `visit` with the name and value of each header, in order.
     fn each(&self, visit: &mut dyn FnMut(&str, &[u8]));
+
+    /// The size of all headers as lines of HTTP/1.1, each with colon, space and line end.
+    fn header_bytes(&self) -> usize {
+        let mut bytes = 0;
+        self.each(&mut |name, value| bytes += name.len() + value.len() + ": \r\n".len());
+        bytes
+    }
 }
 
 /// Whether a service may take two header names for the same. Many ignore which mark stands between the words: for CGI

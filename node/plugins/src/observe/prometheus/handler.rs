@@ -10,7 +10,7 @@ use std::{
     borrow::Cow,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
-use troop_plugin_api::{Handler, Head, LogRecord, Matched, Misconfigured, Phases, SessionRecord, Source};
+use troop_plugin_api::{Handler, LogRecord, Matched, Misconfigured, Phases, SessionRecord, Source};
 use troop_schema::Record;
 
 pub(super) struct Counter {
@@ -64,8 +64,8 @@ impl Counter {
             }
         }
         if self.bandwidth {
-            let ingress = record.request_body_bytes + head_bytes(record.request);
-            let egress = record.response_body_bytes + head_bytes(record.response);
+            let ingress = record.request_body_bytes + record.request.header_bytes() as u64;
+            let egress = record.response_body_bytes + record.response.header_bytes() as u64;
             for (known, direction, bytes) in [
                 (&mut rows.ingress, "ingress", ingress),
                 (&mut rows.egress, "egress", egress),
@@ -112,13 +112,6 @@ fn label<'a>(entity: &Matched<'a>) -> Cow<'a, str> {
         Some(name) => name.into(),
         None => entity.id.to_string().into(),
     }
-}
-
-fn head_bytes(head: &dyn Head) -> u64 {
-    let mut bytes = 0;
-    // A header line also has a colon, a space and a line end.
-    head.each(&mut |name, value| bytes += name.len() + value.len() + 4);
-    bytes as u64
 }
 
 impl Handler for Counter {

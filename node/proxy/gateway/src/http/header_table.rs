@@ -169,6 +169,14 @@ impl HeaderTable {
         self.bytes.len() + self.entries.len() * (32 - COLON.len() - LINE_END.len())
     }
 
+    /// Of all lines, as HTTP/1.1 sends them.
+    pub fn lines_bytes(&self) -> usize {
+        self.entries
+            .iter()
+            .map(|entry| entry.end() - entry.start as usize)
+            .sum()
+    }
+
     pub fn push(&mut self, name: &[u8], value: &[u8]) {
         (**self).push(KnownHeader::of(name), name, value);
     }

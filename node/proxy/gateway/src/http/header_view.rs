@@ -49,6 +49,11 @@ impl Head for ClientRequest {
         }
         each(&self.headers, visit);
     }
+
+    fn header_bytes(&self) -> usize {
+        let host = self.host_without_header();
+        self.headers.lines_bytes() + host.map_or(0, |host| "host: \r\n".len() + host.len())
+    }
 }
 
 /// The head of a response.
@@ -71,6 +76,10 @@ impl Head for HeaderTable {
 
     fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
         each(self, visit);
+    }
+
+    fn header_bytes(&self) -> usize {
+        self.lines_bytes()
     }
 }
 
@@ -124,6 +133,7 @@ mod tests {
             request.each_of("host", &mut |value| hosts.push(text(value)));
             let first = Head::first(request, "host").map(text);
             assert_eq!(hosts, Vec::from_iter(first));
+            assert_eq!(request.header_bytes(), all.concat().len() + 2 * all.len());
             all
         };
         assert_eq!(seen(&request), ["host: a.test:8443", "x-a: 1"]);
