@@ -96,8 +96,13 @@ impl Shared {
 
     /// Stores a value under a name. It replaces an earlier value of that name.
     pub fn put<T: Any + Send + Sync>(&mut self, name: &'static str, value: T) {
+        self.put_arc(name, Arc::new(value));
+    }
+
+    /// The same for a value that several requests have. It is read as a `T`.
+    pub fn put_arc<T: Any + Send + Sync>(&mut self, name: &'static str, value: Arc<T>) {
         self.remove(name);
-        let value: (_, Value) = (name, Arc::new(value));
+        let value: (_, Value) = (name, value);
         if self.first.is_none() {
             self.first = Some(value);
         } else {

@@ -6,7 +6,8 @@ use crate::shared::{
     header_names::hyphenated,
 };
 use http::HeaderName;
-use troop_plugin_api::{Exchange, Misconfigured};
+use std::borrow::Cow;
+use troop_plugin_api::{Misconfigured, Request};
 use troop_web::{cookie, query};
 
 pub(super) struct TokenSources {
@@ -38,43 +39,58 @@ impl TokenSources {
         self.arguments.iter().cloned().chain(headers).collect()
     }
 
-    /// All different tokens in the request.
-    pub fn find(&self, exchange: &Exchange<'_>) -> Vec<String> {
-        let mut tokens = Vec::new();
-        let mut add = |token: String| {
-            if !token.is_empty() && !tokens.contains(&token) {
-                tokens.push(token);
-            }
-        };
+    /// The token in the request.
+    pub fn find<'r>(&self, request: &'r Request<'_>) -> Found<'r> {
+        let mut found = Found::None;
         if !self.arguments.is_empty() {
-            query::arguments(exchange.request.query())
-                .filter(|argument| self.arguments.contains(&argument.name))
-                .filter_map(|argument| argument.value)
-                .for_each(&mut add);
+            for (name, value) in query::pairs(request.query().as_bytes()) {
+                let Some(value) = value else { continue };
+                let name = query::decode_lossy(name);
+                if self.arguments.iter().any(|own| *own == name) {
+                    found.add(query::decode_lossy(value));
+                }
+            }
         }
         if !self.cookies.is_empty() {
-            exchange.request.each_header("cookie", &mut |line| {
+            request.each_header("cookie", &mut |line| {
                 cookie::pairs_lossy(line)
                     .filter(|(name, _)| self.cookies.iter().any(|own| own == name))
-                    .for_each(|(_, value)| add(value.into_owned()));
+                    .for_each(|(_, value)| found.add(Cow::Owned(value.into_owned())));
             });
         }
         for name in &self.headers {
-            let value = exchange.request.header(name.as_str());
-            if let Some(token) = value.as_deref().and_then(bearer) {
-                add(token);
+            if let Some(token) = request.first_header(name.as_str()).and_then(bearer) {
+                found.add(Cow::Borrowed(token));
             }
         }
-        tokens
+        found
+    }
+}
+
+pub(super) enum Found<'r> {
+    None,
+    One(Cow<'r, str>),
+    /// They differ.
+    Several,
+}
+
+impl<'r> Found<'r> {
+    fn add(&mut self, token: Cow<'r, str>) {
+        match self {
+            _ if token.is_empty() => {}
+            Found::None => *self = Found::One(token),
+            Found::One(first) if *first == token => {}
+            Found::One(_) | Found::Several => *self = Found::Several,
+        }
     }
 }
 
 /// Kong: the scheme may begin with a lower-case letter.
-fn bearer(value: &[u8]) -> Option<String> {
+fn bearer(value: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(value).ok()?.trim();
     let rest = text
         .strip_prefix("Bearer")
         .or_else(|| text.strip_prefix("bearer"))?;
     let token = rest.trim_start();
-    (token.len() < rest.len()).then(|| token.to_owned())
+    (token.len() < rest.len()).then_some(token)
 }

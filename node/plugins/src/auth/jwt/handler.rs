@@ -1,7 +1,8 @@
 //! Finds the token and its credential, then checks signature and claims.
 
 use super::{
-    credentials, key,
+    credentials::{self, Found},
+    key,
     verified_tokens::{self, VerifiedToken},
 };
 use crate::{
@@ -73,13 +74,13 @@ impl TokenCheck {
     }
 
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
-        let text = match self.sources.find(exchange).as_slice() {
-            [] => {
+        let text = match self.sources.find(&exchange.request) {
+            Found::None => {
                 let reply = Reply::json(401, &json!({ "message": "Unauthorized" }));
                 return Err(reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into());
             }
-            [only] => only.clone(),
-            _ => return Err(self.invalid("Multiple tokens provided")),
+            Found::One(text) => text.into_owned(),
+            Found::Several => return Err(self.invalid("Multiple tokens provided")),
         };
         let (token, credential) = match self.known(exchange, &text).await? {
             Some(known) => known,
