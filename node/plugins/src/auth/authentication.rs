@@ -68,12 +68,21 @@ pub(crate) async fn find_credential(
 }
 
 /// Authenticates the client if the consumer that owns the credential is cached; else returns `false`. Nearly all
-/// requests end here, without a future.
-pub(crate) fn admit_cached(exchange: &mut Exchange<'_>, credential: Arc<Credential>) -> bool {
+/// requests end here, without a future. Without an `identifier`, the upstream gets the id of the credential.
+pub(crate) fn admit_cached(
+    exchange: &mut Exchange<'_>,
+    credential: Arc<Credential>,
+    identifier: Option<&HeaderValue>,
+) -> bool {
     let Some(consumer) = exchange.lookup().consumer(credential.consumer).cached() else {
         return false;
     };
-    set_identity_headers(exchange, &consumer, Some(&credential.id_text), false);
+    set_identity_headers(
+        exchange,
+        &consumer,
+        identifier.or(Some(&credential.id_text)),
+        false,
+    );
     exchange.authenticate(Identity {
         consumer,
         credential: Some(credential),

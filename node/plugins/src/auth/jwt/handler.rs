@@ -6,7 +6,9 @@ use super::{
     verified_tokens::{self, VerifiedToken},
 };
 use crate::{
-    auth::authentication::{AuthError, admit_owner, find_credential, finish, header_value, is_satisfied},
+    auth::authentication::{
+        AuthError, admit_cached, admit_owner, find_credential, finish, header_value, is_satisfied,
+    },
     shared::config::{Config, wrong},
 };
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
@@ -68,6 +70,38 @@ impl TokenCheck {
         })
     }
 
+    /// Whether the token is valid, was verified before, and has a credential and a consumer that are cached. Everything
+    /// else is left to [`run`](Self::run).
+    fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
+        let token = match self.sources.find(&exchange.request) {
+            Found::One(text) => self.verified(&text),
+            Found::None | Found::Several => None,
+        };
+        let Some(token) = token else { return false };
+        let credential = exchange
+            .lookup()
+            .credential(CREDENTIALS, "key", &token.issuer)
+            .cached();
+        let credential = credential.filter(|credential| token.is_of(credential));
+        let (Some(credential), Some(identifier)) = (credential, &token.identifier) else {
+            return false;
+        };
+        let is_admitted = self.check_claims(&token, now_s() as f64).is_ok()
+            && admit_cached(exchange, credential, Some(identifier));
+        if is_admitted {
+            exchange
+                .shared
+                .put_arc(Shared::AUTHENTICATED_JWT, Arc::clone(&token.text));
+        }
+        is_admitted
+    }
+
+    /// The token, if it was verified with the settings of this instance.
+    fn verified(&self, text: &str) -> Option<Arc<VerifiedToken>> {
+        verified_tokens::get(text)
+            .filter(|token| token.claim == self.claim && token.secret_is_base64 == self.secret_is_base64)
+    }
+
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let outcome = self.authenticate(exchange).await;
         finish(exchange, outcome, self.anonymous.as_deref()).await
@@ -86,7 +120,7 @@ impl TokenCheck {
             Some(known) => known,
             None => self.verify(exchange, &text).await?,
         };
-        self.check_claims(&token.times, now_s() as f64)?;
+        self.check_claims(&token, now_s() as f64)?;
         let identifier = header_value(&credential, "key")?;
         if admit_owner(exchange, credential, identifier).await? {
             exchange.shared.put(Shared::AUTHENTICATED_JWT, text);
@@ -98,36 +132,33 @@ impl TokenCheck {
 
     /// The token and its credential, if that has verified it before.
     async fn known(&self, exchange: &Exchange<'_>, text: &str) -> Result<Option<Verified>, AuthError> {
-        let is_own = |token: &Arc<VerifiedToken>| {
-            token.claim == self.claim && token.secret_is_base64 == self.secret_is_base64
-        };
-        let Some(token) = verified_tokens::get(text).filter(is_own) else {
+        let Some(token) = self.verified(text) else {
             return Ok(None);
         };
         let credential = find_credential(exchange, CREDENTIALS, "key", &token.issuer).await?;
-        let same = credential.filter(|credential| Arc::as_ptr(credential) == token.credential.as_ptr());
+        let same = credential.filter(|credential| token.is_of(credential));
         Ok(same.map(|credential| (token, credential)))
     }
 
     async fn verify(&self, exchange: &Exchange<'_>, text: &str) -> Result<Verified, AuthError> {
-        let mut token = Token::read(text).map_err(|why| self.invalid(&format!("Bad token; {why}")))?;
+        let token = Token::read(text).map_err(|why| self.invalid(&format!("Bad token; {why}")))?;
         let issuer = self.issuer(&token)?;
         let credential = find_credential(exchange, CREDENTIALS, "key", &issuer).await?;
         let claim = &self.claim;
         let credential =
             credential.ok_or_else(|| self.invalid(&format!("No credentials found for given '{claim}'")))?;
         self.check_signature(&token, &credential)?;
-        let times = ["exp", "nbf"]
-            .into_iter()
-            .filter_map(|name| token.claims.remove_entry(name));
         let verified = Arc::new(VerifiedToken {
+            text: Arc::new(text.to_owned()),
             claim: claim.clone(),
             secret_is_base64: self.secret_is_base64,
             issuer,
-            times: times.filter(|(_, time)| time.is_number()).collect(),
+            expires_s: token.claims.get("exp").and_then(Value::as_f64),
+            starts_s: token.claims.get("nbf").and_then(Value::as_f64),
+            identifier: header_value(&credential, "key").ok(),
             credential: Arc::downgrade(&credential),
         });
-        verified_tokens::insert(text, &verified);
+        verified_tokens::insert(&verified);
         Ok((verified, credential))
     }
 
@@ -166,31 +197,28 @@ impl TokenCheck {
         }
     }
 
-    fn check_claims(&self, claims: &Map<String, Value>, now_s: f64) -> Result<(), AuthError> {
+    fn check_claims(&self, token: &VerifiedToken, now_s: f64) -> Result<(), AuthError> {
         let mut errors = Map::new();
-        let mut check = |claim: &str, wanted: bool, error: fn(f64, f64) -> Option<&'static str>| {
-            let stated = claims.get(claim).and_then(Value::as_f64);
-            let error = match stated {
-                _ if !wanted => None,
-                None => Some("must be a number"),
-                Some(at) => error(at, now_s),
+        let mut check =
+            |claim: &str, wanted: bool, stated: Option<f64>, error: fn(f64, f64) -> Option<&'static str>| {
+                let error = match stated {
+                    _ if !wanted => None,
+                    None => Some("must be a number"),
+                    Some(at) => error(at, now_s),
+                };
+                if let Some(error) = error {
+                    errors.insert(claim.to_owned(), error.into());
+                }
             };
-            if let Some(error) = error {
-                errors.insert(claim.to_owned(), error.into());
-            }
-        };
-        check("exp", self.checks_expiry, |exp, now| {
+        check("exp", self.checks_expiry, token.expires_s, |exp, now| {
             (exp <= now).then_some("token expired")
         });
-        check("nbf", self.checks_start, |nbf, now| {
+        check("nbf", self.checks_start, token.starts_s, |nbf, now| {
             (nbf > now).then_some("token not valid yet")
         });
         if errors.is_empty()
             && let Some(max) = self.lifetime_max_s
-            && claims
-                .get("exp")
-                .and_then(Value::as_f64)
-                .is_none_or(|exp| exp - now_s > max)
+            && token.expires_s.is_none_or(|exp| exp - now_s > max)
         {
             errors.insert("exp".to_owned(), "exceeds maximum allowed expiration".into());
         }
@@ -227,6 +255,9 @@ impl Handler for TokenCheck {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let preflight = exchange.request.method() == "OPTIONS";
         if (preflight && !self.on_preflight) || is_satisfied(exchange, self.anonymous.as_deref()) {
+            return AccessResult::CONTINUE;
+        }
+        if self.admit_cached(exchange) {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(self.run(exchange))

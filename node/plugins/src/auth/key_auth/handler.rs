@@ -89,7 +89,7 @@ impl KeyCheck {
         {
             look_up(&key);
         }
-        values <= 1 && credential.is_some_and(|credential| admit_cached(exchange, credential))
+        values <= 1 && credential.is_some_and(|credential| admit_cached(exchange, credential, None))
     }
 
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
