@@ -30,7 +30,7 @@ const WARM_REQUESTS: usize = 1_000;
 /// Counts troop, and nginx unless disabled.
 pub fn measure(troop: &Path, args: &InstructionsArgs, report: &mut Report) -> Result<()> {
     let origin = origin::start(machine::cores())?;
-    let (troop, [keyed, advanced]) = of_troop(troop, origin, args)?;
+    let (troop, [keyed, advanced, five]) = of_troop(troop, origin, args)?;
     let note = format!("{:.0} more in other threads", troop.elsewhere);
     report.count(
         "user instructions per request",
@@ -59,6 +59,13 @@ pub fn measure(troop: &Path, args: &InstructionsArgs, report: &mut Report) -> Re
         "x",
         "instructions_ratio_advanced_limit",
         format!("{advanced:.0}"),
+    );
+    report.count(
+        "the same, five plugins, 2 KiB responses",
+        five,
+        "",
+        "instructions_per_request_five_plugins",
+        "",
     );
     if !args.without_nginx {
         let nginx = of_nginx(origin, args)?;
@@ -90,8 +97,9 @@ struct Cost {
     elsewhere: f64,
 }
 
-/// The other values are the worker's costs on a route with key-auth: with rate-limiting, and with rate-limiting-advanced.
-fn of_troop(troop: &Path, origin: SocketAddr, args: &InstructionsArgs) -> Result<(Cost, [f64; 2])> {
+/// The other values are the worker's costs with key-auth and rate-limiting, with key-auth and rate-limiting-advanced,
+/// and with five plugins.
+fn of_troop(troop: &Path, origin: SocketAddr, args: &InstructionsArgs) -> Result<(Cost, [f64; 3])> {
     let dir = tempfile::tempdir()?;
     let files = Files::of("troop", dir.path(), args)?;
     let mut callgrind = Callgrind::new(&files.0);
@@ -105,10 +113,17 @@ fn of_troop(troop: &Path, origin: SocketAddr, args: &InstructionsArgs) -> Result
     let plain = count(&mut callgrind, pid, proxy, args.requests)?;
     // Plugins are added only now, so that plain requests are counted without them.
     node.add_keyed_route("bench", request_kind::KEY)?;
-    let keyed = count_keyed(&mut callgrind, pid, proxy, args.requests, "hot-keyed.md")?;
+    let mut count_kind = |kind: RequestKind, file_name: &str| -> Result<f64> {
+        let (one, two) = once_and_twice(&mut callgrind, pid, proxy, kind, args.requests)?;
+        tell_where(&two, 2 * args.requests, file_name)?;
+        Ok((two.busiest().1 as f64 - one.busiest().1 as f64) / args.requests as f64)
+    };
+    let keyed = count_kind(RequestKind::Keyed, "hot-keyed.md")?;
     node.use_advanced_limit()?;
-    let advanced = count_keyed(&mut callgrind, pid, proxy, args.requests, "hot-advanced.md")?;
-    Ok((plain, [keyed, advanced]))
+    let advanced = count_kind(RequestKind::Keyed, "hot-advanced.md")?;
+    node.add_route_with_five_plugins(request_kind::JWT_SECRET)?;
+    let five = count_kind(RequestKind::FivePlugins, "hot-five-plugins.md")?;
+    Ok((plain, [keyed, advanced, five]))
 }
 
 fn of_nginx(origin: SocketAddr, args: &InstructionsArgs) -> Result<Cost> {
@@ -130,18 +145,6 @@ fn count(callgrind: &mut Callgrind, pid: u32, proxy: SocketAddr, requests: usize
         browser: per_request(browser_one.busiest().1, browser_two.busiest().1),
         elsewhere: per_request(one.total(), two.total()) - worker,
     })
-}
-
-fn count_keyed(
-    callgrind: &mut Callgrind,
-    pid: u32,
-    proxy: SocketAddr,
-    requests: usize,
-    file_name: &str,
-) -> Result<f64> {
-    let (one, two) = once_and_twice(callgrind, pid, proxy, RequestKind::Keyed, requests)?;
-    tell_where(&two, 2 * requests, file_name)?;
-    Ok((two.busiest().1 as f64 - one.busiest().1 as f64) / requests as f64)
 }
 
 /// Writes tables of the hot functions next to the dump. They are deleted with it.
