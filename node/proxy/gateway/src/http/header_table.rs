@@ -75,8 +75,8 @@ pub(crate) struct Lines {
     seen: u64,
     /// The same for those that may be there more than once.
     repeated: u64,
-    /// A line was removed.
-    has_gaps: bool,
+    /// From this entry on, there is no gap up to the end of `bytes`.
+    joined_from: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Clone for HeaderTable {
         copy.entries.extend_from_slice(&self.entries);
         copy.seen = self.seen;
         copy.repeated = self.repeated;
-        copy.has_gaps = self.has_gaps;
+        copy.joined_from = self.joined_from;
         copy
     }
 }
@@ -136,7 +136,7 @@ impl Drop for HeaderTable {
         lines.entries.clear();
         lines.seen = 0;
         lines.repeated = 0;
-        lines.has_gaps = false;
+        lines.joined_from = 0;
         // At the end of the thread there is no place to keep it.
         let _ = SPARE.try_with(|spare| {
             let mut spare = spare.borrow_mut();
@@ -208,12 +208,10 @@ impl HeaderTable {
 
     /// Applies the edits of a plugin.
     pub fn apply(&mut self, edits: &Edits) {
-        let Lines { bytes, entries, .. } = &mut **self;
-        let is_replaced = |entry: &Entry| edits.replaces(entry.name(bytes));
+        let is_replaced = |entry: &Entry, bytes: &[u8]| edits.replaces(entry.name(bytes));
         // Mostly there is nothing to replace.
-        if entries.iter().any(is_replaced) {
-            entries.retain(|entry| !is_replaced(entry));
-            self.has_gaps = true;
+        if self.entries.iter().any(|entry| is_replaced(entry, &self.bytes)) {
+            self.remove_where(is_replaced);
         }
         edits.each_written(|line| self.push_line(line.line(), line.name().len()));
     }
@@ -369,42 +367,49 @@ impl HeaderTable {
 
     /// `name` in any case.
     pub fn remove(&mut self, name: &[u8]) {
-        let Lines { bytes, entries, .. } = &mut **self;
         // Mostly there is none.
-        if entries.iter().any(|entry| entry.is_named(bytes, name)) {
-            entries.retain(|entry| !entry.is_named(bytes, name));
-            self.has_gaps = true;
+        if self.entries.iter().any(|entry| entry.is_named(&self.bytes, name)) {
+            self.remove_where(|entry, bytes| entry.is_named(bytes, name));
         }
     }
 
     /// The same for many names, which are in lower case.
     pub fn remove_all(&mut self, names: &HashSet<Vec<u8>>) {
-        let Lines { bytes, entries, .. } = &mut **self;
-        entries.retain(|entry| !names.contains(&entry.name(bytes).to_ascii_lowercase()));
-        self.has_gaps = true;
+        self.remove_where(|entry, bytes| names.contains(&entry.name(bytes).to_ascii_lowercase()));
     }
 
+    #[inline(always)]
     pub fn remove_known(&mut self, known: KnownHeader) {
         if self.seen & bit(known) != 0 {
-            self.entries.retain(|entry| entry.known != known);
-            self.seen &= !bit(known);
-            self.repeated &= !bit(known);
-            self.has_gaps = true;
+            self.remove_seen(known);
         }
     }
 
     /// Appends all lines.
     pub fn write(&self, out: &mut Vec<u8>) {
-        match self.entries.first() {
-            Some(first) if !self.has_gaps => out.extend_from_slice(&self.bytes[first.start as usize..]),
-            _ => self.write_where(out, |_, _| true),
+        let (before, joined) = self.entries.split_at(self.joined_from);
+        if !before.is_empty() {
+            self.write_runs(before, out, |_, _| true);
+        }
+        if let Some(first) = joined.first() {
+            out.extend_from_slice(&self.bytes[first.start as usize..]);
         }
     }
 
     /// Appends the lines for which `keeps` returns `true`.
-    pub fn write_where(&self, out: &mut Vec<u8>, mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool) {
+    pub fn write_where(&self, out: &mut Vec<u8>, keeps: impl FnMut(KnownHeader, &[u8]) -> bool) {
+        self.write_runs(&self.entries, out, keeps);
+    }
+
+    /// Neighbours are copied together.
+    fn write_runs(
+        &self,
+        entries: &[Entry],
+        out: &mut Vec<u8>,
+        mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool,
+    ) {
         let (mut run_start, mut run_end) = (0, 0);
-        for entry in &self.entries {
+        for entry in entries {
             let start = entry.start as usize;
             if !keeps(
                 entry.known,
@@ -443,6 +448,31 @@ impl HeaderTable {
 }
 
 impl Lines {
+    #[inline(never)]
+    fn remove_seen(&mut self, known: KnownHeader) {
+        self.remove_where(|entry, _| entry.known == known);
+        self.seen &= !bit(known);
+        self.repeated &= !bit(known);
+    }
+
+    /// `is_removed` also gets the text of all lines.
+    #[inline]
+    fn remove_where(&mut self, is_removed: impl Fn(&Entry, &[u8]) -> bool) {
+        let (bytes, entries) = (self.bytes.as_slice(), self.entries.as_mut_slice());
+        let (mut kept, mut after_gap) = (0, 0);
+        for at in 0..entries.len() {
+            if is_removed(&entries[at], bytes) {
+                after_gap = kept;
+            } else {
+                entries[kept] = entries[at];
+                kept += 1;
+            }
+        }
+        let removed = entries.len() - kept;
+        self.entries.truncate(kept);
+        self.joined_from = self.joined_from.saturating_sub(removed).max(after_gap);
+    }
+
     #[inline(always)]
     fn push_entry(&mut self, start: usize, known: KnownHeader, name: &[u8], value: &[u8]) {
         self.repeated |= self.seen & bit(known);

@@ -13,6 +13,9 @@ fn table(text: &str) -> HeaderTable {
 fn written(table: &HeaderTable) -> String {
     let mut out = Vec::new();
     table.write_where(&mut out, |_, _| true);
+    let mut whole = Vec::new();
+    table.write(&mut whole);
+    assert_eq!(whole, out);
     String::from_utf8(out).expect("text")
 }
 
@@ -51,6 +54,26 @@ fn a_header_can_be_replaced_and_removed() {
     assert_eq!(written(&table), "B: 3\r\nserver: y\r\nC: 4\r\n");
     table.remove_known(KnownHeader::Server);
     assert_eq!(written(&table), "B: 3\r\nC: 4\r\n");
+}
+
+#[test]
+fn removed_lines_are_not_written_in_whatever_order_they_go() {
+    let names = ["a", "b", "c", "d"];
+    for order in 0..4 * 4 * 4 {
+        let mut table = table("a: 1\r\nb: 1\r\nc: 1\r\nb: 1\r\nd: 1\r\n\r\n");
+        let mut expected = vec!["a", "b", "c", "b", "d"];
+        for (name, is_set) in [(order % 4, false), (order / 4 % 4, true), (order / 16, false)] {
+            let name: &str = names[name];
+            table.remove(name.as_bytes());
+            expected.retain(|own| *own != name);
+            if is_set {
+                table.push(name.as_bytes(), b"1");
+                expected.push(name);
+            }
+            let lines: Vec<_> = expected.iter().map(|name| format!("{name}: 1\r\n")).collect();
+            assert_eq!(written(&table), lines.concat(), "{order}");
+        }
+    }
 }
 
 #[test]
