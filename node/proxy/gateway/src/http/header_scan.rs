@@ -90,6 +90,11 @@ impl<'a> HeaderScan<'a> {
         self.listed.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 
+    /// Whether `Connection` lists any header.
+    pub fn lists_headers(&self) -> bool {
+        !self.listed.is_empty()
+    }
+
     /// Whether `Connection` lists more headers than it may. Only a part of them is known then.
     pub fn lists_too_many(&self) -> bool {
         self.listed.len() > LISTED_MAX

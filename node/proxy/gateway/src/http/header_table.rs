@@ -397,11 +397,32 @@ impl HeaderTable {
     }
 
     /// Appends the lines for which `keeps` returns `true`.
-    pub fn write_where(&self, out: &mut Vec<u8>, keeps: impl FnMut(KnownHeader, &[u8]) -> bool) {
-        self.write_runs(&self.entries, out, keeps);
+    pub fn write_where(&self, out: &mut Vec<u8>, mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool) {
+        let lines = &**self;
+        let Some(first) = lines.entries.first().filter(|_| lines.joined_from == 0) else {
+            return self.write_runs(&lines.entries, out, keeps);
+        };
+        // Without gaps, only the lines that are left out take any work.
+        let (bytes, mut run_start) = (lines.bytes.as_slice(), first.start as usize);
+        for entry in &lines.entries {
+            let start = entry.start as usize;
+            // It cannot panic, so it costs nothing if `keeps` does not look at it.
+            let name = bytes.get(start..start + entry.name_length as usize);
+            if keeps(entry.known, name.unwrap_or_default()) {
+                continue;
+            }
+            if run_start < start {
+                out.extend_from_slice(&bytes[run_start..start]);
+            }
+            run_start = entry.end();
+        }
+        if run_start < bytes.len() {
+            out.extend_from_slice(&bytes[run_start..]);
+        }
     }
 
     /// Neighbours are copied together.
+    #[inline(never)]
     fn write_runs(
         &self,
         entries: &[Entry],

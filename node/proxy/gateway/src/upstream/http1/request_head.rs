@@ -137,12 +137,22 @@ impl RequestHead<'_> {
         out.extend_from_slice(self.host.as_bytes());
         out.extend_from_slice(b"\r\n");
         self.write_connection(out);
-        self.headers
-            .write_where(out, |known, name| !self.scan.is_dropped(known, name));
+        if self.scan.lists_headers() {
+            self.write_unlisted(out);
+        } else {
+            self.headers
+                .write_where(out, |known, _| !known.is_gateway_header());
+        }
         self.write_length(out);
         self.write_connection_lines(out);
         self.write_forwarded_request(out);
         out.extend_from_slice(b"\r\n");
+    }
+
+    #[inline(never)]
+    fn write_unlisted(&self, out: &mut Vec<u8>) {
+        self.headers
+            .write_where(out, |known, name| !self.scan.is_dropped(known, name));
     }
 
     /// Copies the lines if an earlier request of the connection wrote them. Those of a trusted client, lists that
