@@ -243,12 +243,13 @@ impl RequestHead<'_> {
         let forwarded = self.forwarded;
         self.write_trusted(out, "X-Forwarded-Host: ", "x-forwarded-host", forwarded.host);
         self.write_trusted(out, "X-Forwarded-Path: ", "x-forwarded-path", forwarded.path);
-        self.write_trusted(
-            out,
-            "X-Forwarded-Prefix: ",
-            "x-forwarded-prefix",
-            &without_controls(forwarded.prefix),
-        );
+        // Only decoding makes control characters, and the path is written as it was sent.
+        let prefix = if forwarded.path.starts_with(forwarded.prefix) {
+            Cow::Borrowed(forwarded.prefix)
+        } else {
+            without_controls(forwarded.prefix)
+        };
+        self.write_trusted(out, "X-Forwarded-Prefix: ", "x-forwarded-prefix", &prefix);
         if forwarded.sends_request_id {
             out.line("X-Kong-Request-Id: ", forwarded.request_id);
         }
@@ -294,6 +295,7 @@ impl RequestHead<'_> {
 }
 
 /// With escapes again if a client could add headers by it, or a whole request.
+#[cold]
 fn without_controls(decoded: &str) -> Cow<'_, str> {
     if decoded.as_bytes().iter().any(is_control) {
         Cow::Owned(utf8_percent_encode(decoded, CONTROLS).to_string())
