@@ -54,7 +54,7 @@ impl Entry {
     }
 
     /// `name` in any case.
-    #[inline]
+    #[inline(always)]
     fn is_named(&self, bytes: &[u8], name: &[u8]) -> bool {
         let start = self.start as usize;
         self.name_length as usize == name.len() && is_same_name(&bytes[start..start + name.len()], name)

@@ -223,7 +223,17 @@ const fn slot_of(words: [u64; 3], multiplier: u64) -> usize {
 /// all of a name of up to 24 bytes.
 #[inline(always)]
 const fn words(name: &[u8]) -> [u64; 3] {
-    const SMALL: u64 = 0x2020_2020_2020_2020;
+    let [first, last, middle] = words_as_written(name);
+    [first | SMALL, last | SMALL, middle | SMALL]
+}
+
+const ONES: u64 = 0x0101_0101_0101_0101;
+
+/// In each byte, the bit that distinguishes capital letters.
+const SMALL: u64 = ONES * 0x20;
+
+#[inline(always)]
+const fn words_as_written(name: &[u8]) -> [u64; 3] {
     let (first, last, middle) = if let (Some(first), Some(last)) = (name.first_chunk(), name.last_chunk()) {
         let middle = if name.len() > 16
             && let Some(middle) = name.split_at(8).1.first_chunk()
@@ -247,7 +257,7 @@ const fn words(name: &[u8]) -> [u64; 3] {
             [a, b, c, ..] => (*a as u64, *b as u64 | (*c as u64) << 8, 0),
         }
     };
-    [first | SMALL, last | SMALL, middle | SMALL]
+    [first, last, middle]
 }
 
 const USUAL: u8 = 1;
@@ -275,9 +285,27 @@ static KINDS: [u8; 256] = {
 };
 
 /// Whether two names are equal in any case.
-#[inline]
+#[inline(never)]
 pub(crate) fn is_same_name(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && words(a) == words(b) && a.eq_ignore_ascii_case(b)
+    if a.len() != b.len() || a.len() > KnownHeader::NAME_MAX_BYTES {
+        return a.eq_ignore_ascii_case(b);
+    }
+    let (a, b) = (words_as_written(a), words_as_written(b));
+    is_same_word(a[0], b[0]) && is_same_word(a[1], b[1]) && is_same_word(a[2], b[2])
+}
+
+/// Whether eight bytes differ only in the case of letters.
+#[inline(always)]
+fn is_same_word(a: u64, b: u64) -> bool {
+    if a == b {
+        return true;
+    }
+    // Without the highest bits no sum carries into the next byte. Each sets that bit from a certain value on.
+    let small = (a | SMALL) & (ONES * 0x7f);
+    let from_a = small + ONES * u64::from(0x80 - b'a');
+    let after_z = small + ONES * u64::from(0x7f - b'z');
+    let letters = from_a & !after_z & !a & (ONES << 7);
+    (a ^ b) & !(letters >> 2) == 0
 }
 
 #[cold]
@@ -353,6 +381,23 @@ mod tests {
         for name in ["x_own", "x_access_token"] {
             assert_eq!(KnownHeader::of(name.as_bytes()), OtherSpelling, "{name}");
         }
+    }
+
+    #[test]
+    fn names_are_the_same_if_they_differ_in_the_case_of_letters_only() {
+        for length in 1..=26 {
+            for at in 0..length {
+                for byte in 0..=u8::MAX {
+                    for other in [byte, byte ^ 0x20, byte ^ 0x80, byte ^ 1] {
+                        let (mut a, mut b) = ([b'z'; 26], [b'Z'; 26]);
+                        (a[at], b[at]) = (byte, other);
+                        let is_same = is_same_name(&a[..length], &b[..length]);
+                        assert_eq!(is_same, byte.eq_ignore_ascii_case(&other), "{length} {at} {byte}");
+                    }
+                }
+            }
+        }
+        assert!(!is_same_name(b"aa", b"aaa"));
     }
 
     #[test]
