@@ -62,16 +62,20 @@ pub(crate) fn add_gateway_headers(
                 append_via(headers, via.as_bytes());
             }
             if tokens.upstream_latency {
-                let value = digits.format(upstream_ms).as_bytes();
-                headers.set_known(
+                set_millis(
+                    headers,
                     KnownHeader::XKongUpstreamLatency,
                     "X-Kong-Upstream-Latency: ",
-                    value,
+                    upstream_ms,
                 );
             }
             if tokens.proxy_latency {
-                let value = digits.format(gateway_ms).as_bytes();
-                headers.set_known(KnownHeader::XKongProxyLatency, "X-Kong-Proxy-Latency: ", value);
+                set_millis(
+                    headers,
+                    KnownHeader::XKongProxyLatency,
+                    "X-Kong-Proxy-Latency: ",
+                    gateway_ms,
+                );
             }
         }
         ResponseOrigin::Gateway { gateway_ms } if tokens.response_latency => {
@@ -96,6 +100,16 @@ pub(crate) fn add_gateway_headers(
         headers.set_known(KnownHeader::XKongRequestId, "X-Kong-Request-Id: ", id.as_bytes());
     }
     set_connection_headers(headers, after);
+}
+
+/// One digit has a known length, so it is copied without a call.
+#[inline(always)]
+fn set_millis(headers: &mut HeaderTable, known: KnownHeader, title: &'static str, ms: u32) {
+    if ms < 10 {
+        headers.set_known(known, title, &[b'0' + ms as u8]);
+    } else {
+        headers.set_known(known, title, itoa::Buffer::new().format(ms).as_bytes());
+    }
 }
 
 #[inline(never)]
