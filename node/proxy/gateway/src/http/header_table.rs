@@ -206,6 +206,15 @@ impl HeaderTable {
         self.push_known(known, title, value);
     }
 
+    /// The same with a whole line, of which the first `name_length` bytes are the name.
+    pub fn set_line(&mut self, known: KnownHeader, name_length: usize, line: &[u8]) {
+        self.remove_known(known);
+        let lines = &mut **self;
+        let value = &line[name_length + COLON.len()..line.len() - LINE_END.len()];
+        lines.push_entry(lines.bytes.len(), known, &line[..name_length], value);
+        lines.bytes.extend_from_slice(line);
+    }
+
     /// Applies the edits of a plugin.
     pub fn apply(&mut self, edits: &Edits) {
         let is_replaced = |entry: &Entry, bytes: &[u8]| edits.replaces(entry.name(bytes));

@@ -134,33 +134,34 @@ fn add_headers_of_hit(headers: &mut HeaderTable, worker: &Worker, gateway_ms: u3
 
 /// Kong: nginx names a charset for texts of upstreams and plugins that have none, unless they are encoded.
 pub(crate) fn add_charset(headers: &mut HeaderTable, charset: &Charset) {
-    let with_charset: &[u8] = match headers.get(KnownHeader::ContentType) {
-        Some(b"text/plain") => b"text/plain; charset=UTF-8",
-        Some(b"text/html") => b"text/html; charset=UTF-8",
-        Some(b"text/xml") => b"text/xml; charset=UTF-8",
-        Some(b"text/vnd.wap.wml") => b"text/vnd.wap.wml; charset=UTF-8",
-        Some(b"application/javascript") => b"application/javascript; charset=UTF-8",
-        Some(b"application/rss+xml") => b"application/rss+xml; charset=UTF-8",
+    let line: &[u8] = match headers.get(KnownHeader::ContentType) {
+        Some(b"text/plain") => b"Content-Type: text/plain; charset=UTF-8\r\n",
+        Some(b"text/html") => b"Content-Type: text/html; charset=UTF-8\r\n",
+        Some(b"text/xml") => b"Content-Type: text/xml; charset=UTF-8\r\n",
+        Some(b"text/vnd.wap.wml") => b"Content-Type: text/vnd.wap.wml; charset=UTF-8\r\n",
+        Some(b"application/javascript") => b"Content-Type: application/javascript; charset=UTF-8\r\n",
+        Some(b"application/rss+xml") => b"Content-Type: application/rss+xml; charset=UTF-8\r\n",
         _ => return,
     };
     if headers.contains(KnownHeader::ContentEncoding) {
         return;
     }
+    let name_length = "Content-Type".len();
     match charset {
-        Charset::Utf8 => headers.set_known(KnownHeader::ContentType, "Content-Type: ", with_charset),
-        Charset::Other(name) => set_other_charset(headers, with_charset, name),
+        Charset::Utf8 => headers.set_line(KnownHeader::ContentType, name_length, line),
+        Charset::Other(name) => headers.set_line(
+            KnownHeader::ContentType,
+            name_length,
+            &with_other_charset(line, name),
+        ),
         Charset::Off => {}
     }
 }
 
 #[cold]
-fn set_other_charset(headers: &mut HeaderTable, with_utf_8: &[u8], name: &str) {
-    let start = with_utf_8.strip_suffix(b"UTF-8").unwrap_or(with_utf_8);
-    headers.set_known(
-        KnownHeader::ContentType,
-        "Content-Type: ",
-        &[start, name.as_bytes()].concat(),
-    );
+fn with_other_charset(line: &[u8], name: &str) -> Vec<u8> {
+    let start = line.strip_suffix(b"UTF-8\r\n").unwrap_or(line);
+    [start, name.as_bytes(), b"\r\n"].concat()
 }
 
 fn set_connection_headers(headers: &mut HeaderTable, after: AfterResponse) {
