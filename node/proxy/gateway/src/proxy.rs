@@ -274,7 +274,9 @@ impl<'c> RequestState<'c> {
         body: &OptionalBody,
     ) -> Result<RequestTarget<'p>, ProxyError> {
         // First, because refused requests are logged too.
-        self.address = self.client_address(&request.headers);
+        if self.client.trusted {
+            self.address = self.reported_address(&request.headers);
+        }
         let head_max_bytes = self.client.worker.options.limits.head_max_bytes;
         // Over HTTP/1.1 the parser checks it.
         if request.version == Version::HTTP_2 && request.headers.size_bytes() > head_max_bytes {
@@ -403,17 +405,14 @@ impl<'c> RequestState<'c> {
         }
     }
 
-    /// The connection's address, or the one that a trusted proxy reports.
-    fn client_address(&self, headers: &HeaderTable) -> ClientAddr {
-        let client = self.client;
-        let forwarded = if client.trusted {
-            let options = &client.worker.options;
+    /// The address that a trusted proxy reports, or else that of the proxy.
+    #[inline(never)]
+    fn reported_address(&self, headers: &HeaderTable) -> ClientAddr {
+        let (client, options) = (self.client, &self.client.worker.options);
+        let forwarded =
             options
                 .real_ip
-                .client_address(headers, client.forwarded_address, &options.trusted_ips)
-        } else {
-            None
-        };
+                .client_address(headers, client.forwarded_address, &options.trusted_ips);
         forwarded.map_or(client.remote, ClientAddr::Ip)
     }
 

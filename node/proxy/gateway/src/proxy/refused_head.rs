@@ -50,7 +50,9 @@ fn log_request(
     state.chain = worker
         .plugin_chains
         .get(&worker.config().instances, Scope::GLOBAL);
-    state.address = state.client_address(&request.headers);
+    if state.client.trusted {
+        state.address = state.reported_address(&request.headers);
+    }
     state.log_without_filters(&mut request, status, sent);
 }
 

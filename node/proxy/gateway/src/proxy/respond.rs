@@ -97,7 +97,10 @@ impl RequestState<'_> {
         self.count_response(parts.status, took);
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
-        let mut exchange_log = self.exchange_log(request, &parts, head_at);
+        let mut exchange_log = match self.may_be_logged() {
+            true => self.exchange_log(request, &parts, head_at),
+            false => None,
+        };
         if filters.is_some() && (framing == Framing::Empty || parts.tunnel.is_some()) {
             // nginx: where there is no body, no filter can add one.
             (filters, parts.bytes) = (None, ResponseSource::Memory(bytes::Bytes::new()));

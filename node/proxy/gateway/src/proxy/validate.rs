@@ -68,7 +68,7 @@ pub(crate) fn validate_head<'a>(
     // Refuses everything that does not start with a slash.
     let path = normalize_path(raw_path).map_err(|_| ProxyError::BadRequest)?;
     Ok(RequestTarget {
-        host_mismatch: hosts_differ(request, host.as_str())?,
+        host_mismatch: request.scheme() != TargetScheme::None && hosts_differ(request, host.as_str())?,
         host,
         path,
         raw_path,
