@@ -70,7 +70,12 @@ impl RoutedRequest<'_> {
                 let start = self.target.raw_path.len() - path.len();
                 Cow::Borrowed(&self.request.target()[start..])
             }
-            None => [&*path, self.target.query].concat().into(),
+            None => {
+                let mut target = String::with_capacity(path.len() + self.target.query.len());
+                target.push_str(&path);
+                target.push_str(self.target.query);
+                target.into()
+            }
         }
     }
 
