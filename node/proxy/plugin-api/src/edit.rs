@@ -47,6 +47,8 @@ pub struct Edits {
     replaced: u64,
     /// The same for names that are set or added to.
     written: u64,
+    /// A bit for the [length](length_bit) of each name that is set or removed.
+    replaced_lengths: u32,
     /// An edit may replace what an earlier one wrote.
     may_repeat: bool,
     has_additions: bool,
@@ -132,6 +134,7 @@ impl Edits {
             bytes: EditBuffer::new(),
             replaced: 0,
             written: 0,
+            replaced_lengths: 0,
             may_repeat: false,
             has_additions: false,
         }
@@ -170,6 +173,7 @@ impl Edits {
         if kind != EditKind::Add {
             self.may_repeat |= self.written & bit != 0;
             self.replaced |= bit;
+            self.replaced_lengths |= length_bit(name);
         } else {
             self.has_additions = true;
         }
@@ -209,6 +213,7 @@ impl Edits {
         self.may_repeat |= later.may_repeat || self.written & later.replaced != 0;
         self.replaced |= later.replaced;
         self.written |= later.written;
+        self.replaced_lengths |= later.replaced_lengths;
         self.has_additions |= later.has_additions;
         self.bytes.extend_from_slice(&later.bytes);
     }
@@ -290,7 +295,9 @@ impl Edits {
     /// Whether the message's own header of this name is replaced or removed. `name` may be in any case.
     #[inline(always)]
     pub fn replaces(&self, name: &[u8]) -> bool {
-        self.replaced & bit_of(name) != 0 && self.has_replacement(name)
+        self.replaced_lengths & length_bit(name) != 0
+            && self.replaced & bit_of(name) != 0
+            && self.has_replacement(name)
     }
 
     fn has_replacement(&self, name: &[u8]) -> bool {
@@ -373,6 +380,11 @@ const ADD: u64 = EditKind::Add as u64;
 fn bit_of(name: &[u8]) -> u64 {
     let last_but_one = name.len().checked_sub(2).map_or(0, |at| name[at] & 31);
     1 << ((name.len() * 3 + usize::from(last_but_one)) % 64)
+}
+
+#[inline(always)]
+fn length_bit(name: &[u8]) -> u32 {
+    1 << (name.len() % 32)
 }
 
 impl fmt::Debug for Edits {
