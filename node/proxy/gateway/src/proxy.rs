@@ -388,8 +388,10 @@ impl<'c> RequestState<'c> {
             .await;
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
-        self.edits = request.into_edits();
-        (self.chain, self.shared, self.identity) = (chain, shared, identity);
+        // What they replace is empty and owns no memory, but dropping it is not free.
+        std::mem::forget(std::mem::replace(&mut self.edits, request.into_edits()));
+        std::mem::forget(std::mem::replace(&mut self.shared, shared));
+        (self.chain, self.identity) = (chain, identity);
         body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
         // Plugins of the consumer may be the first that log.
         if self.matched.is_none() && self.chain.has(Phases::LOG) {
