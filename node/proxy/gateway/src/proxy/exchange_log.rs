@@ -100,7 +100,7 @@ impl MatchedEntity {
 impl ExchangeLog {
     /// Writes the access log, runs the log phase and exports the spans. `sent` is the size of the response
     /// body.
-    pub fn finish(self, worker: &Worker, sent: u64) {
+    pub fn finish(&self, worker: &Worker, sent: u64) {
         if let Some(logger) = worker.access_loggers.requests.as_ref().filter(|_| self.is_logged) {
             self.write_line(logger, sent);
         }
@@ -108,7 +108,7 @@ impl ExchangeLog {
             self.run_log_plugins(log_phase, sent);
         }
         if let (Some(exchange_trace), Some(tracing)) = (&self.exchange_trace, &worker.options.tracing) {
-            exchange_trace.export_spans(tracing, &self, worker);
+            exchange_trace.export_spans(tracing, self, worker);
         }
     }
 
@@ -163,6 +163,7 @@ impl ExchangeLog {
     }
 
     fn run_log_plugins(&self, log_phase: &LogPhase, sent: u64) {
+        let now = Instant::now();
         let record = LogRecord {
             request_id: self.id.as_str(),
             request: &self.request,
@@ -178,10 +179,10 @@ impl ExchangeLog {
             source: self.source,
             attempts: &self.attempts,
             timing: Timing {
-                request_ms: millis_since(self.started),
+                request_ms: millis_between(self.started, now),
                 gateway_ms: self.gateway_ms,
                 upstream_ms: self.upstream_ms,
-                receive_ms: millis_since(self.head_at),
+                receive_ms: millis_between(self.head_at, now),
             },
             client: self.client,
             started_at_ms: self.started_at_ms,
@@ -215,5 +216,9 @@ fn version(version: Version) -> &'static str {
 }
 
 pub(crate) fn millis_since(since: Instant) -> u32 {
-    u32::try_from(since.elapsed().as_millis()).unwrap_or(u32::MAX)
+    millis_between(since, Instant::now())
+}
+
+fn millis_between(start: Instant, end: Instant) -> u32 {
+    u32::try_from(end.saturating_duration_since(start).as_millis()).unwrap_or(u32::MAX)
 }
