@@ -69,6 +69,12 @@ pub trait Handler: Send + Sync {
         &[]
     }
 
+    /// Whether [`log`](Self::log) reads the head of the response, the attempts or the upstream's target. If no handler of
+    /// a request does, they are not kept for it, and may be empty.
+    fn logs_details(&self) -> bool {
+        true
+    }
+
     /// Whether the clients of its routes are asked for a certificate.
     fn certificate_request(&self) -> Option<&CertificateRequest> {
         None

@@ -119,6 +119,10 @@ impl Handler for Counter {
         Phases::LOG | Phases::SESSION_LOG
     }
 
+    fn logs_details(&self) -> bool {
+        self.bandwidth
+    }
+
     fn log(&self, record: &LogRecord<'_>) {
         if let Some(model_metrics) = &self.model_metrics {
             usage::calls(record.shared)

@@ -21,7 +21,7 @@ use crate::{
 };
 use http::{Method, Uri, Version};
 use std::borrow::Cow;
-use troop_plugin_api::{Phases, UpstreamEdits};
+use troop_plugin_api::UpstreamEdits;
 use troop_telemetry::masked_target;
 
 impl<'c> RequestState<'c> {
@@ -45,7 +45,7 @@ impl<'c> RequestState<'c> {
             .then(|| HeaderScan::scan(headers));
         let scan = rescanned.as_ref().unwrap_or(&routed.target.scan);
         let target = routed.upstream_target(service, edits.path.as_deref(), edits.query.as_deref());
-        let is_logged = self.chain.has(Phases::LOG);
+        let is_logged = self.chain.logs_details;
         self.upstream_target = is_logged.then(|| masked_target(&target, self.shared.hidden()));
         let address_text = self.address_text();
         let upstream_edits = edits.upstream.as_deref();

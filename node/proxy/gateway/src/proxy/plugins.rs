@@ -28,6 +28,8 @@ pub(crate) struct PluginChain {
     compresses: bool,
     /// Whether plugins or compression need response bodies. One flag, so that requests pay for neither if it is off.
     pub handles_body: bool,
+    /// Whether a plugin [logs details](troop_plugin_api::Handler::logs_details).
+    pub logs_details: bool,
 }
 
 impl PluginChain {
@@ -37,6 +39,9 @@ impl PluginChain {
         let secrets: Vec<String> = secrets.cloned().collect();
         PluginChain {
             identity_headers: IdentityHeaders::of(&entries, &secrets),
+            logs_details: entries
+                .iter()
+                .any(|entry| entry.phases.has(Phases::LOG) && entry.handler.logs_details()),
             secrets,
             entries,
             phases,

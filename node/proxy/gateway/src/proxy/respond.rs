@@ -191,7 +191,7 @@ impl RequestState<'_> {
             );
         }
         let origin = self.upstream_origin(sent_at, head_at, took, matches!(body, UpstreamBody::Http2(_)));
-        if self.may_be_logged() {
+        if self.may_log_attempts() {
             self.attempt_log
                 .record_success(backend, Some(head.status), head_at, &self.client.worker.clock);
         }
@@ -522,8 +522,12 @@ impl RequestState<'_> {
     }
 
     fn may_be_logged(&self) -> bool {
+        self.chain.has(Phases::LOG) || self.may_log_attempts()
+    }
+
+    fn may_log_attempts(&self) -> bool {
         self.exchange_trace.is_some()
-            || self.chain.has(Phases::LOG)
+            || self.chain.logs_details
             || self.client.worker.access_loggers.requests.is_some()
     }
 
@@ -584,7 +588,11 @@ impl RequestState<'_> {
             hidden: self.shared.hidden().to_vec(),
             log_phase: logs.then(|| LogPhase {
                 shared: std::mem::take(&mut self.shared),
-                response: parts.headers.clone(),
+                response: if self.chain.logs_details {
+                    parts.headers.clone()
+                } else {
+                    HeaderTable::default()
+                },
                 upstream_target: self.upstream_target.take(),
             }),
         }))
