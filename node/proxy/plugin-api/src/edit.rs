@@ -4,7 +4,7 @@
 //! They are kept in one buffer, as lines that can be copied into the message.
 
 use crate::{edit_buffer::EditBuffer, head::Head};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, header::InvalidHeaderValue};
 use std::{borrow::Borrow, fmt, iter};
 
 /// One header change.
@@ -144,6 +144,22 @@ impl Edits {
     #[inline(always)]
     pub fn set(&mut self, name: impl Borrow<HeaderName>, value: impl Borrow<HeaderValue>) {
         self.push(EditKind::Set, name.borrow(), value.borrow().as_bytes());
+    }
+
+    /// The same for a value that is no [`HeaderValue`] yet, without the allocation of one.
+    ///
+    /// # Errors
+    /// It is not valid in a header. Nothing is changed then.
+    pub fn set_bytes(&mut self, name: &HeaderName, value: &[u8]) -> Result<(), InvalidHeaderValue> {
+        // Without an early end, many bytes are checked at once.
+        let unusual = value
+            .iter()
+            .fold(0, |found, byte| found | u8::from(!(b' '..=b'~').contains(byte)));
+        if unusual != 0 {
+            HeaderValue::from_bytes(value)?;
+        }
+        self.push(EditKind::Set, name, value);
+        Ok(())
     }
 
     /// Replaces all values of a header with a number.

@@ -1,7 +1,7 @@
 //! Creates ids, adds them to the request and echoes them in the response.
 
 use crate::shared::config::{Config, wrong};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, header::InvalidHeaderValue};
 use std::sync::{
     LazyLock,
     atomic::{AtomicU64, Ordering},
@@ -62,7 +62,8 @@ impl Correlator {
             String::from_utf8_lossy(id).into_owned()
         } else {
             let id = self.generator.make(&exchange.info);
-            exchange.request.set_header(&self.header, value(id.as_bytes())?);
+            let headers = &mut exchange.request.edits_mut().headers;
+            headers.set_bytes(&self.header, id.as_bytes()).map_err(invalid)?;
             if self.echo {
                 exchange.shared.put(SHARED_ID, id.clone().into_bytes());
             }
@@ -74,17 +75,29 @@ impl Correlator {
 }
 
 fn value(id: &[u8]) -> Result<HeaderValue, PluginError> {
-    HeaderValue::from_bytes(id)
-        .map_err(|e| PluginError::caused_by("correlation id is not a valid header value", e))
+    HeaderValue::from_bytes(id).map_err(invalid)
+}
+
+fn invalid(error: InvalidHeaderValue) -> PluginError {
+    PluginError::caused_by("correlation id is not a valid header value", error)
 }
 
 impl Generator {
     fn make(self, info: &RequestInfo<'_>) -> String {
         match self {
-            Generator::Uuid => Builder::from_random_bytes(rand::random()).into_uuid().to_string(),
+            Generator::Uuid => {
+                let id = Builder::from_random_bytes(rand::random()).into_uuid();
+                let mut buffer = Uuid::encode_buffer();
+                String::from(&*id.hyphenated().encode_lower(&mut buffer))
+            }
             Generator::Counter => {
                 let count = COUNTER.fetch_add(1, Ordering::Relaxed) + 1;
-                [PROCESS.as_str(), itoa::Buffer::new().format(count)].concat()
+                let mut digits = itoa::Buffer::new();
+                let digits = digits.format(count);
+                let mut id = String::with_capacity(PROCESS.len() + digits.len());
+                id.push_str(&PROCESS);
+                id.push_str(digits);
+                id
             }
             Generator::Tracker => tracker(info),
         }

@@ -65,6 +65,16 @@ fn a_header_reads_as_if_earlier_edits_were_applied() {
 }
 
 #[test]
+fn bytes_are_set_only_if_they_are_a_header_value() {
+    for byte in 0..=u8::MAX {
+        let (mut edits, value) = (Edits::new(), [b'a', byte, b'b']);
+        let is_set = edits.set_bytes(&HeaderName::from_static("x"), &value).is_ok();
+        assert_eq!(is_set, HeaderValue::from_bytes(&value).is_ok(), "{byte}");
+        assert_eq!(edits.is_empty(), !is_set, "{byte}");
+    }
+}
+
+#[test]
 fn edits_are_returned_as_they_were_made() {
     let (x, y) = (
         HeaderName::from_static("x"),
