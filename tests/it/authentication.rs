@@ -138,6 +138,29 @@ fn write_one_by_one(admin: &Admin) {
 }
 
 #[test]
+fn a_known_token_ends_with_its_secret_and_its_credential() {
+    let node = Node::single(&[("workers", "1")]);
+    apply(&node, &document().to_string());
+    let check = |expected| {
+        // The later ones find the token, its credential and its consumer in the caches.
+        for _ in 0..3 {
+            let request = Request::get("/jwt").header("Authorization", TOKEN);
+            assert_eq!(node.proxy(&request).status, expected);
+        }
+    };
+    check(200);
+    let (admin, credential) = (node.admin(), "/consumers/ann/jwt/key-of-ann");
+    for (secret, expected) in [("another", 401), ("secret-of-ann", 200)] {
+        admin
+            .patch(credential, &json!({ "secret": secret }))
+            .expecting(200);
+        check(expected);
+    }
+    admin.delete(credential).expecting(204);
+    check(401);
+}
+
+#[test]
 fn credentials_work_after_apply_api_write_and_import() {
     let node = Node::single(&[]);
     apply(&node, &document().to_string());
