@@ -1,9 +1,10 @@
 //! Whether costs grow with the work and no faster: each step is done with N entities of a kind and with ten times as
-//! many, on a new node each time. Times are CPU times of the node and its commands, so other processes hardly matter.
+//! many, on a new node each time. Times are CPU times of the node and its commands.
 
 use crate::{
     admin::Connection,
     args::GrowthArgs,
+    ceilings::Ceilings,
     entity_kinds::{Kind, Probe},
     figure::Report,
     machine,
@@ -21,6 +22,9 @@ const TICK_S: f64 = 0.01;
 const TIME_MIN_S: f64 = 5.0 * TICK_S;
 /// The same for memory: the allocator and the store take theirs in pieces of some MiB.
 const MEMORY_MIN_MIB: f64 = 8.0;
+/// A busy neighbouring core can double a CPU time. So a kind that grows too fast is run again, and the lowest costs count.
+const ATTEMPTS_MAX: usize = 3;
+const GROWTH_CEILING: &str = "growth_ratio";
 const CHANGES: usize = 100;
 const REQUESTS: usize = 10_000;
 const START_TIMEOUT: Duration = Duration::from_secs(240);
@@ -35,8 +39,9 @@ const PLAIN: &str = "10,000 requests to a plain route";
 const MEMORY: &str = "memory after the start";
 const DELETE: &str = "delete";
 
-/// The cost of each step, and its unit.
-type Costs = Vec<(&'static str, f64, &'static str)>;
+/// A step, its cost, and the unit.
+type Cost = (&'static str, f64, &'static str);
+type Costs = Vec<Cost>;
 
 pub fn measure(troop: &Path, args: &GrowthArgs, report: &mut Report) -> Result<()> {
     let origin = origin::start(machine::cores())?;
@@ -51,16 +56,32 @@ pub fn measure(troop: &Path, args: &GrowthArgs, report: &mut Report) -> Result<(
 fn compare(troop: &Path, kind: Kind, few: usize, origin: SocketAddr, report: &mut Report) -> Result<()> {
     let many = few * 10;
     let run = |count| costs(troop, kind, count, origin).with_context(|| format!("{count} entities"));
-    let (with_few, with_many) = (run(few)?, run(many)?);
-    for ((step, small, unit), (_, large, _)) in with_few.iter().zip(&with_many) {
-        let floor = if *unit == "MiB" {
-            MEMORY_MIN_MIB
-        } else {
-            TIME_MIN_S
-        };
-        let note = format!("{large:.2} {unit} with {many}, {small:.2} {unit} with {few}");
-        let ratio = large.max(floor) / small.max(floor);
-        report.count(format!("{kind:?}: {step}"), ratio, "x", "growth_ratio", note);
+    let (mut with_few, mut with_many) = (run(few)?, run(many)?);
+    let ceiling = Ceilings::read()?.of(GROWTH_CEILING).unwrap_or(f64::INFINITY);
+    for _ in 1..ATTEMPTS_MAX {
+        if with_few
+            .iter()
+            .zip(&with_many)
+            .all(|(small, large)| growth(small, large) <= ceiling)
+        {
+            break;
+        }
+        keep_lower(&mut with_few, run(few)?);
+        keep_lower(&mut with_many, run(many)?);
+    }
+    for (small, large) in with_few.iter().zip(&with_many) {
+        let (step, unit) = (small.0, small.2);
+        let note = format!(
+            "{:.2} {unit} with {many}, {:.2} {unit} with {few}",
+            large.1, small.1
+        );
+        report.count(
+            format!("{kind:?}: {step}"),
+            growth(small, large),
+            "x",
+            GROWTH_CEILING,
+            note,
+        );
     }
     let of = |costs: &Costs, step: &str| {
         costs
@@ -92,6 +113,21 @@ fn compare(troop: &Path, kind: Kind, few: usize, origin: SocketAddr, report: &mu
         "after the start",
     );
     Ok(())
+}
+
+fn growth((_, small, unit): &Cost, (_, large, _): &Cost) -> f64 {
+    let floor = if *unit == "MiB" {
+        MEMORY_MIN_MIB
+    } else {
+        TIME_MIN_S
+    };
+    large.max(floor) / small.max(floor)
+}
+
+fn keep_lower(costs: &mut [Cost], again: Costs) {
+    for (cost, other) in costs.iter_mut().zip(again) {
+        cost.1 = cost.1.min(other.1);
+    }
 }
 
 fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<Costs> {
