@@ -19,6 +19,8 @@
 pub mod flusher;
 pub mod layout;
 pub mod log;
+mod log_tail;
+mod log_writer;
 pub mod snapshot;
 pub mod state;
 pub mod stored;

@@ -11,6 +11,7 @@ use crate::{
     apply_times::ApplyTimes,
     disk::{
         DiskError, Snapshot, SnapshotDir, StateDb,
+        log::LogReader,
         state::OpenState,
         stored::{StoredLogId, StoredMembershipAt},
     },
@@ -71,6 +72,7 @@ pub struct StateMachine {
     progress: Progress,
     snapshot: Option<(SnapshotMeta, SnapshotDir)>,
     holds: Arc<LogHolds>,
+    log: Option<LogReader>,
     /// Bytes of the entries that were applied since Raft took the last snapshot.
     log_bytes: usize,
 }
@@ -90,6 +92,7 @@ impl StateMachine {
             progress,
             snapshot: None,
             holds: Arc::default(),
+            log: None,
             log_bytes: 0,
         };
         state_machine.finish_interrupted()?;
@@ -100,6 +103,13 @@ impl StateMachine {
     /// Takes no snapshot while other nodes need the log before it.
     pub fn holding(self, holds: Arc<LogHolds>) -> Self {
         StateMachine { holds, ..self }
+    }
+
+    /// Has the commit mark of this log written when an entry cannot be applied. The next start then fails at the same
+    /// entry, instead of serving the state before it.
+    pub(crate) fn of_log(self, log: LogReader) -> Self {
+        let log = Some(log);
+        StateMachine { log, ..self }
     }
 
     pub fn progress(&self) -> Progress {
@@ -341,31 +351,13 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        // The log is read without waiting, so no entry is held back here for a later one.
-        let mut entries = pin!(entries);
-        let (mut run, mut bytes) = (Vec::new(), 0);
-        while let Some(entry) = entries.next().await {
-            let entry = DecodedEntry::new(entry?)?;
-            let entry_bytes = size_of_payload(&entry.entry.0.payload);
-            self.log_bytes = self.log_bytes.saturating_add(entry_bytes);
-            if entry.txn.as_ref().is_some_and(is_chunked) {
-                let run = std::mem::take(&mut run);
-                panics::as_error(|| self.apply_run(run))?;
-                bytes = 0;
-                if let Some(chunked) = self.begin_chunked(&entry)? {
-                    self.apply_chunked(entry.entry, chunked).await?;
-                    continue;
-                }
-            }
-            bytes += entry_bytes;
-            run.push(entry);
-            if run.len() >= APPLY_MAX_ENTRIES || bytes >= APPLY_MAX_BYTES {
-                let run = std::mem::take(&mut run);
-                panics::as_error(|| self.apply_run(run))?;
-                bytes = 0;
-            }
+        let applied = self.apply_all(entries).await;
+        if let (Err(_), Some(log)) = (&applied, &self.log)
+            && let Err(error) = log.write_queued()
+        {
+            tracing::warn!(%error, "the log does not record that the entry which failed is committed");
         }
-        panics::as_error(|| self.apply_run(run))
+        applied
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
@@ -409,6 +401,37 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 impl StateMachine {
+    async fn apply_all<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
+    where
+        Strm: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
+    {
+        // The log is read without waiting, so no entry is held back here for a later one.
+        let mut entries = pin!(entries);
+        let (mut run, mut bytes) = (Vec::new(), 0);
+        while let Some(entry) = entries.next().await {
+            let entry = DecodedEntry::new(entry?)?;
+            let entry_bytes = size_of_payload(&entry.entry.0.payload);
+            self.log_bytes = self.log_bytes.saturating_add(entry_bytes);
+            if entry.txn.as_ref().is_some_and(is_chunked) {
+                let run = std::mem::take(&mut run);
+                panics::as_error(|| self.apply_run(run))?;
+                bytes = 0;
+                if let Some(chunked) = self.begin_chunked(&entry)? {
+                    self.apply_chunked(entry.entry, chunked).await?;
+                    continue;
+                }
+            }
+            bytes += entry_bytes;
+            run.push(entry);
+            if run.len() >= APPLY_MAX_ENTRIES || bytes >= APPLY_MAX_BYTES {
+                let run = std::mem::take(&mut run);
+                panics::as_error(|| self.apply_run(run))?;
+                bytes = 0;
+            }
+        }
+        panics::as_error(|| self.apply_run(run))
+    }
+
     fn install(&mut self, meta: &SnapshotMeta, snapshot: &SnapshotDir) -> Result<(), DiskError> {
         self.state.hit(Failpoint::Install, Timing::Before)?;
         let received = self.state.open_received(snapshot)?;

@@ -130,7 +130,9 @@ impl RaftStore {
         let state = StateDb::open(&layout)?;
         let log = LogStore::open(&layout, state.clone())?;
         let holds = Arc::new(LogHolds::new(options.log_keep_entries, options.log_hold_time));
-        let state_machine = StateMachine::open(state.clone())?.holding(Arc::clone(&holds));
+        let state_machine = StateMachine::open(state.clone())?
+            .holding(Arc::clone(&holds))
+            .of_log(log.reader());
         log.check_continuity(state_machine.applied()?)?;
         let progress = state_machine.progress();
         let feed = LogFeed::new(log.reader(), progress.applied.subscribe(), Arc::clone(&holds));
@@ -284,6 +286,9 @@ impl RaftStore {
     pub async fn stop(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
+        }
+        if let Err(error) = self.log.write_queued() {
+            tracing::warn!(%error, "writing the log at shutdown failed; no acknowledged entry is lost");
         }
         if let Err(error) = self.state.sync() {
             tracing::warn!(%error, "syncing the state at shutdown failed; missing entries will be applied again from the log");

@@ -1,7 +1,7 @@
-//! Group commit: one thread syncs the log for all pending appends. Appends that arrive during an fsync share
-//! the next one. Under load one fsync covers dozens of appends; a single append is synced at once.
+//! Group commit: one thread writes and syncs the log for all pending appends. Appends that arrive during an fsync
+//! share the next write and the next fsync. A single append is written and synced at once.
 
-use super::{synced::Syncer, watchdog::Watchdog};
+use super::{log_writer::LogWriter, synced::Syncer, watchdog::Watchdog};
 use crate::{
     failpoints::{Failpoint, Timing, hit},
     panics,
@@ -32,11 +32,16 @@ struct PendingSyncs {
 }
 
 impl Flusher {
-    pub(crate) fn start(syncer: Arc<Syncer>, watchdog: Arc<Watchdog>, root: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(
+        writer: Arc<LogWriter>,
+        syncer: Arc<Syncer>,
+        watchdog: Arc<Watchdog>,
+        root: PathBuf,
+    ) -> io::Result<Self> {
         let (queue, requests) = mpsc::sync_channel(QUEUE_MAX);
         let thread = thread::Builder::new()
             .name("raft-log-sync".into())
-            .spawn(move || run(&syncer, &watchdog, &requests, &root))?;
+            .spawn(move || run(&writer, &syncer, &watchdog, &requests, &root))?;
         let pending = PendingSyncs {
             queue: Some(queue),
             thread: Some(thread),
@@ -46,7 +51,7 @@ impl Flusher {
         })
     }
 
-    /// Invokes the callback once everything written so far is on disk.
+    /// Invokes the callback once everything appended so far is on disk.
     pub fn call_back(&self, callback: IOFlushed<Types>) -> io::Result<()> {
         let ended = || io::Error::other("the log's sync thread has ended");
         let queue = self.pending.queue.as_ref().ok_or_else(ended)?;
@@ -66,11 +71,17 @@ impl Drop for PendingSyncs {
     }
 }
 
-fn run(syncer: &Syncer, watchdog: &Watchdog, requests: &mpsc::Receiver<IOFlushed<Types>>, root: &Path) {
+fn run(
+    writer: &LogWriter,
+    syncer: &Syncer,
+    watchdog: &Watchdog,
+    requests: &mpsc::Receiver<IOFlushed<Types>>,
+    root: &Path,
+) {
     while let Ok(first) = requests.recv() {
         let mut callbacks = vec![first];
         callbacks.extend(requests.try_iter());
-        let result = panics::as_error(|| watchdog.sync(|| sync(syncer, root)));
+        let result = panics::as_error(|| watchdog.sync(|| sync(writer, syncer, root)));
         for callback in callbacks {
             callback.io_completed(match &result {
                 Ok(()) => Ok(()),
@@ -80,7 +91,8 @@ fn run(syncer: &Syncer, watchdog: &Watchdog, requests: &mpsc::Receiver<IOFlushed
     }
 }
 
-fn sync(syncer: &Syncer, root: &Path) -> io::Result<()> {
+fn sync(writer: &LogWriter, syncer: &Syncer, root: &Path) -> io::Result<()> {
+    writer.write(|_| {})?;
     hit(Failpoint::Sync, Timing::Before, root)?;
     syncer.sync()?;
     hit(Failpoint::Sync, Timing::After, root)

@@ -1,6 +1,5 @@
-//! Raft's log on disk: entries, the vote and the committed and purged marks. An append is written without
-//! sync, so that it can be read and replicated at once, and is acknowledged by the [`Flusher`] after its
-//! fsync. A vote is synced before it is sent.
+//! Raft's log on disk: entries, the vote and the committed and purged marks. An append can be read and replicated
+//! from memory at once, and is acknowledged by the [`Flusher`] after its fsync. A vote is synced before it is sent.
 //!
 //! The state is not synced when entries are applied. So it is synced before entries are purged; otherwise a
 //! power failure could lose entries that the log no longer has.
@@ -8,6 +7,8 @@
 use super::{
     flusher::Flusher,
     layout::{self, DiskError, Layout, database},
+    log_tail::{Frame, LogTail, weight},
+    log_writer::{COMMITTED, LOG, LogWriter, META, family, key_of},
     state::StateDb,
     stored::{StoredEntry, StoredLogId, StoredVote},
     synced::Syncer,
@@ -17,6 +18,7 @@ use crate::{
     options::APPEND_MAX_BYTES,
     types::{Entry, LogId, Types, Vote},
 };
+use bytes::Bytes;
 use futures_util::{Stream, stream};
 use openraft::{
     OptionalSend, RaftLogReader,
@@ -31,25 +33,19 @@ use std::{
     io, iter,
     ops::{Bound, Range, RangeBounds},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use troop_store::{codec, frame::Kind};
 
-const LOG: &str = "log";
-const META: &str = "meta";
 const VOTE: &[u8] = b"vote";
-const COMMITTED: &[u8] = b"committed";
 const PURGED: &[u8] = b"purged";
 
 /// Memory for entries not yet in tables. Larger means fewer, larger tables to drop when entries are purged; a
 /// follower that keeps up reads what it needs from here.
 const LOG_BUFFER_BYTES: usize = 16 << 20;
-/// Memory for marks not yet in tables: `committed` is written with each commit and only its last value
+/// Memory for marks not yet in tables: `committed` is written with each append and only its last value
 /// matters.
 const META_BUFFER_BYTES: usize = 1 << 20;
-/// What a small entry counts for when entries are read up to a number of bytes: a megabyte of empty ones would be
-/// 25,000.
-const ENTRY_MIN_BYTES: usize = 256;
 /// Cache of uncompressed blocks: entries are read twice, once to send and once to apply, mostly before they
 /// leave the buffer.
 const BLOCK_CACHE_BYTES: usize = 4 << 20;
@@ -59,6 +55,8 @@ pub struct LogStore {
     db: Arc<DB>,
     root: PathBuf,
     path: PathBuf,
+    tail: Arc<Mutex<LogTail>>,
+    writer: Arc<LogWriter>,
     flusher: Flusher,
     syncer: Arc<Syncer>,
     state: StateDb,
@@ -80,12 +78,20 @@ impl LogStore {
         let db = Arc::new(db);
         let syncer = Arc::new(Syncer::open(Arc::clone(&db), &layout.synced_file())?);
         let watchdog = Arc::clone(state.watchdog());
-        let flusher = Flusher::start(Arc::clone(&syncer), watchdog, layout.root().to_owned())
-            .map_err(layout::file("start the sync thread of", &path))?;
+        let writer = Arc::new(LogWriter::new(Arc::clone(&db)));
+        let flusher = Flusher::start(
+            Arc::clone(&writer),
+            Arc::clone(&syncer),
+            watchdog,
+            layout.root().to_owned(),
+        )
+        .map_err(layout::file("start the sync thread of", &path))?;
         let store = LogStore {
             db,
             root: layout.root().to_owned(),
             path,
+            tail: Arc::default(),
+            writer,
             flusher,
             syncer,
             state,
@@ -122,6 +128,11 @@ impl LogStore {
 
     /// Log id of the last entry, or of the last purged one if the log is empty.
     pub fn last_log_id(&self) -> Result<Option<LogId>, DiskError> {
+        let last = self.tail().last().cloned();
+        if let Some(last) = last {
+            return Ok(Some(self.decode(&key_of(last.index), &last.bytes)?.log_id));
+        }
+        self.write_before(u64::MAX)?;
         let mut newest = self.db.iterator_cf(self.family(LOG), IteratorMode::End);
         match newest.next() {
             None => self.purged(),
@@ -142,40 +153,61 @@ impl LogStore {
         entries: impl IntoIterator<Item = Entry>,
         vote: &Vote,
     ) -> Result<(), DiskError> {
-        let mut batch = self.batch_of(entries)?;
-        self.set_mark(&mut batch, VOTE, &StoredVote::from(vote))?;
-        self.write(batch)?;
+        let frames = self.frames_of(entries)?;
+        let vote = self.encode_mark(VOTE, &StoredVote::from(vote))?;
+        self.tail().keep(0..0);
+        self.write(|batch| {
+            self.writer.put_entries(batch, &frames);
+            batch.put_cf(self.family(META), VOTE, vote);
+        })?;
         self.syncer.sync().map_err(layout::file("sync", &self.path))
     }
 
-    fn batch_of(&self, entries: impl IntoIterator<Item = Entry>) -> Result<WriteBatch, DiskError> {
-        let mut batch = WriteBatch::default();
+    fn frames_of(&self, entries: impl IntoIterator<Item = Entry>) -> Result<Vec<Frame>, DiskError> {
+        let mut frames = Vec::new();
         for entry in entries {
-            let key = key_of(entry.log_id.index);
-            let bytes = codec::encode(Kind::LogEntry, &key, &StoredEntry::from(&entry))
-                .map_err(|e| self.damaged(format!("entry {}: {e}", entry.log_id.index)))?;
-            batch.put_cf(self.family(LOG), key, bytes);
+            let index = entry.log_id.index;
+            let bytes = codec::encode(Kind::LogEntry, &key_of(index), &StoredEntry::from(&entry))
+                .map_err(|e| self.damaged(format!("entry {index}: {e}")))?;
+            frames.push(Frame {
+                index,
+                bytes: bytes.into(),
+            });
         }
-        Ok(batch)
+        Ok(frames)
+    }
+
+    /// Makes entries readable, and leaves their write to the sync thread unless too much waits for it.
+    fn enqueue(&self, frames: Vec<Frame>) -> Result<(), DiskError> {
+        // The queue first: what is no longer in the tail is looked for there.
+        let is_full = self.writer.enqueue(frames.clone());
+        let mut tail = self.tail();
+        frames.into_iter().for_each(|frame| tail.push(frame));
+        drop(tail);
+        if is_full { self.write(|_| {}) } else { Ok(()) }
     }
 
     /// Removes the entries up to this one, which the state has. The log can end before it.
     pub(crate) fn remove_upto(&self, log_id: LogId) -> Result<(), DiskError> {
         self.state.sync()?;
-        let mut batch = WriteBatch::default();
-        self.set_mark(&mut batch, PURGED, &StoredLogId::from(log_id))?;
-        batch.delete_range_cf(self.family(LOG), key_of(0), key_of(log_id.index + 1));
-        self.write(batch)
+        let purged = self.encode_mark(PURGED, &StoredLogId::from(log_id))?;
+        self.tail().keep(log_id.index + 1..u64::MAX);
+        self.write(|batch| {
+            batch.put_cf(self.family(META), PURGED, purged);
+            batch.delete_range_cf(self.family(LOG), key_of(0), key_of(log_id.index + 1));
+        })
     }
 
     /// Lets an empty log begin after a position that the state has, and syncs it.
     pub fn begin_after(&self, position: LogId) -> Result<(), DiskError> {
         let leader = position.leader_id;
-        let mut batch = WriteBatch::default();
-        self.set_mark(&mut batch, PURGED, &StoredLogId::from(position))?;
+        let purged = self.encode_mark(PURGED, &StoredLogId::from(position))?;
         let vote = Vote::new(leader.term, leader.node_id);
-        self.set_mark(&mut batch, VOTE, &StoredVote::from(&vote))?;
-        self.write(batch)?;
+        let vote = self.encode_mark(VOTE, &StoredVote::from(&vote))?;
+        self.write(|batch| {
+            batch.put_cf(self.family(META), PURGED, purged);
+            batch.put_cf(self.family(META), VOTE, vote);
+        })?;
         self.syncer.sync().map_err(layout::file("sync", &self.path))
     }
 
@@ -229,9 +261,11 @@ impl LogStore {
     }
 
     fn family(&self, name: &str) -> &rocksdb::ColumnFamily {
-        self.db
-            .cf_handle(name)
-            .expect("invariant: opened with this column family")
+        family(&self.db, name)
+    }
+
+    fn tail(&self) -> MutexGuard<'_, LogTail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn mark<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, DiskError> {
@@ -245,15 +279,22 @@ impl LogStore {
             .map_err(|e| self.damaged(format!("{}: {e}", String::from_utf8_lossy(key))))
     }
 
-    fn set_mark<T: Serialize>(&self, batch: &mut WriteBatch, key: &[u8], value: &T) -> Result<(), DiskError> {
+    fn encode_mark<T: Serialize>(&self, key: &[u8], value: &T) -> Result<Bytes, DiskError> {
         let bytes = codec::encode(Kind::RaftMeta, key, value).map_err(|e| self.damaged(e.to_string()))?;
-        batch.put_cf(self.family(META), key, bytes);
-        Ok(())
+        Ok(bytes.into())
     }
 
-    fn write(&self, batch: WriteBatch) -> Result<(), DiskError> {
-        let written = self.state.watchdog().run(|| self.db.write(batch));
-        written.map_err(database("write", &self.path))
+    /// Writes what is queued, and then what `more` adds.
+    fn write(&self, more: impl FnOnce(&mut WriteBatch)) -> Result<(), DiskError> {
+        self.state.watchdog().run(|| self.writer.write(more))
+    }
+
+    /// Makes sure that the database has the entries before this index. Mostly the sync thread has written them.
+    fn write_before(&self, end: u64) -> Result<(), DiskError> {
+        if self.writer.has_queued_before(end) {
+            self.write(|_| {})?;
+        }
+        Ok(())
     }
 }
 
@@ -270,11 +311,6 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
     [(LOG, LOG_BUFFER_BYTES), (META, META_BUFFER_BYTES)]
         .map(describe)
         .into()
-}
-
-/// Big-endian, so that the table is ordered by index.
-fn key_of(index: u64) -> [u8; 8] {
-    index.to_be_bytes()
 }
 
 fn index_of(key: &[u8]) -> u64 {
@@ -297,24 +333,25 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         hit(Failpoint::Vote, Timing::Before, &self.root)?;
-        let mut batch = WriteBatch::default();
-        self.set_mark(&mut batch, VOTE, &StoredVote::from(vote))?;
-        self.write(batch)?;
+        let vote = self.encode_mark(VOTE, &StoredVote::from(vote))?;
+        self.write(|batch| batch.put_cf(self.family(META), VOTE, vote))?;
         self.state.watchdog().sync(|| self.syncer.sync())?;
         hit(Failpoint::Vote, Timing::After, &self.root)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        let mut batch = WriteBatch::default();
-        match committed {
-            Some(id) => self.set_mark(&mut batch, COMMITTED, &StoredLogId::from(id))?,
-            None => batch.delete_cf(self.family(META), COMMITTED),
-        }
-        // Only a hint that shortens recovery: not worth a sync.
-        Ok(self.write(batch)?)
+        let Some(id) = committed else {
+            return Ok(self.write(|batch| batch.delete_cf(self.family(META), COMMITTED))?);
+        };
+        // Only a hint that shortens recovery after a power failure. It is on disk with the next sync, and no sooner
+        // if it had a write of its own.
+        let mark = self.encode_mark(COMMITTED, &StoredLogId::from(id))?;
+        self.writer.set_committed(mark);
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        self.write(|_| {})?;
         Ok(self.mark::<StoredLogId>(COMMITTED)?.map(Into::into))
     }
 
@@ -324,16 +361,16 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: Send,
     {
         hit(Failpoint::Append, Timing::Before, &self.root)?;
-        self.write(self.batch_of(entries)?)?;
+        self.enqueue(self.frames_of(entries)?)?;
         hit(Failpoint::Append, Timing::After, &self.root)?;
         self.flusher.call_back(callback)
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
-        let mut batch = WriteBatch::default();
-        batch.delete_range_cf(self.family(LOG), key_of(from), key_of(u64::MAX));
-        Ok(self.write(batch)?)
+        self.tail().keep(0..from);
+        let (log, end) = (self.family(LOG), key_of(u64::MAX));
+        Ok(self.write(|batch| batch.delete_range_cf(log, key_of(from), end))?)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
@@ -356,6 +393,11 @@ impl LogReader {
         Ok(self.log.last_log_id()?)
     }
 
+    /// Writes what is left in the queue when Raft stops: the mark of the last commit.
+    pub(crate) fn write_queued(&self) -> Result<(), DiskError> {
+        self.log.write(|_| {})
+    }
+
     /// The vote that this node holds. It is written before the node grants it.
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
         self.log.vote()
@@ -374,6 +416,12 @@ impl LogReader {
     /// Entries of the range, up to about `bytes_max` bytes but at least one if there is one. Fails when an
     /// entry is missing between two others.
     pub(crate) fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, io::Error> {
+        let in_memory = self.log.tail().read(&range, bytes_max);
+        if let Some(frames) = in_memory {
+            let decode = |frame: &Frame| self.log.decode(&key_of(frame.index), &frame.bytes);
+            return Ok(frames.iter().map(decode).collect::<Result<_, _>>()?);
+        }
+        self.log.write_before(range.end)?;
         if range.start.checked_add(1) == Some(range.end) {
             return Ok(self.log.entry(range.start)?.into_iter().collect());
         }
@@ -385,7 +433,7 @@ impl LogReader {
             if key[..] >= end[..] || (bytes_read >= bytes_max && !out.is_empty()) {
                 break;
             }
-            bytes_read += bytes.len().max(ENTRY_MIN_BYTES);
+            bytes_read += weight(&bytes);
             let entry = self.log.decode(&key, &bytes)?;
             let expected = out.last().map(|before| before.log_id.index + 1);
             if expected.is_some_and(|expected| expected != entry.log_id.index) {
@@ -416,6 +464,8 @@ impl LogReader {
 
     fn page(&self, range: Range<u64>) -> Result<Vec<Entry>, io::Error> {
         let expected = range.start;
+        // These entries are applied next. A process that is killed then must find them in its log.
+        self.log.write_before(range.end)?;
         let entries = self.entries(range, APPEND_MAX_BYTES)?;
         match entries.first() {
             Some(first) if first.log_id.index != expected => Err(self.log.missing(expected).into()),
@@ -465,3 +515,6 @@ impl RaftLogReader<Types> for LogReader {
         Ok(self.log.vote()?)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Entries that the sync thread has not written yet: who sees them, and when they are written without it.
+
+use super::*;
+use crate::types::{CommittedLeaderId, Packed, Payload};
+use futures_util::TryStreamExt;
+use tempfile::TempDir;
+
+fn log_id(term: u64, index: u64) -> LogId {
+    LogId::new(CommittedLeaderId { term, node_id: 1 }, index)
+}
+
+fn open() -> (LogStore, TempDir) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let layout = Layout::open(dir.path()).expect("a layout");
+    let state = StateDb::open(&layout).expect("a state");
+    (LogStore::open(&layout, state).expect("a log"), dir)
+}
+
+/// Appends, but does not wake the sync thread.
+fn enqueue(log: &LogStore, term: u64, indexes: Range<u64>, size: usize) {
+    let entries = indexes.map(|index| Entry {
+        log_id: log_id(term, index),
+        payload: Payload::Normal(Packed(Bytes::from(vec![0; size]))),
+    });
+    log.enqueue(log.frames_of(entries).expect("frames"))
+        .expect("queued");
+}
+
+fn ids(entries: impl IntoIterator<Item = Entry>) -> Vec<(u64, u64)> {
+    let ids = entries.into_iter().map(|entry| entry.log_id);
+    ids.map(|id| (id.leader_id.term, id.index)).collect()
+}
+
+/// What a process that is killed now would find.
+fn written(log: &LogStore) -> Vec<(u64, u64)> {
+    ids((0..10).filter_map(|index| log.entry(index).expect("readable")))
+}
+
+#[tokio::test]
+async fn queued_entries_are_replicated_at_once_and_written_before_they_are_applied() {
+    let (mut log, _dir) = open();
+    let mut reader = log.reader();
+    enqueue(&log, 1, 0..2, 10);
+    log.save_committed(Some(log_id(1, 1))).await.unwrap();
+    let sent = reader.limited_get_log_entries(0, 2).await.unwrap();
+    assert_eq!(ids(sent), [(1, 0), (1, 1)]);
+    assert_eq!(log.last_log_id().unwrap(), Some(log_id(1, 1)));
+    assert_eq!(log.db.latest_sequence_number(), 0);
+    let applied: Vec<Entry> = reader.entries_stream(0..2).await.try_collect().await.unwrap();
+    assert_eq!(written(&log), ids(applied));
+    assert_eq!(written(&log), [(1, 0), (1, 1)]);
+    assert_eq!(
+        log.mark::<StoredLogId>(COMMITTED).unwrap(),
+        Some(log_id(1, 1).into())
+    );
+}
+
+#[tokio::test]
+async fn truncation_purge_and_vote_come_after_what_was_queued_before_them() {
+    let (mut log, _dir) = open();
+    enqueue(&log, 1, 0..5, 10);
+    log.truncate_after(Some(log_id(1, 1))).await.unwrap();
+    assert_eq!(log.last_log_id().unwrap(), Some(log_id(1, 1)));
+    enqueue(&log, 2, 2..3, 10);
+    log.save_vote(&Vote::new(3, 1)).await.unwrap();
+    assert_eq!(written(&log), [(1, 0), (1, 1), (2, 2)]);
+    enqueue(&log, 3, 3..5, 10);
+    log.purge(log_id(3, 3)).await.unwrap();
+    assert_eq!(written(&log), [(3, 4)]);
+    assert_eq!(ids(log.reader().entries(0..10, usize::MAX).unwrap()), [(3, 4)]);
+}
+
+#[test]
+fn a_full_queue_is_written_and_what_left_the_memory_is_read_from_the_database() {
+    let (log, _dir) = open();
+    enqueue(&log, 1, 0..2, 600 << 10);
+    enqueue(&log, 1, 2..3, 10);
+    assert_eq!(written(&log), [(1, 0), (1, 1)]);
+    let all = log.reader().entries(0..3, usize::MAX).unwrap();
+    assert_eq!(ids(all), [(1, 0), (1, 1), (1, 2)]);
+}

@@ -1,0 +1,110 @@
+//! All writes to the database of the log, in the order in which Raft made them. Appended entries are queued, so that
+//! Raft's core does not wait for the disk, and the sync thread writes them together before it syncs.
+//!
+//! Every other write takes the queue along, and entries are written before they are applied. So a crash leaves a log
+//! that Raft had at some moment, and never one that is shorter than the state because of the queue.
+
+use super::{
+    layout::{DiskError, database},
+    log_tail::{Frame, weight},
+};
+use bytes::Bytes;
+use rocksdb::{ColumnFamily, DB, WriteBatch};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) const LOG: &str = "log";
+pub(super) const META: &str = "meta";
+pub(super) const COMMITTED: &[u8] = b"committed";
+
+/// Above this, an append waits for its write, so that a stalled disk does not fill the memory.
+const QUEUE_MAX_BYTES: usize = 1 << 20;
+
+pub(crate) struct LogWriter {
+    db: Arc<DB>,
+    /// Never locked during a write.
+    queue: Mutex<Queue>,
+    writing: Mutex<()>,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// In the order of their indexes. They stay here until their write has succeeded.
+    frames: Vec<Frame>,
+    bytes: usize,
+    committed: Option<Bytes>,
+}
+
+impl LogWriter {
+    pub(super) fn new(db: Arc<DB>) -> Self {
+        LogWriter {
+            db,
+            queue: Mutex::default(),
+            writing: Mutex::default(),
+        }
+    }
+
+    /// Returns whether the queue is full now.
+    pub(super) fn enqueue(&self, frames: Vec<Frame>) -> bool {
+        let mut queue = self.queue();
+        queue.bytes += weight_of(&frames);
+        queue.frames.extend(frames);
+        queue.bytes > QUEUE_MAX_BYTES
+    }
+
+    /// Replaces the encoded mark `committed` that goes with the next write.
+    pub(super) fn set_committed(&self, mark: Bytes) {
+        self.queue().committed = Some(mark);
+    }
+
+    /// Whether an entry before this index is not written yet.
+    pub(super) fn has_queued_before(&self, end: u64) -> bool {
+        self.queue().frames.first().is_some_and(|first| first.index < end)
+    }
+
+    /// Writes what is queued and then what `more` adds, all or none, without a sync.
+    pub(super) fn write(&self, more: impl FnOnce(&mut WriteBatch)) -> Result<(), DiskError> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (frames, committed) = {
+            let mut queue = self.queue();
+            (queue.frames.clone(), queue.committed.take())
+        };
+        let mut batch = WriteBatch::default();
+        self.put_entries(&mut batch, &frames);
+        if let Some(mark) = committed {
+            batch.put_cf(family(&self.db, META), COMMITTED, mark);
+        }
+        more(&mut batch);
+        if !batch.is_empty() {
+            self.db.write(batch).map_err(database("write", self.db.path()))?;
+        }
+        let mut queue = self.queue();
+        queue.frames.drain(..frames.len());
+        queue.bytes -= weight_of(&frames);
+        Ok(())
+    }
+
+    pub(super) fn put_entries(&self, batch: &mut WriteBatch, frames: &[Frame]) {
+        let log = family(&self.db, LOG);
+        for frame in frames {
+            batch.put_cf(log, key_of(frame.index), &frame.bytes);
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn family<'a>(db: &'a DB, name: &str) -> &'a ColumnFamily {
+    db.cf_handle(name)
+        .expect("invariant: opened with this column family")
+}
+
+/// Big-endian, so that the table is ordered by index.
+pub(super) fn key_of(index: u64) -> [u8; 8] {
+    index.to_be_bytes()
+}
+
+fn weight_of(frames: &[Frame]) -> usize {
+    frames.iter().map(|frame| weight(&frame.bytes)).sum()
+}
