@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    task::{block_in_place, spawn_blocking},
+    task::{block_in_place, spawn_blocking, yield_now},
     time::sleep,
 };
 use troop_telemetry::{AuditChain, AuditEntry};
@@ -36,6 +36,8 @@ const UNWRITTEN_MAX: usize = 10_000;
 const UNKNOWN_PER_MINUTE: u64 = 60;
 /// After this time no more requests wait for a write. Each that does takes a thread.
 const HANGS_AFTER: Duration = Duration::from_secs(1);
+/// A change begins during a write that is younger than this, if the one before it succeeded. Otherwise it waits.
+const WRITE_USUAL: Duration = Duration::from_millis(10);
 const MINUTE_MS: u64 = 60_000;
 
 pub struct AuditLog {
@@ -44,6 +46,8 @@ pub struct AuditLog {
     state: Mutex<State>,
     /// Never locked during a write.
     writing: Mutex<Writing>,
+    /// Held by the request that writes the lines of all that wait, so that the others take no thread.
+    turn: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -52,6 +56,25 @@ struct Writing {
     since: Option<Instant>,
     /// Entries with their times that came while it hung.
     late: Vec<(u64, AuditEntry)>,
+    /// The last write has left no line unwritten.
+    is_complete: bool,
+    /// Entries with their times whose responses wait for the next write: one for each request at most.
+    waiting: Vec<(u64, AuditEntry)>,
+    /// How many entries have waited so far, and how many of them have had their write.
+    queued: u64,
+    done: u64,
+}
+
+/// An entry in [`Writing::waiting`], by its count. It has had its write when this is dropped, also if its client left.
+struct WaitingLine<'a>(&'a AuditLog, u64);
+
+impl Drop for WaitingLine<'_> {
+    fn drop(&mut self) {
+        let is_done = self.0.writing().done >= self.1;
+        if !is_done {
+            may_block(|| self.0.add_waiting());
+        }
+    }
 }
 
 impl Writing {
@@ -92,6 +115,7 @@ impl AuditLog {
             file_max_bytes: (size_max_bytes / FILES).max(FILE_MIN_BYTES),
             state: Mutex::default(),
             writing: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
         })
     }
 
@@ -100,13 +124,14 @@ impl AuditLog {
     /// # Errors
     /// Why not.
     pub(crate) fn check(&self) -> Result<(), io::Error> {
-        if self.writing().hangs() {
+        let writing = self.writing();
+        if writing.hangs() {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk hangs"));
         }
-        let is_written = |state: &State| state.is_read && state.unwritten.is_empty();
-        if self.state.try_lock().is_ok_and(|state| is_written(&state)) {
+        if writing.is_complete && writing.since.is_none_or(|since| since.elapsed() < WRITE_USUAL) {
             return Ok(());
         }
+        drop(writing);
         may_block(|| self.flush(&mut self.lock()))
     }
 
@@ -115,7 +140,7 @@ impl AuditLog {
         let mut writing = self.writing();
         if !writing.hangs() {
             drop(writing);
-            return may_block(|| self.add_now(now_ms, entry));
+            return may_block(|| self.add_now(&mut self.lock(), &[(now_ms, entry.clone())]));
         }
         if writing.late.len() < UNWRITTEN_MAX {
             writing.late.push((now_ms, entry.clone()));
@@ -124,16 +149,44 @@ impl AuditLog {
         print_unwritten(&"the disk hangs", entry);
     }
 
-    fn add_now(&self, now_ms: u64, entry: &AuditEntry) {
+    /// Like [`AuditLog::add`]. Changes that were committed together share one write, and one change of threads for it.
+    pub(crate) async fn add_with_others(&self, now_ms: u64, entry: AuditEntry) {
+        let hangs = self.writing().hangs();
+        if hangs {
+            return self.add(now_ms, &entry);
+        }
+        let line = {
+            let mut writing = self.writing();
+            writing.waiting.push((now_ms, entry));
+            writing.queued += 1;
+            WaitingLine(self, writing.queued)
+        };
+        yield_now().await;
+        let _turn = self.turn.lock().await;
+        drop(line);
+    }
+
+    fn add_waiting(&self) {
         let mut state = self.lock();
+        let (entries, queued) = {
+            let mut writing = self.writing();
+            (std::mem::take(&mut writing.waiting), writing.queued)
+        };
+        self.add_now(&mut state, &entries);
+        self.writing().done = queued;
+    }
+
+    fn add_now(&self, state: &mut State, entries: &[(u64, AuditEntry)]) {
         let is_full = state.unwritten.len() >= UNWRITTEN_MAX;
-        let flushed = if is_full { self.flush(&mut state) } else { Ok(()) };
+        let flushed = if is_full { self.flush(state) } else { Ok(()) };
         let flushed = flushed.and_then(|()| {
-            state.unwritten.push_back((now_ms, entry.clone()));
-            self.flush(&mut state)
+            state.unwritten.extend(entries.iter().cloned());
+            self.flush(state)
         });
         if let Err(error) = flushed {
-            print_unwritten(&error, entry);
+            for (_, entry) in entries {
+                print_unwritten(&error, entry);
+            }
         }
     }
 
@@ -206,9 +259,12 @@ impl AuditLog {
         self.writing().since = Some(Instant::now());
         let written = self.write_lines(state);
         // They are written with the next line, or within a second.
-        let late = std::mem::take(&mut *self.writing()).late;
+        let mut writing = self.writing();
+        let late = std::mem::take(&mut writing.late);
         let room = UNWRITTEN_MAX.saturating_sub(state.unwritten.len());
         state.unwritten.extend(late.into_iter().take(room));
+        writing.since = None;
+        writing.is_complete = written.is_ok() && state.unwritten.is_empty();
         written
     }
 
@@ -216,9 +272,8 @@ impl AuditLog {
         self.read_chain(state)?;
         while let Some((time_ms, entry)) = state.unwritten.front() {
             let mut chain = state.chain.clone();
-            let line = chain.append(*time_ms, entry);
-            let length = line.len() as u64;
-            if state.length > 0 && state.length + length > self.file_max_bytes {
+            let mut lines = chain.append(*time_ms, entry);
+            if state.length > 0 && state.length + lines.len() as u64 > self.file_max_bytes {
                 state.file = None;
             }
             let file = match &mut state.file {
@@ -228,17 +283,27 @@ impl AuditLog {
                     state.file.insert(self.next_file(&state.chain)?)
                 }
             };
-            if let Err(error) = file.write_all(line.as_bytes()) {
+            let mut count = 1_usize;
+            for (time_ms, entry) in state.unwritten.iter().skip(1) {
+                let mut longer = chain.clone();
+                let line = longer.append(*time_ms, entry);
+                if state.length + (lines.len() + line.len()) as u64 > self.file_max_bytes {
+                    break;
+                }
+                lines.push_str(&line);
+                (chain, count) = (longer, count + 1);
+            }
+            if let Err(error) = file.write_all(lines.as_bytes()) {
                 // A part of the line would break the chain.
                 if file.set_len(state.length).is_err() {
                     (state.file, state.is_read) = (None, false);
                 }
                 return Err(named(&self.directory, &error));
             }
-            state.length += length;
+            state.length += lines.len() as u64;
             state.chain = chain;
             state.is_synced = false;
-            state.unwritten.pop_front();
+            state.unwritten.drain(..count);
         }
         Ok(())
     }

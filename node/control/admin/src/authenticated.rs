@@ -227,8 +227,9 @@ impl Authenticated {
         let role = Arc::clone(&caller.role);
         head.extensions.insert(caller.clone());
         let mut response = self.inner.respond(Request::from_parts(head, body)).await;
-        if let Some(line) = line {
-            line.finish(&response);
+        if let Some(mut line) = line {
+            line.record(&response);
+            line.write().await;
         }
         // The console shows who is logged in.
         response.extensions_mut().insert(caller);
@@ -273,7 +274,7 @@ struct AuditLine {
 
 impl AuditLine {
     /// Other reads have a line only if they are refused.
-    fn finish(mut self, response: &Response) {
+    fn record(&mut self, response: &Response) {
         let status = response.status();
         let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         self.entry.status = Some(status.as_u16());
@@ -290,6 +291,13 @@ impl AuditLine {
             self.entry.revision = revision.filter(|revision| *revision > 0);
         }
         self.is_wanted |= is_refused;
+    }
+
+    async fn write(mut self) {
+        if std::mem::take(&mut self.is_wanted) {
+            let entry = std::mem::take(&mut self.entry);
+            self.log.add_with_others(now_ms(), entry).await;
+        }
     }
 }
 

@@ -127,3 +127,27 @@ fn many_requests_without_a_token_have_one_line_together() {
     );
     check_chain(&lines);
 }
+
+#[tokio::test]
+async fn lines_that_wait_together_are_written_with_the_first_and_within_the_size_of_a_file() {
+    let home = Home::new("together");
+    let log = home.log();
+    let add = async || {
+        log.add_with_others(1, entry(&"x".repeat(4_000))).await;
+        home.lines().len()
+    };
+    let found = futures_util::future::join_all((0..20).map(|_| add())).await;
+    assert_eq!(found, [20; 20]);
+    check_chain(&home.lines());
+    let files = log.files().unwrap();
+    assert_eq!(files.len(), 2);
+    assert!(fs::metadata(&files[0]).unwrap().len() <= FILE_MIN_BYTES);
+}
+
+#[tokio::test]
+async fn the_line_of_a_client_that_leaves_while_it_waits_is_written() {
+    let home = Home::new("left");
+    let log = home.log();
+    let ended = futures_util::FutureExt::now_or_never(log.add_with_others(1, entry("/a")));
+    assert_eq!((ended, home.lines().len()), (None, 1));
+}
