@@ -39,6 +39,8 @@ const WRITE_BUFFER_BYTES: usize = 8 << 20;
 const WAL_MAX_BYTES: u64 = 64 << 20;
 /// Bits per key in the filters that answer "not here" without reading a block (1 % false answers).
 const BLOOM_BITS: f64 = 10.0;
+/// The same filter for writes not yet in tables, as a share of their memory: ten bits for each 60 bytes.
+const BUFFER_BLOOM_RATIO: f64 = 0.02;
 /// How often a copy at a revision is tried. Each failed attempt meets the beginning of another large change.
 const COPY_ATTEMPTS: usize = 8;
 
@@ -437,6 +439,11 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         let mut options = rocksdb::Options::default();
         options.set_block_based_table_factory(&blocks);
         options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+        // A new record asks for keys that do not exist: its id, its unique values, and the id of its request.
+        if matches!(table, Table::Rows | Table::Sessions) {
+            options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
+            options.set_memtable_whole_key_filtering(true);
+        }
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
         options.set_bottommost_compression_type(rocksdb::DBCompressionType::Zstd);
         ColumnFamilyDescriptor::new(name_of(table), options)
@@ -458,6 +465,20 @@ mod tests {
     use super::*;
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
     use troop_store::entry::ENTRY_MAX_BYTES;
+
+    #[test]
+    fn a_missing_key_is_not_searched_among_recent_writes() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = OpenState::open(dir.path()).unwrap();
+        let row = (Bytes::from("a"), Bytes::from("1"));
+        state.load(Table::Rows, vec![row]).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        assert_eq!(state.get(Table::Rows, b"b").unwrap(), None);
+        assert_eq!(counters.metric(PerfMetric::BloomMemtableMissCount), 1);
+        assert_eq!(state.get(Table::Rows, b"a").unwrap(), Some(Bytes::from("1")));
+    }
 
     #[test]
     fn scans_next_to_a_large_row_read_its_block_once() {
