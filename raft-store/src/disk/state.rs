@@ -22,9 +22,9 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 use troop_store::{
-    Revision, StateError, StateView, Table,
+    StateError, StateView, Table,
     state::{Changes, Pair},
-    state_machine::{self, chunked},
+    state_machine::chunked,
 };
 
 /// Cache of uncompressed blocks, shared by the column families. A gateway's hot records are a few megabytes;
@@ -297,19 +297,15 @@ impl OpenState {
     }
 
     /// Runs `f` on a consistent view of the state, independent of concurrent writes.
-    pub fn with_snapshot<R>(&self, f: impl FnOnce(&dyn StateView, Revision) -> R) -> R {
-        let revision_of = |view: &dyn StateView| {
-            let summary = state_machine::summary(view);
-            summary.map(|summary| summary.revision).unwrap_or_default()
-        };
+    pub fn with_snapshot<R>(&self, f: impl FnOnce(&dyn StateView) -> R) -> R {
         if self.is_read_only {
-            return f(self, revision_of(self));
+            return f(self);
         }
         let view = SnapshotView {
             state: self,
             snapshot: self.db.snapshot(),
         };
-        f(&view, revision_of(&view))
+        f(&view)
     }
 
     pub fn path(&self) -> PathBuf {

@@ -132,11 +132,12 @@ fn readers_see_the_state_that_is_held_until_it_is_released() {
         .unwrap()
         .is_none()
     {
-        let seen = state.for_readers().with_snapshot(|view, revision| {
+        let seen = state.for_readers().with_snapshot(|view| {
             let chunks = view
                 .scan(Table::Rows, STAGE.chunks().as_bytes(), None, 10)
                 .unwrap();
-            (chunks.len(), revision.get())
+            let summary = troop_store::state_machine::summary(view).unwrap();
+            (chunks.len(), summary.revision.get())
         });
         assert_eq!(seen, (CHUNKS as usize, index - 1));
         assert_eq!(records(&state.for_readers()), 0);

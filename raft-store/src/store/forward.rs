@@ -49,13 +49,11 @@ impl Store for RaftStore {
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
         self.state
             .for_readers()
-            .with_snapshot(|view, revision| f(&RevisionView::new(view, revision)));
+            .with_snapshot(|view| f(&RevisionView::of(view)));
     }
 
     fn summary(&self) -> Result<StateSummary, ViewError> {
-        self.state
-            .for_readers()
-            .with_snapshot(|view, _| state_machine::summary(view))
+        self.state.for_readers().with_snapshot(state_machine::summary)
     }
 
     fn applied(&self) -> watch::Receiver<Revision> {
@@ -77,13 +75,13 @@ impl Store for RaftStore {
     fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
         self.state
             .for_readers()
-            .with_snapshot(|view, _| events_of(view, after, limit))
+            .with_snapshot(|view| events_of(view, after, limit))
     }
 
     fn unchanged_since(&self, revision: Revision) -> Result<bool, ViewError> {
         self.state
             .for_readers()
-            .with_snapshot(|view, _| state_machine::unchanged_since(view, revision))
+            .with_snapshot(|view| state_machine::unchanged_since(view, revision))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::{
+    cell::OnceCell,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -24,19 +25,29 @@ use tokio::sync::watch;
 /// A [`ReadView`] over any [`StateView`].
 pub struct RevisionView<'a> {
     state: &'a dyn StateView,
-    revision: Revision,
+    revision: OnceCell<Revision>,
 }
 
 impl<'a> RevisionView<'a> {
     /// `revision` is that of `state`.
     pub fn new(state: &'a dyn StateView, revision: Revision) -> Self {
+        let revision = OnceCell::from(revision);
+        RevisionView { state, revision }
+    }
+
+    /// Reads the revision when it is asked for; most readers do not ask. `state` must not change.
+    pub fn of(state: &'a dyn StateView) -> Self {
+        let revision = OnceCell::new();
         RevisionView { state, revision }
     }
 }
 
 impl ReadView for RevisionView<'_> {
     fn revision(&self) -> Revision {
-        self.revision
+        *self.revision.get_or_init(|| {
+            let summary = state_machine::summary(self.state);
+            summary.map(|summary| summary.revision).unwrap_or_default()
+        })
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, ViewError> {
@@ -172,10 +183,7 @@ pub fn check_size(txn: &Txn) -> Result<Vec<u8>, ProposeError> {
 impl Store for MemoryStore {
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
         let state = self.state();
-        let revision = state_machine::summary(&*state)
-            .map(|n| n.revision)
-            .unwrap_or_default();
-        f(&RevisionView::new(&*state, revision));
+        f(&RevisionView::of(&*state));
     }
 
     fn summary(&self) -> Result<StateSummary, ViewError> {
