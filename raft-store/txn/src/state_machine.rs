@@ -404,9 +404,16 @@ fn record_outcome(
 /// everything else that applying does.
 fn expire_outcomes(overlay: &mut Overlay<'_>, expired: u64) -> Result<(), StateError> {
     let from = sessions_from(overlay)?;
-    let before = from.checked_sub(1).map(age_key);
-    let before = before.as_ref().map(|key| &key[..]);
-    let oldest = overlay.scan(Table::Sessions, &[SESSION_BY_AGE], before, SESSION_EXPIRE_MAX)?;
+    let oldest = if from == expired {
+        // As with nearly every entry: only one outcome can be due, and a scan would open every table on disk.
+        let age = Bytes::copy_from_slice(&age_key(from));
+        let request_bytes = overlay.get(Table::Sessions, &age)?;
+        Vec::from_iter(request_bytes.map(|request_bytes| (age, request_bytes)))
+    } else {
+        let before = from.checked_sub(1).map(age_key);
+        let before = before.as_ref().map(|key| &key[..]);
+        overlay.scan(Table::Sessions, &[SESSION_BY_AGE], before, SESSION_EXPIRE_MAX)?
+    };
     let mut next = from;
     for (age, request_bytes) in oldest {
         let index = index_of(&age)?;

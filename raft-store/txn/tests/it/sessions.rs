@@ -114,3 +114,27 @@ fn expired_outcomes_are_not_scanned_again() {
     // Two outcomes expire with each entry: the second scan starts after the second outcome, and so on.
     assert_eq!(starts, [None, Some(2), Some(4), Some(6)]);
 }
+
+#[test]
+fn outcomes_that_expire_one_by_one_need_no_scan() {
+    let mut state = MemoryState::default();
+    // Entry 4 is no transaction.
+    for index in [1, 2, 3, 5, 6] {
+        apply(&mut state, index, &broadcast(index, "word"));
+    }
+    let mut seen = Vec::new();
+    for step in 1..=6 {
+        let watched = ScanRecorder {
+            state: &state,
+            scans: RefCell::default(),
+        };
+        let mut batch = Overlay::new(&watched);
+        let txn = broadcast(100 + step, "word");
+        state_machine::apply(&mut batch, SESSION_WINDOW_ENTRIES + step, &txn).unwrap();
+        let changes = batch.into_changes();
+        let scans = watched.scans.take().len();
+        state.write(changes);
+        seen.push((scans, kept(&state) / 2));
+    }
+    assert_eq!(seen, [(1, 5), (0, 5), (0, 5), (0, 6), (1, 6), (0, 6)]);
+}
