@@ -195,6 +195,12 @@ impl Requests {
         due.into_iter().for_each(|job| self.add(job));
         self.attempts
             .retain(|_, attempts| attempts.not_before + ATTEMPTS_KEPT > now);
+        // A list makes a job of every object.
+        if self.queued.is_empty() {
+            self.queued.shrink_to_fit();
+            self.queues.iter_mut().for_each(VecDeque::shrink_to_fit);
+        }
+        self.attempts.shrink_to(2 * self.attempts.len());
     }
 
     /// The most urgent job whose last request failed.
