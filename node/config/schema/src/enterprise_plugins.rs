@@ -15,7 +15,7 @@ const REPLACED: &[(&str, &str)] = &[
     ),
     ("header-cert-auth", "`mtls-auth`, with TLS ending at troop"),
     (
-        "vault-auth konnect-application-auth ace",
+        "vault-auth application-registration konnect-application-auth ace",
         "`key-auth` or `openid-connect`",
     ),
     (
