@@ -5,6 +5,7 @@ mod budgets;
 mod failover;
 mod provider;
 mod token_limits;
+mod without_auth;
 
 use serde_json::{Value, json};
 use troop_tests::{admin::merged, node::Node, wire::Request};

@@ -39,17 +39,8 @@ pub(crate) fn max_body_field() -> Field {
         .describe("Largest request body that is read, in bytes; others are refused. The default stands for the limit of the node, 8 MiB.")
 }
 
-/// A model with these further fields.
+/// A model with these further fields. Kong: since 3.8 it needs no `auth`, whatever its provider.
 pub(crate) fn model_shape(more: Vec<(&'static str, Field)>) -> Shape {
-    shape_with(more, true)
-}
-
-/// Kong: a target of `ai-proxy-advanced` needs no `auth`, whatever its provider.
-pub(crate) fn target_shape(more: Vec<(&'static str, Field)>) -> Shape {
-    shape_with(more, false)
-}
-
-fn shape_with(more: Vec<(&'static str, Field)>, needs_auth: bool) -> Shape {
     let mut fields = vec![
         (
             "route_type",
@@ -63,9 +54,7 @@ fn shape_with(more: Vec<(&'static str, Field)>, needs_auth: bool) -> Shape {
         ("logging", logging()),
     ];
     fields.extend(more);
-    checks(needs_auth)
-        .into_iter()
-        .fold(Shape::new(fields), Shape::check)
+    checks().into_iter().fold(Shape::new(fields), Shape::check)
 }
 
 fn auth() -> Field {
@@ -268,7 +257,7 @@ fn check_override(record: &Record) -> Result<(), String> {
 }
 
 /// Kong's checks, in its order, with its messages.
-fn checks(needs_auth: bool) -> Vec<Check> {
+fn checks() -> Vec<Check> {
     let needs = |providers: Vec<&'static str>, fields: Vec<&'static str>, text| {
         Check::ConditionalAtLeastOneOf(vec![Branch {
             if_field: "model.provider",
@@ -277,14 +266,8 @@ fn checks(needs_auth: bool) -> Vec<Check> {
             then_err: text,
         }])
     };
-    let hosted = ["openai", "azure", "anthropic", "cohere"].into_iter();
     vec![
         Check::custom(vec!["model", "auth"], check_override),
-        needs(
-            hosted.filter(|_| needs_auth).collect(),
-            vec!["auth.header_name", "auth.param_name"],
-            "must set one of 'auth.header_name', 'auth.param_name', and its respective options, when provider is not self-hosted",
-        ),
         Check::MutuallyRequired(vec!["auth.header_name", "auth.header_value"]),
         Check::MutuallyRequired(vec!["auth.param_name", "auth.param_value", "auth.param_location"]),
         needs(

@@ -3,7 +3,7 @@
 use crate::{
     ai::{
         ai_proxy::{handler::ModelProxy, options::ProxyOptions, resource::Resource},
-        schema::{newer_providers, target_shape},
+        schema::{model_shape, newer_providers},
     },
     shared::config::{Config, wrong},
 };
@@ -41,7 +41,7 @@ pub(super) struct Target {
 }
 
 pub(super) fn field() -> Field {
-    let shape = target_shape(vec![
+    let shape = model_shape(vec![
         (
             "weight",
             Field::integer()
