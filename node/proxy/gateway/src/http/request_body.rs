@@ -235,6 +235,11 @@ impl RequestBody {
         !self.replay_buffer.has_overflowed()
     }
 
+    /// It will not be sent again. What is buffered can still be read once; what arrives from now on is not kept.
+    pub fn stop_keeping(&mut self) {
+        self.rules.replay_max_bytes = 0;
+    }
+
     /// What begins at `position`, counted in bytes from the start of the body; `None` at the end.
     pub fn poll_chunk(
         &mut self,

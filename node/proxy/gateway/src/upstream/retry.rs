@@ -190,7 +190,10 @@ async fn try_http1(
         context,
         ..
     } = retries;
-    let check = if is_idempotent(upstream_request.method) && request_body.is_done() {
+    let check = if !is_idempotent(upstream_request.method) {
+        request_body.send_once();
+        LivenessCheck::Thorough
+    } else if request_body.is_done() {
         LivenessCheck::Quick
     } else {
         LivenessCheck::Thorough

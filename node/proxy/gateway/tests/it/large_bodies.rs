@@ -1,4 +1,4 @@
-//! Request bodies of unknown length that do not fit into memory.
+//! Large request bodies, above all those of unknown length that do not fit into memory.
 
 use crate::{
     harness::{TestGateway, options},
@@ -123,6 +123,25 @@ async fn a_large_chunked_body_is_sent_again_if_the_service_does_not_respond() {
     let response = upload(&harness, "PUT /x", &body).await;
     assert_eq!((response.status, response.text().as_str()), (200, "hi"));
     serving.await.expect("two requests");
+    harness.close().await;
+}
+
+fn with_length(request: &str, body: &str) -> String {
+    let length = body.len();
+    format!("{request} HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n{body}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_body_with_a_length_is_sent_again_only_if_its_method_is_idempotent() {
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
+    harness.route_to("/", &origin, json!({"retries": 1})).await;
+    for (request, attempts) in [("PUT /drop", 2), ("POST /drop", 1)] {
+        let before = origin.hits();
+        let mut client = RawClient::connect(harness.address()).await;
+        client.send(with_length(request, &text(MIB / 2)).as_bytes()).await;
+        assert_eq!(client.read_response().await.status, 502);
+        assert_eq!(origin.hits() - before, attempts, "{request}");
+    }
     harness.close().await;
 }
 

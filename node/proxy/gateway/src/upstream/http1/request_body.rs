@@ -15,6 +15,8 @@ pub(crate) struct Http1RequestBody {
     position: usize,
     length: BodyLength,
     done: bool,
+    /// No attempt follows one that has sent a part of the request.
+    is_sent_once: bool,
 }
 
 /// Whether an empty body is announced: because the client did (`has_length`, or chunks of nothing), or
@@ -56,6 +58,7 @@ impl Http1RequestBody {
             body: request_body,
             position: 0,
             length,
+            is_sent_once: false,
         }
     }
 
@@ -66,6 +69,7 @@ impl Http1RequestBody {
             position: 0,
             length: BodyLength::None,
             done: true,
+            is_sent_once: false,
         }
     }
 
@@ -86,6 +90,11 @@ impl Http1RequestBody {
     /// What is to be sent while the response arrives; `None` if everything has left.
     pub fn rest(self, connection: &UpstreamConnection) -> Option<Box<Self>> {
         (!self.done || !connection.is_all_sent()).then(|| Box::new(self))
+    }
+
+    /// For a request that must not be repeated. Its body is kept only until the first byte has left.
+    pub fn send_once(&mut self) {
+        self.is_sent_once = true;
     }
 
     pub fn can_replay(&self) -> bool {
@@ -112,6 +121,9 @@ impl Http1RequestBody {
             self.done = true;
             return Poll::Ready(Ok(()));
         };
+        if self.is_sent_once && connection.request_sent {
+            request_body.stop_keeping();
+        }
         let chunk = match request_body.poll_chunk(cx, &mut self.position) {
             Poll::Pending => return Poll::Pending,
             Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(error)),
