@@ -132,6 +132,32 @@ fn with_length(request: &str, body: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_bodies_that_follow_each_other_at_once_stay_apart() {
+    let (harness, _origin) = gateway(options()).await;
+    let bodies = [MIB + 1, 5, 70_000, 2 * MIB, 330_000].map(text);
+    let requests = bodies
+        .each_ref()
+        .map(|body| with_length("POST /x", body))
+        .concat();
+    let stream = TcpStream::connect(harness.address()).await.expect("a connection");
+    let (stream, mut sending) = stream.into_split();
+    let mut client = RawClient {
+        stream: tokio::io::join(stream, tokio::io::sink()),
+        buffer: Vec::new(),
+    };
+    let reading = async {
+        for body in &bodies {
+            let response = client.read_response().await;
+            assert_eq!(framing(&response, body), [Some(body.len().to_string()), None]);
+        }
+    };
+    let (sent, ()) = tokio::join!(sending.write_all(requests.as_bytes()), reading);
+    sent.expect("a gateway");
+    drop((client, sending));
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_large_body_with_a_length_is_sent_again_only_if_its_method_is_idempotent() {
     let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
     harness.route_to("/", &origin, json!({"retries": 1})).await;

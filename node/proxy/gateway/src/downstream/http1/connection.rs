@@ -250,7 +250,7 @@ impl ReadState {
                     Err(error) => return Poll::Ready(Some(Err(error.into()))),
                 },
             }
-            match ready!(self.io.poll_fill(cx)) {
+            match ready!(self.io.poll_fill_body(cx)) {
                 Ok(0) | Err(_) => return Poll::Ready(Some(Err(RequestBodyError::Broken))),
                 Ok(_) => {}
             }

@@ -21,6 +21,10 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 /// Size of a read after one has filled its buffer: fewer system calls for large uploads.
 const LARGE_READ_BYTES: usize = 64 * 1024;
 
+/// The same within a body, while the client delivers that much. Each read and each write also costs an
+/// acknowledgement and may wake the other side.
+const BODY_READ_BYTES: usize = 256 * 1024;
+
 pub(super) struct Http1Io {
     pub stream: ClientIo,
     /// Read and not used yet.
@@ -59,6 +63,9 @@ impl Http1Io {
             if self.input.capacity() < READ_BYTES / 2 {
                 self.input = take_read_buffer();
             }
+        } else if self.input.is_empty() && !self.input.try_reclaim(self.read_size) {
+            // Growing would copy what was used already.
+            self.input = BytesMut::with_capacity(self.read_size);
         } else {
             self.input.reserve(self.read_size);
         }
@@ -67,6 +74,22 @@ impl Http1Io {
         match &read {
             Poll::Ready(Ok(count)) if *count == room => self.read_size = LARGE_READ_BYTES,
             _ => self.release_input(),
+        }
+        read
+    }
+
+    /// Like [`poll_fill`](Self::poll_fill). A chunk keeps its whole buffer, so only large reads are followed by
+    /// larger ones.
+    pub fn poll_fill_body(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let size = self.read_size;
+        let read = self.poll_fill(cx);
+        match read {
+            Poll::Ready(Ok(LARGE_READ_BYTES..)) => self.read_size = BODY_READ_BYTES,
+            Poll::Ready(Ok(READ_BYTES..)) => self.read_size = LARGE_READ_BYTES,
+            Poll::Ready(_) if size > READ_BYTES => self.read_size = READ_BYTES,
+            Poll::Ready(_) => {}
+            // The buffer is released meanwhile, but the client will probably go on as it began.
+            Poll::Pending => self.read_size = size,
         }
         read
     }
