@@ -11,6 +11,7 @@ use crate::{
         optional_body::OptionalBody,
         request_body::{ClientConnection, RequestBody},
     },
+    in_place::boxed,
     proxy::{
         self, client::Client, client_response::ClientResponse, flush_tracker::FlushTracker,
         refused_head::log_unreadable_request, response_body::ResponseBody,
@@ -176,18 +177,21 @@ impl Http2Connection {
         join_cookies(&mut request);
         let websocket = websocket_over_http2::into_http1_upgrade(&mut request)
             .map(|websocket| (websocket, ConnectionHold::new(self)));
-        async move {
-            let (parts, body) = request.into_parts();
-            let expects_continue = parts.headers.contains_key(header::EXPECT);
+        // The codec's head is freed at once, so the next request finds its memory in the processor's cache.
+        let (parts, body) = request.into_parts();
+        let expects_continue = parts.headers.contains_key(header::EXPECT);
+        let head = ClientRequest::from_http2(&parts);
+        // On the heap: the codec moves this future several times, and it has some kilobytes.
+        boxed(|| async move {
             let client: Rc<dyn ClientConnection> = Rc::clone(&stream) as _;
             let body = RequestBody::from_http2(body, expects_continue, Rc::clone(&client));
             let body = OptionalBody::new(body, client);
-            let response = proxy::serve(&stream, ClientRequest::from_http2(&parts), body).await;
+            let response = proxy::serve(&stream, head, body).await;
             if let Some((websocket, hold)) = websocket {
                 websocket.open(stream, hold);
             }
-            Ok(for_http2(response))
-        }
+            Ok::<_, Infallible>(for_http2(response))
+        })
     }
 
     /// Starts the idle timeout if no stream is open.
