@@ -8,7 +8,7 @@ use crate::http::{
     known_header::{KnownHeader, is_same_name},
 };
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use std::{
     cell::RefCell,
     collections::HashSet,
@@ -457,19 +457,21 @@ impl HeaderTable {
     }
 
     /// The same headers for HTTP/2, with names in lower case.
-    pub fn into_map(mut self) -> HeaderMap {
+    pub fn into_map(self) -> HeaderMap {
         let mut map = HeaderMap::with_capacity(self.entries.len());
-        // One allocation, of which all values are slices.
-        let shared = Bytes::from(std::mem::take(&mut self.bytes));
+        // One allocation, of which all values are slices. The buffer itself is used again.
+        let shared = Bytes::copy_from_slice(&self.bytes);
         for entry in &self.entries {
             let start = entry.start as usize;
             let name_end = start + entry.name_length as usize;
             let value = shared.slice(name_end + COLON.len()..entry.end() - LINE_END.len());
             // Always valid: parsed, or made of valid names and values.
-            if let (Ok(name), Ok(value)) = (
-                HeaderName::from_bytes(&shared[start..name_end]),
+            if let (Some(name), Ok(mut value)) = (
+                header_name(entry.known, &shared[start..name_end]),
                 HeaderValue::from_maybe_shared(value),
             ) {
+                // Keeps it out of HPACK's table, where ids that never come again would push out all other headers.
+                value.set_sensitive(entry.known == KnownHeader::XKongRequestId);
                 map.append(name, value);
             }
         }
@@ -522,6 +524,21 @@ impl Lines {
         self.bytes.extend_from_slice(value);
         self.bytes.extend_from_slice(LINE_END);
     }
+}
+
+/// Those of nearly every response take no parsing and no allocation.
+fn header_name(known: KnownHeader, name: &[u8]) -> Option<HeaderName> {
+    Some(match known {
+        KnownHeader::ContentLength => header::CONTENT_LENGTH,
+        KnownHeader::ContentType => header::CONTENT_TYPE,
+        KnownHeader::Date => header::DATE,
+        KnownHeader::Server => header::SERVER,
+        KnownHeader::Via => header::VIA,
+        KnownHeader::XKongProxyLatency => const { HeaderName::from_static("x-kong-proxy-latency") },
+        KnownHeader::XKongRequestId => const { HeaderName::from_static("x-kong-request-id") },
+        KnownHeader::XKongUpstreamLatency => const { HeaderName::from_static("x-kong-upstream-latency") },
+        _ => return HeaderName::from_bytes(name).ok(),
+    })
 }
 
 fn bit(known: KnownHeader) -> u64 {

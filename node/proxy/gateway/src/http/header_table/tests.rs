@@ -90,6 +90,25 @@ fn names_are_in_lower_case_for_http2() {
 }
 
 #[test]
+fn known_headers_keep_their_names_for_http2_and_only_the_request_id_is_not_indexed() {
+    for name in [
+        "Content-Length",
+        "Content-Type",
+        "Date",
+        "Server",
+        "Via",
+        "X-Kong-Proxy-Latency",
+        "X-Kong-Request-Id",
+        "X-Kong-Response-Latency",
+        "X-Kong-Upstream-Latency",
+    ] {
+        let map = HeaderTable::from_iter([(name, "1")]).into_map();
+        assert_eq!(map[name], "1", "{name}");
+        assert_eq!(map[name].is_sensitive(), name == "X-Kong-Request-Id", "{name}");
+    }
+}
+
+#[test]
 fn a_used_buffer_comes_back_empty() {
     drop(table("A: 1\r\n\r\n"));
     let table = HeaderTable::default();
