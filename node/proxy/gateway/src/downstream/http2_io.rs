@@ -92,7 +92,7 @@ impl Http2Socket {
 
     fn gather(&mut self, bytes: &[u8]) {
         if self.gathered.is_empty() {
-            self.gathered.reserve(SMALL_WRITE_MAX_BYTES);
+            self.gathered.reserve(GATHERED_MAX_BYTES);
         }
         self.gathered.extend_from_slice(bytes);
         self.owes_flush = true;
