@@ -140,6 +140,11 @@ impl ConnectionTimer {
         }
     }
 
+    /// The timer is listed until the next tick, and its waker would keep the memory of the task for as long.
+    pub fn release_waker(&self) {
+        self.waker.take();
+    }
+
     /// Runs `work` in a task that the timer wakes when a deadline has passed.
     pub async fn wake_on_timeout<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);

@@ -307,6 +307,7 @@ impl Client {
 impl Drop for Client {
     fn drop(&mut self) {
         self.set_counted_state(CountedState::Waiting);
+        self.timer.release_waker();
         if !self.is_stream {
             self.worker.metrics.closed.increment();
         }
