@@ -64,6 +64,7 @@ pub(super) async fn accept_until(
     handle: impl Fn(Socket, Option<SocketAddr>),
 ) {
     let mut closed = pin!(closed);
+    let mut draining = pin!(worker.until_draining());
     let mut failing = false;
     while !worker.is_draining() {
         let is_full = worker.is_full();
@@ -71,7 +72,7 @@ pub(super) async fn accept_until(
             accepted = listener.accept(), if !is_full => accepted,
             () = async { tokio::time::sleep(PAUSE).await }, if is_full => continue,
             () = &mut closed => break,
-            () = worker.until_draining() => break,
+            () = &mut draining => break,
         };
         match accepted {
             Ok((stream, client)) => {
