@@ -1,7 +1,7 @@
 //! An accepted connection, over TCP or a unix socket.
 //! Tokio can peek only at TCP sockets, so for unix sockets the system call is made here.
 
-use rustix::net::RecvFlags;
+use rustix::net::{RecvFlags, SendFlags, Shutdown};
 use std::{
     io,
     net::SocketAddr,
@@ -93,6 +93,21 @@ impl Socket {
             Socket::Unix(stream) => stream.try_write(bytes),
         }
     }
+
+    /// Writes the last bytes and ends the stream, so that one packet carries both. Returns how many were written.
+    /// If that is not all, the stream stays open, and the caller has to write the rest: that sends what was held back,
+    /// or reports the error.
+    pub fn try_write_last(&self, bytes: &[u8]) -> usize {
+        let Socket::Tcp(stream) = self else {
+            return 0;
+        };
+        let count = rustix::net::send(stream, bytes, SendFlags::MORE | SendFlags::NOSIGNAL).unwrap_or(0);
+        if count == bytes.len() {
+            // Closing would discard these bytes if there is unread input. It fails only if the peer is gone.
+            let _ = rustix::net::shutdown(stream, Shutdown::Write);
+        }
+        count
+    }
 }
 
 impl AsyncRead for Socket {
@@ -146,6 +161,48 @@ impl AsyncWrite for Socket {
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    async fn tcp_pair() -> (Socket, TcpStream) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let far = TcpStream::connect(address).await.expect("a connection");
+        let (near, _) = listener.accept().await.expect("a connection");
+        (Socket::Tcp(near), far)
+    }
+
+    #[tokio::test]
+    async fn the_last_bytes_arrive_although_input_is_unread() {
+        let (near, mut far) = tcp_pair().await;
+        far.write_all(b"unread").await.expect("sent");
+        near.peek(&mut [0]).await.expect("seen");
+        assert_eq!(near.try_write_last(b"hello"), 5);
+        drop(near);
+        let mut bytes = [0; 5];
+        far.read_exact(&mut bytes).await.expect("the last bytes");
+        assert_eq!(&bytes, b"hello");
+    }
+
+    #[tokio::test]
+    async fn the_stream_stays_open_if_the_last_bytes_do_not_fit() {
+        let (mut near, mut far) = tcp_pair().await;
+        let bytes: Vec<u8> = (0..251).cycle().take(1 << 20).collect();
+        if let Socket::Tcp(stream) = &near {
+            let socket = socket2::SockRef::from(stream);
+            socket.set_send_buffer_size(64 << 10).expect("a socket");
+        }
+        let count = near.try_write_last(&bytes);
+        assert!(count < bytes.len());
+        let writing = async {
+            near.write_all(&bytes[count..]).await.expect("sent");
+            drop(near);
+        };
+        let mut received = Vec::new();
+        let ((), read) = tokio::join!(writing, far.read_to_end(&mut received));
+        assert_eq!(read.expect("the end"), bytes.len());
+        assert!(received == bytes);
+    }
 
     #[tokio::test]
     async fn peek_on_a_unix_socket_does_not_consume_data() {

@@ -262,6 +262,20 @@ async fn a_client_that_sends_more_than_is_answered_gets_its_last_response() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_last_response_is_whole_and_followed_by_the_end_of_the_connection() {
+    let (harness, _origin) = harness().await;
+    for (path, more) in [("/x", ""), ("/x", "\r\n"), ("/chunks", ""), ("/big", "")] {
+        let mut client = RawClient::connect(harness.address()).await;
+        let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n{more}");
+        client.send(request.as_bytes()).await;
+        assert_eq!(client.read_response().await.status, 200, "{path}");
+        assert!(client.buffer.is_empty(), "{path}");
+        assert_eq!(read_once(&mut client).await, "", "{path}");
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn http_1_0_clients_get_a_body_of_unknown_length_until_the_connection_ends() {
     let (harness, _origin) = harness().await;
     let mut client = RawClient::connect(harness.address()).await;

@@ -150,6 +150,21 @@ impl Http1Io {
         Poll::Ready(Ok(count - of_output))
     }
 
+    /// Nothing follows the output. Without TLS, it leaves in one packet with the end of the stream, which saves
+    /// sending one. A flush has to follow, for what the socket did not accept.
+    #[inline(never)]
+    pub fn write_last(&mut self, client: &Client) {
+        let ClientIo::Plain(socket) = &self.stream else {
+            return;
+        };
+        let count = socket.try_write_last(&self.output[self.written..]);
+        if count > 0 {
+            client.record_progress(count);
+            self.output.drain(..self.written + count);
+            self.written = 0;
+        }
+    }
+
     /// Writes all output.
     pub fn poll_flush(&mut self, client: &Client, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {

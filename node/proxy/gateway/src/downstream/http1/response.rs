@@ -44,6 +44,7 @@ pub(super) async fn send_response(
         },
         chunk_left: 0,
         is_broken: false,
+        is_last: response.after == AfterResponse::Close,
     };
     poll_fn(|cx| match sender.poll(cx) {
         Poll::Ready(sent) => Poll::Ready(sent),
@@ -130,6 +131,8 @@ struct BodySender<'a> {
     chunk_left: usize,
     /// The upstream ended early, or a filter failed.
     is_broken: bool,
+    /// The connection ends with this response, and the socket has not been told yet.
+    is_last: bool,
 }
 
 impl BodySender<'_> {
@@ -154,6 +157,14 @@ impl BodySender<'_> {
                         _ => Poll::Pending,
                     };
                 }
+            }
+        }
+        // A body that broke off must not seem complete to a client that reads until the end.
+        if self.is_last && !self.is_broken {
+            self.is_last = false;
+            let mut io = self.connection.io();
+            if io.has_output() {
+                io.write_last(self.connection.client());
             }
         }
         ready!(self.poll_flush(cx))?;
