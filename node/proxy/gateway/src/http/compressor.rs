@@ -3,10 +3,16 @@
 //! A worker keeps the state of gzip and zstd for the next response: making it costs more than compressing a small body.
 //! At its limit of compressors, it sends responses as they are.
 
+mod gzip;
+mod step;
+
+use self::{
+    gzip::Gzip,
+    step::{OUTPUT_MIN_BYTES, Then, make_room},
+};
 use crate::http::compression::Coding;
 use brotli::CompressorWriter;
 use bytes::Bytes;
-use flate2::{Compress, FlushCompress, Status};
 use std::{
     cell::{Cell, RefCell},
     io::{self, Write},
@@ -27,9 +33,6 @@ const TURN_MAX_BYTES: usize = 64 * 1024;
 
 /// Half a megabyte for brotli and zstd. Their defaults take four to eight times the memory.
 const WINDOW_BITS: u32 = 19;
-
-/// Output space is added in steps of at least this size.
-const OUTPUT_MIN_BYTES: usize = 2 * 1024;
 
 /// The compressors of a worker.
 #[derive(Default)]
@@ -54,18 +57,10 @@ pub(crate) struct Compressor {
 }
 
 enum Encoder {
-    Gzip(Compress),
+    Gzip(Box<Gzip>),
     /// `None` after the end.
     Brotli(Option<Box<CompressorWriter<Vec<u8>>>>),
     Zstd(ZstdEncoder<'static>),
-}
-
-/// What follows a piece of input.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Then {
-    More,
-    Flush,
-    Finish,
 }
 
 impl Compressors {
@@ -134,7 +129,7 @@ impl Compressor {
 
     fn encode(&mut self, input: &[u8], then: Then) -> io::Result<Bytes> {
         let output = match &mut self.encoder {
-            Some(Encoder::Gzip(state)) => gzip(state, input, then),
+            Some(Encoder::Gzip(state)) => state.encode(input, then),
             Some(Encoder::Brotli(state)) => brotli(state, input, then),
             Some(Encoder::Zstd(state)) => zstd(state, input, then),
             None => Ok(Vec::new()),
@@ -163,11 +158,7 @@ impl Drop for Compressor {
 impl Encoder {
     fn new(coding: Coding, level: u32) -> io::Result<Self> {
         Ok(match coding {
-            // Level 1 of this library has no Huffman tables of its own. Its level 2 is the method of zlib's level 1.
-            Coding::Gzip => Encoder::Gzip(Compress::new_gzip(
-                flate2::Compression::new(level.clamp(2, 9)),
-                15,
-            )),
+            Coding::Gzip => Encoder::Gzip(Box::new(Gzip::new(level))),
             Coding::Brotli => {
                 let writer = CompressorWriter::new(Vec::new(), OUTPUT_MIN_BYTES, level, WINDOW_BITS);
                 Encoder::Brotli(Some(Box::new(writer)))
@@ -189,35 +180,6 @@ impl Encoder {
             }
             Encoder::Brotli(_) => false,
             Encoder::Zstd(state) => state.reinit().is_ok(),
-        }
-    }
-}
-
-/// Text shrinks to about a quarter.
-fn make_room(output: &mut Vec<u8>, input_bytes: usize) {
-    output.reserve(OUTPUT_MIN_BYTES + input_bytes / 4);
-}
-
-fn gzip(state: &mut Compress, mut input: &[u8], then: Then) -> io::Result<Vec<u8>> {
-    let flush = match then {
-        Then::More => FlushCompress::None,
-        Then::Flush => FlushCompress::Sync,
-        Then::Finish => FlushCompress::Finish,
-    };
-    let mut output = Vec::new();
-    loop {
-        make_room(&mut output, input.len());
-        let before = state.total_in();
-        let status = state
-            .compress_vec(input, &mut output, flush)
-            .map_err(io::Error::other)?;
-        input = &input[(state.total_in() - before) as usize..];
-        let is_done = match then {
-            Then::Finish => status == Status::StreamEnd,
-            Then::More | Then::Flush => input.is_empty() && output.len() < output.capacity(),
-        };
-        if is_done {
-            return Ok(output);
         }
     }
 }

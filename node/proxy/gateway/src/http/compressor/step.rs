@@ -1,0 +1,17 @@
+//! What the encoders of all codings share for one piece of input.
+
+/// Output space is added in steps of at least this size.
+pub(super) const OUTPUT_MIN_BYTES: usize = 2 * 1024;
+
+/// What follows a piece of input.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Then {
+    More,
+    Flush,
+    Finish,
+}
+
+/// Text shrinks to about a quarter.
+pub(super) fn make_room(output: &mut Vec<u8>, input_bytes: usize) {
+    output.reserve(OUTPUT_MIN_BYTES + input_bytes / 4);
+}
