@@ -25,7 +25,7 @@ use std::{
 use time::OffsetDateTime;
 use tokio::{
     task::block_in_place,
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 use troop_catalog::Catalog;
 use troop_stdx::Backoff;
@@ -34,6 +34,9 @@ use troop_store::Subscription;
 /// For what is repeated after a pause.
 const TICK: Duration = Duration::from_millis(250);
 const WRITE_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// From a write until Kubernetes is told. The other nodes apply the write meanwhile, without competing with an API
+/// server on their cores, and a route that arrives just before its Service gets one status instead of two.
+const FEEDBACK_DELAY: Duration = Duration::from_millis(20);
 /// The API server deletes an Event after an hour, and its problem may last longer.
 const EVENTS_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
@@ -57,6 +60,8 @@ struct Session {
     write_backoff: Backoff,
     /// Why the last write failed, and when the next one is due.
     write_failure: Option<(String, Instant)>,
+    /// When [`FEEDBACK_DELAY`] ends. Further writes do not prolong it.
+    feedback_due: Option<Instant>,
     events_sent: Instant,
 }
 
@@ -88,11 +93,13 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
         has_written: false,
         write_backoff: Backoff::new(TICK, WRITE_PAUSE_MAX),
         write_failure: None,
+        feedback_due: None,
         events_sent: Instant::now(),
     };
     let (mut updates, mut ticks) = (Vec::new(), interval(TICK));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        let feedback_due = session.feedback_due;
         tokio::select! {
             count = receiver.recv_many(&mut updates, UPDATES_MAX) => {
                 if count == 0 {
@@ -115,6 +122,7 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
                     session.requests.add(Job::Status(object));
                 }
             }
+            () = sleep_until(feedback_due.unwrap_or_else(Instant::now)), if feedback_due.is_some() => {}
             _ = ticks.tick() => session.tick(),
         }
         // Whatever woke the task, a change of a resource does not wait for the next turn.
@@ -247,6 +255,7 @@ impl Session {
 
     /// Does what can be done now. Returns why the configuration does not follow Kubernetes.
     async fn advance(&mut self) -> Option<String> {
+        let is_feedback_due = self.feedback_due.take_if(|due| *due <= Instant::now()).is_some();
         for source in self.sources.without_namespace(self.engine.resources()) {
             self.update(source, Update::Listed(Vec::new()));
         }
@@ -266,13 +275,16 @@ impl Session {
         }
         if !self.has_written || self.writing.wanted.has_work() {
             self.write().await;
+            if !is_feedback_due {
+                self.feedback_due.get_or_insert(Instant::now() + FEEDBACK_DELAY);
+            }
         }
         if !self.has_written || self.writing.wanted.has_work() {
             let failure = self.write_failure.as_ref().map(|(error, _)| error.clone());
             return failure.or_else(|| Some("others keep changing the configuration".to_owned()));
         }
         self.take_outcomes();
-        self.send(false);
+        self.send(self.feedback_due.is_some());
         if self.statuses.has_waiting() {
             self.serving.ask();
         }
