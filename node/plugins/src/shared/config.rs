@@ -6,8 +6,10 @@
 use http::HeaderName;
 use serde_json::Value;
 use std::time::Duration;
-use troop_plugin_api::{Misconfigured, Plugin};
+use troop_plugin_api::Misconfigured;
 use troop_schema::{Field, FieldError, Record};
+
+pub(crate) use troop_plugin_api::plugin::refuse_foreign;
 
 pub(crate) struct Config<'a>(pub &'a Record);
 
@@ -85,22 +87,6 @@ pub(crate) fn wrong(field: &'static str, reason: &str) -> Misconfigured {
     Misconfigured {
         field,
         reason: reason.to_owned(),
-    }
-}
-
-/// For plugins whose name people have given to Lua plugins too. A node that lacks those files must not run the
-/// instances with the bundled code, which lacks their checks.
-pub(crate) fn refuse_foreign(config: &Record, plugin: &dyn Plugin) -> Result<(), Misconfigured> {
-    let schema = plugin.schema();
-    let is_own = |name: &&String| schema.config().fields().any(|(own, _)| own == *name);
-    match config.keys().find(|name| !is_own(name)) {
-        None => Ok(()),
-        Some(name) => Err(wrong(
-            "*",
-            &format!(
-                "the bundled plugin has no field `{name}`; install the Lua plugin that this instance was made for, and name it in `plugins`"
-            ),
-        )),
     }
 }
 

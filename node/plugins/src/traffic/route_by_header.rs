@@ -2,7 +2,7 @@
 
 mod handler;
 
-use crate::shared::config::is_header_name;
+use crate::shared::config::{is_header_name, refuse_foreign};
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -43,6 +43,7 @@ impl Plugin for RouteByHeader {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
         Ok(Arc::new(handler::Rules::new(setup.read(self)?)))
     }
 }

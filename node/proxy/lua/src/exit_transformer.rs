@@ -6,7 +6,7 @@ use crate::{runtime::Runtime, sandbox::syntax_error, vm::Vm};
 use futures_util::future::LocalBoxFuture;
 use serde_json::Value;
 use std::sync::Arc;
-use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup, plugin::refuse_foreign};
 use troop_schema::{Field, FieldError, Masking, PluginSchema};
 
 pub(crate) struct ExitTransformer(pub Arc<Runtime>);
@@ -48,6 +48,7 @@ impl Plugin for ExitTransformer {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
         Ok(Arc::new(handler::Transformer::configure(
             self.name(),
             &self.0,

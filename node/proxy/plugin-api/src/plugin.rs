@@ -56,6 +56,25 @@ pub struct Misconfigured {
     pub reason: String,
 }
 
+/// For plugins whose name people have given to Lua plugins too. A node that lacks those files must not run the
+/// instances with the bundled code, which lacks their checks.
+///
+/// # Errors
+/// The configuration has a field that the plugin lacks.
+pub fn refuse_foreign(config: &Record, plugin: &dyn Plugin) -> Result<(), Misconfigured> {
+    let schema = plugin.schema();
+    let is_own = |name: &&String| schema.config().fields().any(|(own, _)| own == *name);
+    match config.keys().find(|name| !is_own(name)) {
+        None => Ok(()),
+        Some(name) => Err(Misconfigured {
+            field: "*",
+            reason: format!(
+                "the bundled plugin has no field `{name}`; install the Lua plugin that this instance was made for, and name it in `plugins`"
+            ),
+        }),
+    }
+}
+
 /// A kind of plugin.
 pub trait Plugin: Send + Sync {
     /// Its name in the Admin API.
