@@ -44,8 +44,8 @@ async fn listed_statuses_and_safe_errors_are_retried_as_often_as_the_route_says(
         );
         let response = fetch(harness.address(), &request).await;
         assert_eq!(response.status, status, "{line}");
-        // An idle connection that ends without a response does not count.
-        let allowed = hits..=hits + usize::from(status == 502 && hits > 1);
+        // An idle connection that ends without a response does not count, and each attempt can find one.
+        let allowed = hits..=hits * (1 + usize::from(status == 502 && hits > 1));
         assert!(
             allowed.contains(&(origin.hits() - before)),
             "{line}: {}",
