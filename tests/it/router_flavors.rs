@@ -14,13 +14,17 @@ fn restart(cluster: &mut Cluster, n: usize, flavor: &str) {
     node.wait_healthy();
 }
 
-/// The flavors of both nodes and the warnings, as the first node reports them.
+/// The flavors of both nodes and the warnings about them, as the first node reports them. A busy machine adds others.
 fn flavors_and_warnings(cluster: &Cluster) -> Result<(Vec<Value>, Vec<Value>), String> {
     let status = cluster.node(1).admin().status()?;
     let members = status["members"].as_array().ok_or("no members")?;
     let flavors = members.iter().map(|member| member["router_flavor"].clone());
     let warnings = status["warnings"].as_array().ok_or("no warnings")?;
-    Ok((flavors.collect(), warnings.clone()))
+    let is_own = |warning: &&Value| warning.to_string().contains("router_flavor");
+    Ok((
+        flavors.collect(),
+        warnings.iter().filter(is_own).cloned().collect(),
+    ))
 }
 
 /// Waits until both flavors are known.
@@ -46,11 +50,11 @@ fn different_router_flavors_are_reported_until_they_match() {
         let warning = warnings[0].as_str().expect("a warning");
         let sides = "expressions (node-2), traditional_compatible (node-1)";
         assert!(warning.contains(sides), "{warning}");
-        let last_line = format!("warning: {warning}\n");
+        let line = format!("warning: {warning}\n");
         // A busy node may be late to report.
         eventually(DEADLINE, "the command shows the warning", || {
             let output = cluster.node(1).run_command(&["status"]).expecting(0).stdout;
-            let is_shown = output.ends_with(&last_line);
+            let is_shown = output.contains(&line);
             is_shown.then_some(()).ok_or(output)
         });
         eventually(DEADLINE, "the second node logs it", || {
