@@ -88,6 +88,8 @@ async fn a_node_that_fails_leaves_the_renewal_to_another() {
     let mut browser = Browser::default();
     provider.set_lifetime(0);
     browser.log_in(&*nodes[0], &provider).await;
+    // Otherwise the other node may still be reading the provider's documents, and pause after that fails.
+    location(&Browser::default().get(&*nodes[1], "/page").await);
     provider.go_down();
     check(&browser.get(&*nodes[0], "/page").await, Some(500));
     provider.fail_with(None);
