@@ -58,7 +58,6 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
     }
 }
 
-/// In the order of the table in `docs/src/reference/performance.md`.
 fn everything(troop: &Path, args: &CompareArgs, report: &mut Report) {
     let subjects = [
         Subject::Instructions(args.instructions.clone()),
