@@ -1,6 +1,7 @@
 //! Nodes that find each other with a common secret: who creates the cluster, who joins, and who is refused.
 
 use rustix::process::Signal;
+use serde_json::Value;
 use std::{fs, path::Path};
 use troop_tests::{
     deadline::{DEADLINE, eventually},
@@ -219,15 +220,18 @@ fn a_member_without_a_secret_admits_nobody_without_a_token() {
     );
 }
 
-/// The `TROOP_*` variables of the manifest for pod 0.
+/// The variables whose values are in the manifest, for pod 0.
 fn manifest_variables() -> Vec<(String, String)> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/package/kubernetes.yaml");
     let text = fs::read_to_string(path).expect("the manifest");
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let variables = lines.windows(2).filter_map(|pair| {
-        let name = pair[0].strip_prefix("- name: TROOP_")?;
-        let value = pair[1].strip_prefix("value: ")?;
-        Some((format!("TROOP_{name}"), value.replace("$(POD_NAME)", "troop-0")))
+    let documents: Vec<Value> = serde_saphyr::from_multiple(&text).expect("valid YAML");
+    let pods = documents
+        .iter()
+        .find(|document| document["kind"] == "StatefulSet");
+    let all = &pods.expect("a StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"];
+    let variables = all.as_array().into_iter().flatten().filter_map(|variable| {
+        let (name, value) = (variable["name"].as_str()?, variable["value"].as_str()?);
+        Some((name.to_owned(), value.replace("$(POD_NAME)", "troop-0")))
     });
     variables.collect()
 }
