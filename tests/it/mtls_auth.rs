@@ -2,6 +2,7 @@
 
 mod consumers;
 mod handshakes;
+mod metadata_headers;
 mod pki;
 mod revocation;
 mod verification;
@@ -15,6 +16,7 @@ use troop_tests::{admin::merged, curl::curl, node::Node, origin::Origin, ports};
 /// A node that trusts nothing yet, and the CA `root` with its id there.
 struct Gateway {
     node: Node,
+    plain: SocketAddr,
     tls: SocketAddr,
     origin: Origin,
     pki: Pki,
@@ -29,6 +31,7 @@ impl Gateway {
                 ("proxy_listen", &format!("{plain}, {tls} ssl http2")),
                 ("listener_ports", "10000-32767"),
             ]),
+            plain,
             tls,
             origin: Origin::start("origin"),
             pki,

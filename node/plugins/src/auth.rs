@@ -21,3 +21,5 @@ pub mod opa;
 pub(crate) mod openid;
 pub mod openid_connect;
 pub mod session;
+pub mod tls_handshake_modifier;
+pub mod tls_metadata_headers;

@@ -120,6 +120,8 @@ pub fn bundled_with(
         Arc::new(observe::statsd::plugin(scripts)),
         Arc::new(observe::syslog::plugin(scripts)),
         Arc::new(observe::tcp_log::plugin(scripts)),
+        Arc::new(auth::tls_handshake_modifier::TlsHandshakeModifier),
+        Arc::new(auth::tls_metadata_headers::TlsMetadataHeaders),
         Arc::new(observe::udp_log::plugin(scripts)),
         Arc::new(observe::zipkin::Zipkin::default()),
     ]

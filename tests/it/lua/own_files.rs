@@ -9,7 +9,7 @@ use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Earlier releases did not bundle these, so people may run plugins of their own under these names.
-const BUNDLED_LATER: [&str; 13] = [
+const BUNDLED_LATER: [&str; 15] = [
     "ai-budget",
     "ai-mcp-proxy",
     "ai-proxy-advanced",
@@ -23,6 +23,8 @@ const BUNDLED_LATER: [&str; 13] = [
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "tls-handshake-modifier",
+    "tls-metadata-headers",
 ];
 
 /// A directory with plugins of these names. They refuse each request with the text in their field `fork`.

@@ -44,6 +44,8 @@ pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "tls-handshake-modifier",
+    "tls-metadata-headers",
 ];
 
 /// Those of them that older versions bundle too, and do not let code replace. With the other names they run the code.

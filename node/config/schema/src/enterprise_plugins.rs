@@ -56,10 +56,6 @@ const REPLACED: &[(&str, &str)] = &[
         "`pre-function` and `post-function`",
     ),
     (
-        "tls-handshake-modifier tls-metadata-headers",
-        "`mtls-auth`, or `kong.client.tls` in `pre-function`",
-    ),
-    (
         "ai-semantic-prompt-guard ai-aws-guardrails ai-azure-content-safety ai-custom-guardrail ai-gcp-model-armor ai-lakera-guard",
         "`ai-prompt-guard`, which matches patterns",
     ),

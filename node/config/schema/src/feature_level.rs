@@ -24,6 +24,8 @@ const PLUGINS: &[&str] = &[
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "tls-handshake-modifier",
+    "tls-metadata-headers",
 ];
 
 /// Every other backend needs the level.

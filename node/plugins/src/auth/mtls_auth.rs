@@ -9,7 +9,7 @@ mod der;
 mod handler;
 mod ocsp;
 mod revocation;
-mod subject;
+pub(super) mod subject;
 
 use crate::shared::{
     config::{anonymous, flag, refuse_foreign},

@@ -90,7 +90,7 @@ fn texts(name: &GeneralName<'_>) -> Vec<AlternativeName> {
     }))
 }
 
-pub(super) fn pem(der: &[u8]) -> String {
+pub(in crate::auth) fn pem(der: &[u8]) -> String {
     let line = |bytes: &[u8]| STANDARD.encode(bytes) + "\n";
     let lines: String = der.chunks(48).map(line).collect();
     format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")

@@ -24,6 +24,14 @@ const GROUPS: [Group; 6] = [
             ("htpasswd-auth", "Passwords are in an htpasswd file."),
             ("ldap-auth", "Passwords are checked by an LDAP server."),
             ("mtls-auth", "Clients show a TLS certificate."),
+            (
+                "tls-handshake-modifier",
+                "Clients are asked for any TLS certificate.",
+            ),
+            (
+                "tls-metadata-headers",
+                "The service gets the client's TLS certificate.",
+            ),
             ("forward-auth", "Another server decides who may pass."),
             ("opa", "A policy in Open Policy Agent decides who may pass."),
             ("jwt-keycloak", "Clients send a token of Keycloak."),
