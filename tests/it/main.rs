@@ -14,6 +14,7 @@ mod api_tls;
 mod authentication;
 mod aws_conventions;
 mod backups;
+mod canary;
 mod catching_up;
 mod clients;
 mod cloud_functions;

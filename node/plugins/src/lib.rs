@@ -64,6 +64,7 @@ pub fn bundled_with(
         Arc::new(serverless::azure_functions::AzureFunctions),
         Arc::new(auth::basic_auth::BasicAuth),
         Arc::new(security::bot_detection::BotDetection),
+        Arc::new(traffic::canary::Canary),
         Arc::new(transform::correlation_id::CorrelationId),
         Arc::new(security::cors::Cors),
         Arc::new(observe::datadog::plugin(scripts)),

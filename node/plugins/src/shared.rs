@@ -4,6 +4,7 @@ pub(crate) mod aws;
 pub(crate) mod base64_engines;
 pub(crate) mod client_certificate;
 pub(crate) mod config;
+pub(crate) mod destination;
 pub(crate) mod edits;
 pub(crate) mod form;
 pub(crate) mod forwarded_request;

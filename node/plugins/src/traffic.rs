@@ -1,6 +1,7 @@
 //! Plugins that limit, cache, redirect or end requests. `limits/` has the counters of rate limits, on one node and in
 //! a cluster.
 
+pub mod canary;
 pub(crate) mod limits;
 pub mod proxy_cache;
 pub mod rate_limiting;

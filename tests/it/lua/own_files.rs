@@ -9,11 +9,12 @@ use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Earlier releases did not bundle these, so people may run plugins of their own under these names.
-const BUNDLED_LATER: [&str; 15] = [
+const BUNDLED_LATER: [&str; 16] = [
     "ai-budget",
     "ai-mcp-proxy",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "canary",
     "exit-transformer",
     "forward-auth",
     "mtls-auth",

@@ -60,7 +60,7 @@ fn other_values_are_all_refused_at_once_with_what_to_use_instead() {
         .replace("auth_provider: null", "auth_provider: aws")
         .replace("condition: null", "condition: a")
         .replace("rbac_roles: []", "rbac_roles: [{name: a}]")
-        + "- {name: canary}\n";
+        + "- {name: mocking}\n";
     let refused = apply(&node, &origin, &text);
     for (name, instead) in [
         ("config.identity_realms", "create the consumers"),
@@ -68,7 +68,7 @@ fn other_values_are_all_refused_at_once_with_what_to_use_instead() {
         ("config.redis.cloud_authentication", "use `username`"),
         ("condition", "a route of its own"),
         ("rbac_roles", "troop admin-role set"),
-        ("'canary'", "weighted targets"),
+        ("'mocking'", "request-termination"),
     ] {
         let mut lines = refused.stderr.lines();
         assert!(

@@ -30,6 +30,7 @@ pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "ai-mcp-proxy",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "canary",
     "exit-transformer",
     "forward-auth",
     "htpasswd-auth",

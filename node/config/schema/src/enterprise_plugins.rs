@@ -31,10 +31,6 @@ const REPLACED: &[(&str, &str)] = &[
         "`request-validator` and `request-size-limiting`",
     ),
     (
-        "canary",
-        "`backends` of a route, an upstream with weighted targets, or a route with `headers`",
-    ),
-    (
         "route-transformer-advanced",
         "`filters.rewrite` of the route, or `kong.service.set_target` in `pre-function`",
     ),

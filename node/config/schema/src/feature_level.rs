@@ -14,6 +14,7 @@ const PLUGINS: &[&str] = &[
     "ai-mcp-proxy",
     "ai-proxy-advanced",
     "ai-rate-limiting-advanced",
+    "canary",
     "exit-transformer",
     "forward-auth",
     "htpasswd-auth",

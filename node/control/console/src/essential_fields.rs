@@ -8,13 +8,14 @@ const SHORT: usize = 8;
 const FIRST_OF_UNLISTED: usize = 4;
 
 #[rustfmt::skip]
-const ESSENTIAL: [(&str, &str); 24] = [
+const ESSENTIAL: [(&str, &str); 25] = [
     ("acme", "account_email tos_accepted domains api_uri"),
     ("ai-proxy-advanced", "targets balancer"),
     ("ai-request-transformer", "prompt llm"),
     ("ai-response-transformer", "prompt llm"),
     ("aws-lambda", "function_name aws_region aws_key aws_secret aws_assume_role_arn"),
     ("azure-functions", "appname functionname apikey clientid"),
+    ("canary", "upstream_host upstream_port percentage hash"),
     ("datadog", "host port prefix"),
     ("http-log", "http_endpoint method headers"),
     ("jwt", "claims_to_verify key_claim_name maximum_expiration anonymous"),

@@ -133,16 +133,7 @@ impl Use {
             "snis" => Vec::from_iter(name("name").map(Use::Connections)),
             "upstreams" => Vec::from_iter(name("name").map(Use::UpstreamName)),
             "services" => Vec::from_iter(name("host").map(Use::ServiceHost)),
-            "plugins" if record.get("name").is_some_and(|name| name == "route-by-header") => {
-                let rules = record.get("config").and_then(|config| config["rules"].as_array());
-                let names = rules
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|rule| rule["upstream_name"].as_str());
-                names
-                    .map(|name| Use::ServiceHost(NamePattern::parse(name)))
-                    .collect()
-            }
+            "plugins" => of_plugin(record),
             _ => Vec::new(),
         }
     }
@@ -155,6 +146,25 @@ impl Use {
             }
             _ => "",
         }
+    }
+}
+
+/// The hosts to which it sends requests in place of the service's.
+fn of_plugin(plugin: &Record) -> Vec<Use> {
+    let Some(config) = plugin.get("config") else {
+        return Vec::new();
+    };
+    let used = |host: &str| Use::ServiceHost(NamePattern::parse(host));
+    match plugin.get("name").and_then(Value::as_str) {
+        Some("canary") => Vec::from_iter(config["upstream_host"].as_str().map(used)),
+        Some("route-by-header") => {
+            let rules = config["rules"].as_array().into_iter().flatten();
+            rules
+                .filter_map(|rule| rule["upstream_name"].as_str())
+                .map(used)
+                .collect()
+        }
+        _ => Vec::new(),
     }
 }
 

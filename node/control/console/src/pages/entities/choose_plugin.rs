@@ -87,6 +87,7 @@ const GROUPS: [Group; 6] = [
             ),
             ("exit-transformer", "Lua changes the gateway's own responses."),
             ("route-by-header", "Headers select another upstream."),
+            ("canary", "A share of the clients gets a new version."),
             ("correlation-id", "Each request gets an id for logs."),
             ("redirect", "Clients are sent to another address."),
             ("request-termination", "The gateway responds by itself."),
