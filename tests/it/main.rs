@@ -103,6 +103,7 @@ mod response_settings;
 mod roles;
 mod rolling_restart;
 mod route_by_header;
+mod route_transformer;
 mod router_flavors;
 mod routing;
 mod same_address;

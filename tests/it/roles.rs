@@ -152,6 +152,10 @@ fn a_team_cannot_take_the_requests_for_what_another_one_owns() {
             "/services/a/plugins",
             json!({ "name": "canary", "config": { "upstream_host": "b-pool" } }),
         ),
+        (
+            "/services/a/plugins",
+            json!({ "name": "route-transformer-advanced", "config": { "host": "$(headers.a)-pool" } }),
+        ),
     ] {
         let refused = a.send("POST", path, &body).expecting(403).text();
         assert!(refused.contains("belongs to the role 'b'"), "{body}: {refused}");

@@ -116,6 +116,7 @@ pub fn bundled_with(
         Arc::new(transform::response_transformer::ResponseTransformer),
         Arc::new(transform::response_transformer_advanced::ResponseTransformerAdvanced::with(scripts)),
         Arc::new(traffic::route_by_header::RouteByHeader),
+        Arc::new(transform::route_transformer_advanced::RouteTransformerAdvanced::with(scripts)),
         Arc::new(auth::session::SessionPlugin),
         Arc::new(security::standard_webhooks::StandardWebhooks),
         Arc::new(observe::statsd::plugin(scripts)),

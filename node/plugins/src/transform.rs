@@ -11,3 +11,4 @@ pub mod request_transformer;
 pub mod request_transformer_advanced;
 pub mod response_transformer;
 pub mod response_transformer_advanced;
+pub mod route_transformer_advanced;

@@ -9,7 +9,7 @@ use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Earlier releases did not bundle these, so people may run plugins of their own under these names.
-const BUNDLED_LATER: [&str; 16] = [
+const BUNDLED_LATER: [&str; 17] = [
     "ai-budget",
     "ai-mcp-proxy",
     "ai-proxy-advanced",
@@ -24,6 +24,7 @@ const BUNDLED_LATER: [&str; 16] = [
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "route-transformer-advanced",
     "tls-handshake-modifier",
     "tls-metadata-headers",
 ];

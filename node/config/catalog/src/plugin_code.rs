@@ -45,6 +45,7 @@ pub const REPLACEABLE_PLUGINS: &[&str] = &[
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "route-transformer-advanced",
     "tls-handshake-modifier",
     "tls-metadata-headers",
 ];

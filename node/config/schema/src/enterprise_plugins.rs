@@ -30,10 +30,6 @@ const REPLACED: &[(&str, &str)] = &[
         "oas-validation json-threat-protection xml-threat-protection",
         "`request-validator` and `request-size-limiting`",
     ),
-    (
-        "route-transformer-advanced",
-        "`filters.rewrite` of the route, or `kong.service.set_target` in `pre-function`",
-    ),
     ("upstream-timeout", "`timeouts` of the route"),
     ("mocking", "`request-termination`"),
     ("statsd-advanced", "`statsd`"),

@@ -25,6 +25,7 @@ const PLUGINS: &[&str] = &[
     "request-validator",
     "response-transformer-advanced",
     "route-by-header",
+    "route-transformer-advanced",
     "tls-handshake-modifier",
     "tls-metadata-headers",
 ];

@@ -4,7 +4,7 @@ mod advanced_body;
 mod body;
 mod fields;
 pub(super) mod handler;
-mod template;
+pub(super) mod template;
 
 use crate::{
     shared::{config::is_header_name, edits::split},
@@ -208,7 +208,7 @@ fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> 
     template.map_or(Ok(()), |template| check_template(template, scripts))
 }
 
-fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
+pub(super) fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
     template::check(text, scripts)
         .map_err(|why| format!("value '{text}' is not in supported format, error:{why}").into())
 }

@@ -164,7 +164,20 @@ fn of_plugin(plugin: &Record) -> Vec<Use> {
                 .map(used)
                 .collect()
         }
+        Some("route-transformer-advanced") => {
+            Vec::from_iter(config["host"].as_str().map(|host| used(&rendered_hosts(host))))
+        }
         _ => Vec::new(),
+    }
+}
+
+/// A pattern for all names that a template such as `shop-$(headers.region)` can give.
+fn rendered_hosts(template: &str) -> String {
+    match template.split_once("$(") {
+        None => template.to_owned(),
+        Some(("", rest)) => format!("*{}", rest.rsplit_once(')').map_or("", |(_, end)| end)),
+        // A dot at the end of a name makes no difference.
+        Some((start, _)) => format!("{}*", start.trim_end_matches('.')),
     }
 }
 

@@ -23,7 +23,10 @@ pub const POWERFUL_PLUGINS: [&str; 10] = [
 /// The Lua in the configuration of a plugin: scripts for fields of log records, templates, and functions for bodies.
 pub fn scripts(plugin: &Record) -> HashSet<&str> {
     let name = plugin.get("name").and_then(Value::as_str);
-    let has_templates = matches!(name, Some("request-transformer" | "request-transformer-advanced"));
+    let has_templates = matches!(
+        name,
+        Some("request-transformer" | "request-transformer-advanced" | "route-transformer-advanced")
+    );
     let config = plugin.get("config").and_then(Value::as_object);
     let mut found = HashSet::new();
     for (field, value) in config.into_iter().flatten() {
@@ -100,6 +103,8 @@ mod tests {
         let config = json!({ "add": { "headers": headers } });
         check("request-transformer", config.clone(), &headers[1..]);
         check("request-transformer-advanced", config, &headers[1..]);
+        let config = json!({ "host": "$(headers.a)", "path": "/$(f())" });
+        check("route-transformer-advanced", config, &["/$(f())"]);
         let config = json!({ "transform": { "functions": ["return f"], "json": ["a"] } });
         check("response-transformer-advanced", config, &["return f"]);
     }

@@ -49,6 +49,8 @@ pub fn confine(namespace: &str, plugin: &mut Value) -> Result<(), String> {
         "its rules can name the upstreams of other namespaces".to_owned()
     } else if name == "canary" && !config["upstream_host"].is_null() {
         "config.upstream_host can name the upstreams of other namespaces".to_owned()
+    } else if name == "route-transformer-advanced" && !config["host"].is_null() {
+        "config.host can name the upstreams of other namespaces".to_owned()
     } else if name == "ai-budget" {
         "budgets are shared among all namespaces".to_owned()
     } else if name == "oauth2" && config["global_credentials"] == true {

@@ -282,6 +282,10 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
             plugin("p", "canary", json!({ "upstream_host": "a.test" })),
             "config.upstream_host can name",
         ),
+        (
+            plugin("p", "route-transformer-advanced", json!({ "host": "a.test" })),
+            "config.host can name",
+        ),
     ] {
         let objects = [service("web", json!({})), privileged.clone(), route_with("p")];
         let untrusted = cluster(&objects);

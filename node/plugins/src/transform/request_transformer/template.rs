@@ -7,7 +7,7 @@ use troop_plugin_api::{Exchange, PluginError, Scripts, TextScript, UriCapture};
 use troop_web::Arguments;
 use uuid::Uuid;
 
-pub(super) struct Template(Vec<Piece>);
+pub(in crate::transform) struct Template(Vec<Piece>);
 
 enum Piece {
     Text(String),
@@ -30,7 +30,7 @@ enum Reference {
 
 /// The plugin instance that a template belongs to.
 #[derive(Clone, Copy)]
-pub(super) struct Owner<'a> {
+pub(in crate::transform) struct Owner<'a> {
     pub scripts: &'a dyn Scripts,
     pub plugin: &'static str,
     pub instance: Uuid,
@@ -95,7 +95,7 @@ impl Template {
 }
 
 /// The request that templates are rendered for.
-pub(super) struct RequestValues<'a, 'r> {
+pub(in crate::transform) struct RequestValues<'a, 'r> {
     pub exchange: &'a mut Exchange<'r>,
     captures: Option<Vec<UriCapture>>,
     /// Whether a template has read a header, or a script may have.
@@ -174,7 +174,7 @@ fn next_placeholder(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// The text before and after the first `?` that is not in a placeholder.
-pub(super) fn split_query(text: &str) -> (&str, Option<&str>) {
+pub(in crate::transform) fn split_query(text: &str) -> (&str, Option<&str>) {
     let mut from = 0;
     loop {
         let rest = &text[from..];

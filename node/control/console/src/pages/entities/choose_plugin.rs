@@ -87,6 +87,10 @@ const GROUPS: [Group; 6] = [
             ),
             ("exit-transformer", "Lua changes the gateway's own responses."),
             ("route-by-header", "Headers select another upstream."),
+            (
+                "route-transformer-advanced",
+                "Templates give another host, port or path.",
+            ),
             ("canary", "A share of the clients gets a new version."),
             ("correlation-id", "Each request gets an id for logs."),
             ("redirect", "Clients are sent to another address."),
