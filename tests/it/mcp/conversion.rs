@@ -70,6 +70,47 @@ fn the_gateway_speaks_the_protocol_and_the_route_still_serves_its_api() {
 }
 
 #[test]
+fn a_body_that_cannot_be_read_as_a_message_is_not_taken_for_a_request_to_the_api() {
+    let (origin, node) = (Origin::start("origin"), Node::single(&[]));
+    add_route_with(
+        &node,
+        "r",
+        origin.address(),
+        PLUGIN,
+        serving(json!([{"description": "d"}])),
+    );
+    let post = |body: &str| {
+        Request::new("POST", "/r")
+            .header("Content-Type", "application/json")
+            .body(body)
+    };
+    for (body, code) in [
+        (r#"{"jsonrpc": "2.0", "id": 1, "method": "ping""#, -32700),
+        (r#"[{"jsonrpc": "2.0", "id": 1, "method": "ping"}]"#, -32600),
+    ] {
+        assert_eq!(
+            node.proxy(&post(body)).expecting(400).json()["error"]["code"],
+            code
+        );
+    }
+    let mut connection = node.connect();
+    let head = "POST /r HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked";
+    connection
+        .write(format!("{head}\r\n\r\n1\r\n{{\r\nzz\r\n").as_bytes())
+        .unwrap();
+    let refused = connection.receive("POST").unwrap().expecting(400).text();
+    assert!(refused.contains("The body cannot be read"), "{refused}");
+    assert_eq!(origin.hits(), 0);
+
+    // The last is more than a plugin can hold in memory.
+    let large = format!("\"{}\"", "a".repeat(8 << 20));
+    for body in ["{", r#"[{"a": {"jsonrpc": "2.0"}}]"#, large.as_str()] {
+        let seen = node.proxy(&post(body).header("Transfer-Encoding", "chunked"));
+        assert_eq!(seen.expecting(200).json()["body_bytes"], body.len());
+    }
+}
+
+#[test]
 fn arguments_become_a_request_that_passes_the_plugins_of_the_route() {
     let (origin, node) = (Origin::start("origin"), Node::single(&[]));
     let object = json!({"type": "object", "required": ["n"]});

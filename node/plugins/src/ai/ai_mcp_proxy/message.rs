@@ -119,6 +119,17 @@ impl From<RpcError> for Stop {
     }
 }
 
+/// Whether a body is meant as JSON-RPC, even if it is a batch or malformed. An API would take it for its own data.
+pub(super) fn is_json_rpc(body: &[u8]) -> bool {
+    const MEMBER: &[u8] = br#""jsonrpc""#;
+    let is_message = |value: &Value| value["jsonrpc"].is_string();
+    match serde_json::from_slice::<Value>(body) {
+        Ok(Value::Array(batch)) => batch.iter().any(is_message),
+        Ok(value) => is_message(&value),
+        Err(_) => body.windows(MEMBER.len()).any(|window| window == MEMBER),
+    }
+}
+
 fn is_json_in_utf8(content_type: &str) -> bool {
     let is_utf8 = |rest: &str| rest.trim_start_matches(['=', '"', ' ']).starts_with("utf-8");
     media_type::is_json(content_type) && content_type.split("charset").skip(1).all(is_utf8)

@@ -18,7 +18,7 @@ use http::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Setup,
+    AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Setup,
     gateway::{self, Gateway, Offer, Subrequest},
 };
 use troop_schema::Record;
@@ -121,7 +121,7 @@ impl Server {
         if sender == Some(self.own.instance) {
             return Ok(Action::Continue);
         }
-        if self.mode == Mode::ConversionListener && (sender.is_some() || !self.is_mcp(exchange).await) {
+        if self.mode == Mode::ConversionListener && (sender.is_some() || !self.is_mcp(exchange).await?) {
             // Else everybody could do what the lists forbid, by leaving out MCP.
             if self.has_acls {
                 return Err(Reply::error(403, "This route serves only MCP requests").into());
@@ -155,21 +155,27 @@ impl Server {
     }
 
     /// The route serves its API too. MCP clients accept event streams; people with curl may not say so.
-    async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> bool {
+    async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> Result<bool, Stop> {
         let request = &mut exchange.request;
         if request.has_header("mcp-protocol-version")
             || message::mentions(request, "accept", "text/event-stream")
         {
-            return true;
+            return Ok(true);
         }
         let may_be_message = request.method() == "POST"
             && message::mentions(request, "content-type", "application/json")
             && !message::declares_more(request, self.body_max_bytes);
         if !may_be_message {
-            return false;
+            return Ok(false);
         }
-        let body = request.body().read().await.unwrap_or_default();
-        serde_json::from_slice::<Value>(&body).is_ok_and(|body| body["jsonrpc"].is_string())
+        match request.body().read().await {
+            Ok(body) => Ok(message::is_json_rpc(&body)),
+            // No message is that large, and the service still gets all of the body.
+            Err(BodyError::TooLarge { .. }) => Ok(false),
+            Err(BodyError::Broken(reason)) => {
+                Err(Reply::error(400, format!("The body cannot be read: {reason}")).into())
+            }
+        }
     }
 
     async fn answer(
