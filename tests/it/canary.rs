@@ -118,3 +118,27 @@ fn groups_select_the_canary_and_unknown_clients_stay_with_the_service() {
         assert_eq!(release.is_new(&request), expected, "{route}");
     }
 }
+
+#[test]
+fn with_fallback_the_service_gets_the_requests_of_an_unhealthy_canary() {
+    let release = Release::start();
+    let (admin, target) = (release.node.admin(), release.new.address().to_string());
+    let checks = json!({"passive": {"unhealthy": {"tcp_failures": 1}}});
+    admin
+        .post("/upstreams", &json!({"name": "next", "healthchecks": checks}))
+        .expecting(201);
+    admin
+        .post("/upstreams/next/targets", &json!({"target": target}))
+        .expecting(201);
+    for (route, falls_back) in [("with", true), ("strict", false)] {
+        release.add(
+            route,
+            json!({"percentage": 100, "upstream_host": "next", "upstream_fallback": falls_back}),
+        );
+    }
+    assert!(release.is_new(&Request::get("/with")));
+    let down = format!("/upstreams/next/targets/{target}/unhealthy?wait=all");
+    admin.send(&Request::new("PUT", &down)).expecting(204);
+    assert!(!release.is_new(&Request::get("/with")));
+    release.node.fetch("/strict").expecting(503);
+}

@@ -33,6 +33,12 @@ impl Plugin for Canary {
                 "config.hash_header",
                 Match::required(),
             ))
+            .check(Check::conditional(
+                "config.upstream_fallback",
+                Match::eq(true),
+                "config.upstream_host",
+                Match::required(),
+            ))
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -60,7 +66,9 @@ fn destination_fields() -> Fields {
         ),
         (
             "upstream_fallback",
-            flag(false).eq(false).describe("Not supported."),
+            flag(false).describe(
+                "Whether the service gets all requests while the upstream `upstream_host` is unhealthy.",
+            ),
         ),
     ]
 }

@@ -84,6 +84,12 @@ impl Gateway for Subrequests {
         let worker = self.worker.upgrade();
         worker.map_or_else(Vec::new, |worker| worker.config().instances.offers(plugin, tag))
     }
+
+    fn is_upstream_healthy(&self, name: &str) -> Option<bool> {
+        let config = self.worker.upgrade()?.config();
+        let backends = config.upstreams.get(name)?.backends();
+        Some(backends.has_capacity())
+    }
 }
 
 impl Subrequests {

@@ -78,6 +78,11 @@ pub trait Gateway {
 
     /// What the enabled instances of a plugin with this tag offer, in any order.
     fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer>;
+
+    /// Whether the upstream with this name has enough healthy targets to serve; `None` if there is no such upstream.
+    fn is_upstream_healthy(&self, _name: &str) -> Option<bool> {
+        None
+    }
 }
 
 /// The gateway of this thread; `None` outside of workers.

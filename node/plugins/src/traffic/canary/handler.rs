@@ -11,7 +11,9 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, LookupError, Phases, PluginError, Request};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, LookupError, Phases, PluginError, Request, gateway,
+};
 use troop_stdx::clock::since_1970;
 use uuid::Uuid;
 
@@ -20,6 +22,7 @@ pub(super) struct Config {
     upstream_host: Option<String>,
     upstream_port: Option<u16>,
     upstream_uri: Option<String>,
+    upstream_fallback: bool,
     percentage: Option<f64>,
     start: Option<f64>,
     duration: f64,
@@ -81,7 +84,7 @@ impl Release {
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let config = &self.config;
         let failed = |error: LookupError| PluginError::caused_by("the canary cannot be selected", error);
-        if self.selects(exchange).await.map_err(failed)? {
+        if self.selects(exchange).await.map_err(failed)? && !self.falls_back() {
             destination::replace(exchange, config.upstream_host.clone(), config.upstream_port).await?;
             if let Some(path) = &config.upstream_uri {
                 exchange.request.set_path(path.clone());
@@ -102,6 +105,15 @@ impl Release {
                 Ok(self.bucket(exchange, share) < share)
             }
         }
+    }
+
+    fn falls_back(&self) -> bool {
+        let upstream = self
+            .config
+            .upstream_host
+            .as_deref()
+            .filter(|_| self.config.upstream_fallback);
+        upstream.and_then(|name| gateway::current()?.is_upstream_healthy(name)) == Some(false)
     }
 
     /// Whether the client is in one of `groups`; `None` if nobody knows who it is.
