@@ -1,10 +1,12 @@
 //! A voter whose Raft has stopped after a failed sync. Its process runs, and it answers other nodes.
 
+use crate::verdict::wait_named;
 use serde_json::json;
 use troop_tests::{
     cluster::{Cluster, with_cluster},
     deadline::{DEADLINE, eventually},
     hanging_disk::HangingDisk,
+    node::Node,
 };
 
 /// Runs a test with three voters. The first leads, and the disk of the third has failed.
@@ -24,6 +26,20 @@ fn with_failed_disk(test: impl FnOnce(&Cluster)) {
         cluster.start_stopped();
         cluster.wait_writable(3, "afterwards");
     });
+}
+
+#[test]
+fn a_disk_that_fails_is_named_also_while_nothing_is_written() {
+    let mut node = Node::single(&[]);
+    let disk = HangingDisk::under(&mut node);
+    let id = node.id();
+    // The first probe comes when the writes of the start are over.
+    let probe = node.data_dir().join("raft/PROBE");
+    _ = std::fs::remove_file(&probe);
+    eventually(DEADLINE, "the node is idle", || std::fs::metadata(&probe));
+    disk.fail_syncs();
+    let verdict = wait_named(&node, "store_stopped", Some(id));
+    assert!(verdict.to_string().contains("Input/output error"), "{verdict}");
 }
 
 #[test]

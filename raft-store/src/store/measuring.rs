@@ -2,13 +2,14 @@
 
 use super::RaftStore;
 use crate::{
-    disk::watchdog::DiskTimes,
+    disk::watchdog::{DiskTimes, Watchdog},
     network::TrafficClass,
     observations::{CommitProgress, Observations, Report, delay_to_allow},
     options::REPLY_TIMEOUT,
     timing::Timing,
 };
 use openraft::async_runtime::WatchReceiver;
+use rustix::io::Errno;
 use std::{
     collections::BTreeMap,
     path::PathBuf,
@@ -182,16 +183,29 @@ impl RaftStore {
                     _ => {}
                 }
                 if watchdog.is_idle() {
-                    let (watchdog, directory) = (Arc::clone(&watchdog), log_directory.clone());
-                    spawn_blocking(move || {
-                        // An error is an answer, too. The next write to the log finds out what it means.
-                        if let Err(error) = watchdog.probe(&directory) {
-                            tracing::debug!(%error, "cannot probe the disk");
-                        }
-                    });
+                    tokio::spawn(probe_disk(
+                        weak.clone(),
+                        Arc::clone(&watchdog),
+                        log_directory.clone(),
+                    ));
                 }
             }
         });
+    }
+}
+
+/// A disk that fails stops the store, as it does in a sync of the log. Otherwise an idle node would count as a working
+/// voter until the next change.
+async fn probe_disk(store: Weak<RaftStore>, watchdog: Arc<Watchdog>, directory: PathBuf) {
+    let Ok(Err(error)) = spawn_blocking(move || watchdog.probe(&directory)).await else {
+        return;
+    };
+    // A lack of space or of file descriptors passes, and says nothing against the disk.
+    if !matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::ROFS)) {
+        return tracing::debug!(%error, "cannot probe the disk");
+    }
+    if let Some(store) = running(&store) {
+        store.stop_because(format!("the disk has failed: {error}")).await;
     }
 }
 
