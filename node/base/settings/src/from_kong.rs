@@ -3,12 +3,16 @@
 //!
 //! Nothing is said about an ignored setting if it asks for what happens anyway. All others share one warning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
 
 use crate::error::{SettingError, SettingOrigin};
 use crate::log_format;
 use crate::nginx::{self, Inspector};
+use crate::plugin_servers;
 use crate::sources::Sources;
+use crate::value::items_unless_off;
 
 /// Values by Kong's name in the settings file.
 #[derive(Debug, Default)]
@@ -110,6 +114,7 @@ impl KongSettings {
         let mut translated = Translated::default();
         self.client_certificates(written, &mut translated);
         self.protections(written, sources, &mut translated);
+        self.plugin_servers(written, &mut translated);
         self.prefix(&mut translated);
         self.header_buffers(&mut translated);
         self.newer_dns_client(&mut translated);
@@ -125,6 +130,37 @@ impl KongSettings {
                 .push(format!("not supported and ignored: {}", names.join(", ")));
         }
         translated
+    }
+
+    /// Kong has up to three settings for each name in a list.
+    fn plugin_servers(&mut self, written: &dyn Fn(&str) -> Option<String>, translated: &mut Translated) {
+        const NAMES: &str = "pluginserver_names";
+        if written("plugin_servers").is_some() {
+            return;
+        }
+        let Some((names, origin)) = self.values.remove(NAMES) else {
+            return;
+        };
+        let prefix = self.values.get("prefix");
+        let prefix = prefix.map_or(DEFAULT_PREFIX, |(prefix, _)| prefix).to_owned();
+        let (mut servers, mut seen) = (Vec::new(), BTreeSet::new());
+        for name in items_unless_off(&names.to_lowercase()).filter(|name| seen.insert(*name)) {
+            if !plugin_servers::is_name(name) {
+                let setting = named(NAMES, &origin);
+                let warning = format!("{setting}: '{name}' is no name of a plugin server, and is ignored");
+                translated.warnings.push(warning);
+                continue;
+            }
+            let mut take = |field: &str| {
+                let setting = format!("pluginserver_{}_{field}", name.replace('-', "_"));
+                self.values.remove(&setting).map(|(value, _)| value)
+            };
+            let socket = take("socket").unwrap_or_else(|| format!("{prefix}/{name}.socket"));
+            let (query, start) = (take("query_cmd"), take("start_cmd"));
+            servers.push(json!({"name": name, "socket": socket, "query_cmd": query, "start_cmd": start}));
+        }
+        let servers = Value::from(servers).to_string();
+        translated.settings.push(("plugin_servers", servers, origin));
     }
 
     fn prefix(&mut self, translated: &mut Translated) {

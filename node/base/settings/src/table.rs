@@ -25,6 +25,7 @@ use crate::headers::{Headers, HeadersUpstream};
 use crate::kubernetes::{NamespacedName, PortSpan, ServiceType};
 use crate::listen::{HostPort, Listen};
 use crate::listener_bounds::PortRanges;
+use crate::plugin_servers::PluginServers;
 use crate::port_maps::PortMaps;
 use crate::quantity::ByteSize;
 use crate::raft_time::{ElectionTimeout, Heartbeat};
@@ -305,8 +306,12 @@ settings! {
         workers: Workers = "auto", kong "nginx_worker_processes";
         /// Plugins that can be configured: `bundled`, names of single plugins, both, or `off` for none. A plugin
         /// that is not bundled is loaded from the files `kong/plugins/NAME/handler.lua` and `schema.lua` on
-        /// `lua_package_path`.
+        /// `lua_package_path`, or else from one of `plugin_servers`.
         plugins: PluginNames = "bundled", kong "plugins";
+        /// Processes that run [plugins in Go, JavaScript or Python](../guides/plugin-servers.md), each with `name`,
+        /// `socket`, `query_cmd` and, if the node is to start it, `start_cmd`. Unset: Kong's settings
+        /// `pluginserver_names` and `pluginserver_NAME_*`.
+        plugin_servers: PluginServers = "", secret true;
         /// Where modules of Lua plugins are: patterns with `?` for the module's name, separated by semicolons.
         /// `/usr/local/share/lua/5.1/?.lua` and `/usr/local/share/lua/5.1/?/init.lua` are always searched too.
         lua_package_path: String = "./?.lua;./?/init.lua", kong "lua_package_path";

@@ -136,8 +136,8 @@ const ROWS: &[Row<'_>] = &[
             ("KONG_PLUGINSERVER_NAMES", "go"),
             ("KONG_PLUGINSERVER_GO_START_CMD", "/go-plugin"),
         ],
+        &[("plugin_servers", "******")],
         &[],
-        &["ignored: KONG_PLUGINSERVER_GO_START_CMD, KONG_PLUGINSERVER_NAMES"],
     ),
     (
         &[
