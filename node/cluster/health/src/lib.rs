@@ -19,7 +19,7 @@ mod verdict;
 
 pub use observations::{
     Contact, DiskSpace, Endpoints, Exclusion, Freshness, KubernetesState, Link, Node, Observations,
-    OtherCluster, OwnState, ProgramState, Report, SelfReport, StateDigest,
+    OtherCluster, OwnState, PluginServerDown, ProgramState, Report, SelfReport, StateDigest,
 };
 pub use own::own_reasons;
 pub use verdict::{members, sentences, verdict, warnings};

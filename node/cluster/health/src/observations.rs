@@ -222,8 +222,18 @@ pub struct ProgramState {
     pub failing_services: Vec<FailingService>,
     /// Of a member with `kubernetes = on`.
     pub kubernetes: Option<KubernetesState>,
+    pub plugin_servers_down: Vec<PluginServerDown>,
     /// Other problems, as sentences that say what to do.
     pub warnings: Vec<String>,
+}
+
+/// A plugin server that accepts no connections.
+#[derive(Clone, Debug, Default)]
+pub struct PluginServerDown {
+    pub name: String,
+    pub error: String,
+    /// At any time since the node started.
+    pub has_accepted: bool,
 }
 
 #[derive(Clone, Debug, Default)]

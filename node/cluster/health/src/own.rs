@@ -2,7 +2,7 @@
 
 use crate::{
     clocks, endpoints, kubernetes,
-    observations::{Exclusion, Freshness, OtherCluster, OwnState, ProgramState},
+    observations::{Exclusion, Freshness, OtherCluster, OwnState, PluginServerDown, ProgramState},
     reason::{Details, reason},
 };
 use std::time::Duration;
@@ -203,9 +203,21 @@ fn program(program: &ProgramState) -> Vec<Reason> {
     }
     reasons.extend(program.expiring_files.as_deref().map(expiring));
     reasons.extend(program.kubernetes.iter().flat_map(kubernetes::problems));
+    reasons.extend(program.plugin_servers_down.iter().map(plugin_server_down));
     let others = program.warnings.iter();
     reasons.extend(others.map(|warning| reason(Code::NodeWarning, warning, "")));
     reasons
+}
+
+/// A node that was ready stays so. A request that crashes a plugin could otherwise take all nodes out of service, with
+/// the routes that do not use it.
+fn plugin_server_down(server: &PluginServerDown) -> Reason {
+    let message = format!(
+        "the plugin server '{}' of this node accepts no connections, so requests for its plugins fail: {}",
+        server.name, server.error
+    );
+    let fix = "Read its output in the log, and check that it listens on this socket";
+    reason(Code::PluginServerDown, message, fix).failing(if server.has_accepted { &[] } else { &[Ready] })
 }
 
 pub(crate) fn expiring(certificates: &str) -> Reason {

@@ -313,6 +313,7 @@ reason_codes! {
     EdgeDiverged = "edge_diverged": Error,
     ClockWrong = "clock_wrong": Error,
     Stale = "stale": Error,
+    PluginServerDown = "plugin_server_down": Error,
     KubernetesNotSynced = "kubernetes_not_synced": Error,
     ServiceFailing = "service_failing": Error,
     Draining = "draining": Warning,
