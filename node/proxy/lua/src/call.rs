@@ -167,13 +167,13 @@ pub(crate) fn run(
     result.map_err(|error| failed(vm, &origin, &error))
 }
 
-/// Runs a function in `response`, where it may wait.
-pub(crate) async fn run_response(
+/// Runs a function that may wait, in `response` or `log`.
+pub(crate) async fn run_waiting(
     vm: &Rc<Vm>,
-    stage: &mut ResponseStage<'_, '_>,
+    stage: &mut impl Stage,
     function: &Function,
 ) -> std::result::Result<(), PluginError> {
-    let (limit, origin) = (vm.runtime.options.limits.call_time, stage.origin);
+    let (limit, origin) = (vm.runtime.options.limits.call_time, &Arc::clone(stage.origin()));
     let _waiting = vm.wait().map_err(|error| failed(vm, origin, &error))?;
     let mut call = pin!(threads::run(&vm.lua, function.call_async::<()>(())));
     let running = poll_fn(|cx| {

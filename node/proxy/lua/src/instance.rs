@@ -31,6 +31,11 @@ pub(crate) trait Code: Send + Sync {
     fn trust(&self) -> Trust {
         Trust::Confined
     }
+
+    /// Whether its function for `log` waits. It then runs after those of all other plugins.
+    fn waits_in_log(&self) -> bool {
+        false
+    }
 }
 
 pub(crate) struct Instance<C> {
@@ -192,7 +197,7 @@ impl<C: Code> Handler for Instance<C> {
                 shared,
                 response,
             };
-            let result = call::run_response(&vm, &mut stage, &function).await;
+            let result = call::run_waiting(&vm, &mut stage, &function).await;
             keep(&stage, upstream_status);
             result.and_then(|()| self.collect(shared))
         })
@@ -241,6 +246,13 @@ impl<C: Code> Handler for Instance<C> {
         let run = || {
             let vm = self.vm()?;
             let function = self.function(&vm, Phase::LOG)?;
+            if self.code.waits_in_log() {
+                let waiting = vm
+                    .wait()
+                    .map_err(|error| call::failed(&vm, &self.origin, &error))?;
+                late_log::run_waiting((vm, waiting), function, &self.origin, record);
+                return Ok(());
+            }
             if let Some(database) = self.runtime.database.get() {
                 let unknown = database.unknown_entities(record);
                 // If too many wait, an entry has only their ids.

@@ -2,7 +2,7 @@
 //! there, so these are read first. Meanwhile a copy stands for what the gateway shows of the request.
 //!
 //! Such a script runs after the bundled log plugins, which miss what it sets. So this is the last resort, for records
-//! that changed during the request.
+//! that changed during the request, and for plugins in other processes.
 
 use crate::{
     call::{self, LogStage},
@@ -140,11 +140,7 @@ pub(crate) fn run(
     let (copy, origin) = (LogCopy::of(record), Arc::clone(origin));
     tokio::task::spawn_local(async move {
         let _waiting = waiting;
-        for (kind, id) in unknown {
-            if let Err(error) = database.entity(kind, id).await {
-                tracing::warn!(%error, kind, "a log entry of a Lua plugin has only the id of an entity");
-            }
-        }
+        read(&database, unknown).await;
         let record = copy.record();
         let mut stage = LogStage {
             origin: &origin,
@@ -154,4 +150,37 @@ pub(crate) fn run(
             tracing::error!(%error, "plugin failed");
         }
     });
+}
+
+/// As [`run`], for a function that waits.
+pub(crate) fn run_waiting(
+    (vm, waiting): (Rc<Vm>, Waiting),
+    function: Function,
+    origin: &Arc<Origin>,
+    record: &LogRecord<'_>,
+) {
+    let (copy, origin) = (LogCopy::of(record), Arc::clone(origin));
+    tokio::task::spawn_local(async move {
+        let record = copy.record();
+        if let Some(database) = vm.runtime.database.get() {
+            read(database, database.unknown_entities(&record)).await;
+        }
+        // The call counts itself.
+        drop(waiting);
+        let mut stage = LogStage {
+            origin: &origin,
+            record: &record,
+        };
+        if let Err(error) = call::run_waiting(&vm, &mut stage, &function).await {
+            tracing::error!(%error, "plugin failed");
+        }
+    });
+}
+
+async fn read(database: &Database, entities: Vec<(&'static str, Uuid)>) {
+    for (kind, id) in entities {
+        if let Err(error) = database.entity(kind, id).await {
+            tracing::warn!(%error, kind, "a log entry of a Lua plugin has only the id of an entity");
+        }
+    }
 }
