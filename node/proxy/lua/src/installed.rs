@@ -10,6 +10,7 @@ mod files;
 mod handler;
 mod needs;
 mod schema;
+mod served;
 mod texts;
 mod whole_schema;
 mod worker;
@@ -39,9 +40,10 @@ use thiserror::Error;
 use troop_plugin_api::{
     AdminEndpoints, Handler, Misconfigured, Phases, Plugin, PluginFiles, PluginLoader, Setup,
 };
+use troop_plugin_server::Offer;
 use troop_schema::PluginSchema;
 use uuid::Uuid;
-use worker::Installation;
+use worker::{Installation, Source};
 
 pub use check::{Checked, check};
 pub use files::directories_of;
@@ -88,6 +90,32 @@ pub fn installed(runtime: &Arc<Runtime>, names: &[&str]) -> (Vec<Arc<dyn Plugin>
         }
     }
     (plugins, errors)
+}
+
+/// The plugin that a plugin server offers.
+///
+/// # Errors
+/// [`InstallError::Invalid`]: its schema cannot be used.
+pub fn served(runtime: &Arc<Runtime>, offer: &Offer) -> Result<Arc<dyn Plugin>, InstallError> {
+    let origin = Origin::new(texts::kept(&offer.name), Uuid::nil());
+    let offer = Arc::new(offer.clone());
+    let (facts, schema) = served::describe(runtime, &origin, &offer)
+        .map_err(|reason| invalid(&offer.name, format!("plugin server '{}': {reason}", offer.server)))?;
+    Ok(Arc::new(InstalledPlugin {
+        runtime: Arc::clone(runtime),
+        installation: Arc::new(Installation {
+            origin,
+            configurations: Configurations::default(),
+            shape: schema.config().clone(),
+            trust: Trust::Confined,
+            source: Source::Server(offer),
+            version: None,
+        }),
+        facts,
+        missing: Vec::new(),
+        schema,
+        endpoints: None,
+    }))
 }
 
 /// The routes of the Admin API that plugins in files define; `None` if there are none. Scripts must be connected
@@ -191,7 +219,7 @@ impl InstalledPlugin {
                 } else {
                     runtime.trust_in_files()
                 },
-                texts,
+                source: texts.map_or(Source::Files, Source::Store),
                 version,
             }),
             facts,
@@ -332,5 +360,9 @@ impl instance::Code for Code {
 
     fn trust(&self) -> Trust {
         self.installation.trust
+    }
+
+    fn waits_in_log(&self) -> bool {
+        matches!(self.installation.source, Source::Server(_))
     }
 }

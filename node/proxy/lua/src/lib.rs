@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `functions.rs`, `exit_transformer.rs` | the plugins `pre-function`, `post-function` and `exit-transformer` |
 //! | `installed.rs`, `distributed.rs` | plugins in files and in the store |
+//! | `plugin_server.rs` | the handler of a plugin that runs in another process |
 //! | `instance.rs`, `route_records.rs`, `late_log.rs` | one instance of a plugin in the phases of a request |
 //! | `scripts.rs` | Lua in the configuration of other plugins |
 //! | `sandbox.rs` | what scripts of the configuration may do |
@@ -42,6 +43,7 @@ mod nginx;
 mod pdk;
 mod phase;
 mod plain;
+mod plugin_server;
 mod records;
 mod route_records;
 mod runtime;
@@ -60,7 +62,7 @@ mod tests;
 
 pub use database::{Records, caches::forget_cached};
 pub use installed::{
-    Checked, Finding, InstallError, admin_endpoints, check, directories_of, installed, loader,
+    Checked, Finding, InstallError, admin_endpoints, check, directories_of, installed, loader, served,
 };
 pub use modules::{define_dictionary, dictionary_sizes, report_metrics};
 pub use runtime::{Connection, Limits, Options, Runtime, UntrustedLua};

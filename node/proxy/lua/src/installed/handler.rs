@@ -14,7 +14,7 @@ pub(super) struct HandlerFacts {
     pub starts_with_worker: bool,
 }
 
-const PHASES: [(&str, Phases); 8] = [
+pub(super) const PHASES: [(&str, Phases); 8] = [
     ("certificate", Phases::CERTIFICATE),
     ("rewrite", Phases::REWRITE),
     ("access", Phases::ACCESS),
@@ -98,7 +98,7 @@ fn version(handler: &Table, file: &str) -> Result<&'static str> {
 }
 
 /// Kong: the version is the first run of digits and dots in the text, so `v2.0.1-0` is `2.0.1`.
-fn numbers_of(text: &str) -> Option<String> {
+pub(super) fn numbers_of(text: &str) -> Option<String> {
     let mut runs = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
     let run = runs.find(|run| !run.is_empty())?;
     let run = run.strip_prefix('.').unwrap_or(run);

@@ -44,7 +44,7 @@ pub(super) fn load(lua: &Lua, definitions: &Definitions, origin: &Arc<Origin>) -
     })
 }
 
-fn translate(
+pub(super) fn translate(
     lua: &Lua,
     definitions: &Definitions,
     origin: &Arc<Origin>,

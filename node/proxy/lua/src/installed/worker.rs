@@ -9,6 +9,7 @@ use crate::{
     distributed::Texts,
     kept::Kept,
     phase::Phase,
+    plugin_server,
     records::{array_metatable, from_json_marked},
     stage::{Origin, Version},
     trust::Trust,
@@ -23,6 +24,7 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::watch, time::sleep};
+use troop_plugin_server::Offer;
 use troop_schema::{Field, Kind, Shape};
 use uuid::Uuid;
 
@@ -43,10 +45,17 @@ pub(super) struct Installation {
     pub configurations: Configurations,
     pub shape: Shape,
     pub trust: Trust,
-    /// The code, if it is not in files of this node.
-    pub texts: Option<Arc<Texts>>,
+    pub source: Source,
     /// Ends with this value.
     pub version: Option<Arc<Version>>,
+}
+
+/// Where the code of a plugin is.
+#[derive(Debug)]
+pub(super) enum Source {
+    Files,
+    Store(Arc<Texts>),
+    Server(Arc<Offer>),
 }
 
 /// The plugins of a VM, as its app data. By address: the weak reference keeps an address from being used again.
@@ -98,9 +107,10 @@ pub(super) fn start(vm: &Rc<Vm>, installation: &Arc<Installation>) -> Result<Rc<
     }
     let handler: Result<Table> = vm.run_alone(origin, || {
         let module = handler::module(origin.plugin);
-        let handler = match &installation.texts {
-            Some(texts) => files::require_by(lua, &texts.require(lua)?, &module)?,
-            None => files::require(lua, &module)?,
+        let handler = match &installation.source {
+            Source::Files => files::require(lua, &module)?,
+            Source::Store(texts) => files::require_by(lua, &texts.require(lua)?, &module)?,
+            Source::Server(offer) => plugin_server::handler(lua, offer)?,
         };
         handler::construct(&handler)?;
         Ok(handler)

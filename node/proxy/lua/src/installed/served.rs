@@ -1,0 +1,59 @@
+//! Makes phases and schema of a plugin from what its plugin server says about it.
+
+use super::{
+    definitions::Definitions,
+    handler::{HandlerFacts, PHASES, numbers_of},
+    schema,
+    texts::kept,
+};
+use crate::{records::from_json, runtime::Runtime, stage::Origin, trust::Trust};
+use mlua::{Error, Value};
+use std::sync::Arc;
+use troop_plugin_api::Phases;
+use troop_plugin_server::{Offer, Protocol};
+use troop_schema::PluginSchema;
+
+/// The SDKs hand these to plugins.
+const SERVED: Phases = Phases::CERTIFICATE
+    .and(Phases::REWRITE)
+    .and(Phases::ACCESS)
+    .and(Phases::RESPONSE)
+    .and(Phases::PREREAD)
+    .and(Phases::LOG);
+
+/// # Errors
+/// What cannot be used.
+pub(super) fn describe(
+    runtime: &Arc<Runtime>,
+    origin: &Arc<Origin>,
+    offer: &Arc<Offer>,
+) -> Result<(HandlerFacts, PluginSchema), String> {
+    let mut phases = match offer.protocol {
+        // An event whose client has left is finished there.
+        Protocol::MessagePack => Phases::LOG,
+        Protocol::Protobuf => Phases::NONE,
+    };
+    for name in &offer.phases {
+        let found = PHASES
+            .iter()
+            .find(|(own, phase)| own == name && SERVED.has(*phase));
+        let (_, phase) = found.ok_or_else(|| format!("the phase '{}' is unknown", name.escape_debug()))?;
+        phases = phases | *phase;
+    }
+    let version = offer.version.as_deref().and_then(numbers_of);
+    let facts = HandlerFacts {
+        priority: offer.priority,
+        version: version.as_deref().map_or("0.0.0", kept),
+        phases,
+        starts_with_worker: false,
+    };
+    let (origin, offer) = (Arc::clone(origin), Arc::clone(offer));
+    let schema = Definitions::start(runtime, Trust::Confined)?.load(move |vm, definitions| {
+        let translated = vm.run_alone(&origin, || match from_json(&vm.lua, &offer.schema)? {
+            Value::Table(table) => schema::translate(&vm.lua, definitions, &origin, &table),
+            _ => Err(Error::runtime("it is no object")),
+        });
+        translated.map_err(|error| format!("schema: {}", vm.failed(&error)))
+    })??;
+    Ok((facts, schema))
+}
