@@ -45,6 +45,7 @@ mod node_versions;
 mod open_files;
 mod part_options;
 mod plugin_check;
+mod plugin_servers;
 mod plugins;
 mod recover;
 mod request_logs;

@@ -55,6 +55,7 @@ pub struct NodeQueries {
     pub encryption: Arc<Rewriter>,
     pub certificates: Arc<CertificateExpiry>,
     pub kubernetes: Option<Arc<Kubernetes>>,
+    pub plugin_servers: troop_plugin_server::Supervisor,
     pub shutdown: Shutdown,
 }
 
@@ -106,6 +107,7 @@ impl QueryHandler for NodeQueries {
             expiring_files: self.certificates.expiring_in_files(),
             failing_services: self.traffic.failing_services(),
             kubernetes: self.kubernetes.as_deref().map(Kubernetes::state),
+            plugin_servers_down: crate::plugin_servers::down(&self.plugin_servers),
             warnings: warnings.collect(),
         }
     }

@@ -1,11 +1,11 @@
 //! The plugins that may be configured on this node. As in Kong, files on the Lua path come before a bundled plugin
 //! of the same name. If they cannot be used, the node does not start: the bundled one would lack their checks.
 
-use crate::{part_options, stored_endpoints::StoredEndpoints};
+use crate::{part_options, plugin_servers, stored_endpoints::StoredEndpoints};
 use anyhow::{Error, Result, ensure};
 use serde_json::Map;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -29,23 +29,30 @@ pub struct Allowed {
     bundled: Vec<&'static str>,
     /// Those of them that an upload may replace, because no files do.
     replaceable: Vec<&'static str>,
+    /// The names of the plugin servers that run some of them.
+    pub servers: BTreeSet<String>,
 }
 
-/// The plugins that the setting `plugins` allows: bundled ones, and those that are installed as files. Unknown
-/// names in it are logged, because routes may rely on them.
+/// The plugins that the setting `plugins` allows: bundled ones, those that are installed as files, and those of
+/// plugin servers. Unknown names in it are logged, because routes may rely on them.
 ///
 /// # Errors
 /// The files of a plugin cannot be used.
 pub fn allowed(
-    names: &PluginNames,
+    settings: &Settings,
     cluster_counters: &Arc<ClusterCounters>,
     ledger: &Arc<Ledger>,
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Allowed> {
     let mut plugins = troop_plugins::bundled_with(cluster_counters, ledger, &troop_lua::scripts(lua));
     plugins.extend(troop_lua::plugins(lua));
+    let names = &settings.plugins;
     let own_files = own_files(names, &plugins, lua)?;
-    let (installed, missing) = installed(names, &plugins, &own_files, lua)?;
+    let Installed {
+        plugins: installed,
+        missing,
+        servers,
+    } = installed(settings, &plugins, &own_files, lua)?;
     for (plugin, directory) in &own_files {
         let directory = directory.display();
         if replaces(names, plugin) {
@@ -69,6 +76,7 @@ pub fn allowed(
         plugins,
         bundled,
         replaceable,
+        servers,
     })
 }
 
@@ -132,18 +140,25 @@ pub fn with_endpoints(plugins: &Arc<Plugins>, admin: Arc<dyn Service>) -> Arc<dy
 /// A plugin without files, and the bundled one that its name may misspell.
 type Missing = (InstallError, Option<String>);
 
-type Installed = (Vec<Arc<dyn Plugin>>, Vec<Missing>);
+struct Installed {
+    plugins: Vec<Arc<dyn Plugin>>,
+    missing: Vec<Missing>,
+    /// As in [`Allowed`].
+    servers: BTreeSet<String>,
+}
 
 fn installed(
-    names: &PluginNames,
+    settings: &Settings,
     bundled: &[Arc<dyn Plugin>],
     own_files: &OwnFiles,
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Installed> {
+    let names = &settings.plugins;
     let unknown = unknown(names, bundled);
     let mut wanted: Vec<_> = unknown.iter().map(|(name, _)| *name).collect();
     wanted.extend(own_files.keys().copied().filter(|name| replaces(names, name)));
-    let (installed, errors) = troop_lua::installed(lua, &wanted);
+    let (mut plugins, mut errors) = troop_lua::installed(lua, &wanted);
+    let servers = plugin_servers::supply(&settings.plugin_servers, lua, &mut plugins, &mut errors);
     let (mut missing, mut invalid) = (Vec::new(), Vec::new());
     for error in errors {
         match &error {
@@ -163,7 +178,11 @@ fn installed(
         }
     }
     ensure!(invalid.is_empty(), "{}", invalid.join("\n"));
-    Ok((installed, missing))
+    Ok(Installed {
+        plugins,
+        missing,
+        servers,
+    })
 }
 
 /// All bundled plugins, on a node that serves nothing.
@@ -185,8 +204,8 @@ pub fn registry(flavor: Flavor, settings: Option<&Settings>) -> Result<Registry>
     if let Some(settings) = settings {
         let lua = troop_lua::Runtime::new(offline_options(settings));
         let own_files = own_files(&settings.plugins, &plugins, &lua)?;
-        let (installed, _) = installed(&settings.plugins, &plugins, &own_files, &lua)?;
-        plugins = offered(&settings.plugins, plugins, installed);
+        let installed = installed(settings, &plugins, &own_files, &lua)?;
+        plugins = offered(&settings.plugins, plugins, installed.plugins);
     }
     let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
     Ok(Registry::of_flavor(flavor, schemas)?)

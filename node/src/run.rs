@@ -175,6 +175,7 @@ async fn run_parts(
     }
 
     crate::full_disk::reserve_space(settings, process.background());
+    plugins.servers.started().await;
     let proxy = Proxy::start(
         process,
         &member,

@@ -57,6 +57,7 @@ impl Control<'_> {
             encryption: Arc::clone(&self.member.encryption),
             certificates: Arc::clone(&self.proxy.certificates),
             kubernetes: self.kubernetes.clone(),
+            plugin_servers: self.plugins.servers.clone(),
             shutdown: self.process.shutdown.clone(),
         }));
         cluster.wait_ready_if_only_voter().await;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use std::sync::Arc;
 use troop_gateway::Plugins;
 use troop_plugin_api::Node;
+use troop_plugin_server::Supervisor;
 use troop_plugins::{ClusterCounters, Ledger};
 use troop_schema::Registry;
 use uuid::Uuid;
@@ -13,6 +14,7 @@ use uuid::Uuid;
 pub struct InstalledPlugins {
     pub all: Arc<Plugins>,
     pub lua: Arc<troop_lua::Runtime>,
+    pub servers: Supervisor,
     pub counters: Arc<ClusterCounters>,
     pub ledger: Arc<Ledger>,
     /// This node as plugins see it.
@@ -42,13 +44,17 @@ impl InstalledPlugins {
         let file = budget_sync::open(&settings.data_dir, &ledger)?;
         let saving = budget_sync::keep_saved(Arc::clone(&ledger), file, process.shutdown.clone());
         process.tasks.spawn("budget file", saving);
-        let allowed = plugins::allowed(&settings.plugins, &counters, &ledger, &lua)?;
+        let allowed = plugins::allowed(settings, &counters, &ledger, &lua)?;
         let schemas = allowed.plugins.iter().map(|plugin| plugin.schema()).collect();
         let registry = Registry::of_flavor(settings.router_flavor, schemas)
             .context("the plugins' schemas contradict each other")?;
+        let servers = settings.plugin_servers.0.iter();
+        let needed = servers.filter(|server| allowed.servers.contains(&server.name));
+        let servers = Supervisor::start(needed, process.background());
         Ok(InstalledPlugins {
             all: plugins::with_stored(Arc::new(registry), allowed, &lua),
             lua,
+            servers,
             counters,
             ledger,
             node,
