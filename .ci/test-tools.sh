@@ -43,6 +43,7 @@ provide() { # NAME
         OPA) install_from_conda_forge OPA opa opa "$opa_version" ;;
         'the Python clients') install_clients ;;
         'the libraries of model providers') install_model_libraries ;;
+        "Kong's plugin SDKs") install_plugin_sdks ;;
         oidc-provider) install_openid ;;
         'oidc-provider and Chromium') provide oidc-provider && provide Chromium ;;
         podman) prepare_containers ;;
@@ -134,6 +135,24 @@ install_openid() {
         npm ci --prefix "$modules" --silent --no-audit --no-fund >&2 || { rm -rf "$modules"; return 1; }
     fi
     export TROOP_NODE_MODULES=$modules/node_modules
+}
+
+# The plugin servers for JavaScript and Python, and a plugin in Go, which is its own server.
+install_plugin_sdks() {
+    local wanted=$PWD/tests/clients/plugin-servers sdks=$cache/plugin-sdks
+    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    need_command npm nodejs npm || return
+    if ! cat "$wanted"/{package-lock.json,requirements.txt} | cmp -s - "$sdks/versions"; then
+        say "installing Kong's plugin SDKs into $sdks"
+        rm -rf "$sdks"
+        mkdir -p "$sdks"
+        cp "$wanted"/package*.json "$sdks"
+        npm ci --prefix "$sdks" --silent --no-audit --no-fund >&2 || return
+        install_venv "$sdks/venv" -r "$wanted/requirements.txt" || return
+        cat "$wanted"/{package-lock.json,requirements.txt} >"$sdks/versions"
+    fi
+    export TROOP_PLUGIN_SDKS=$sdks
+    go -C "$wanted/go" build -o "$sdks/probe" . >&2
 }
 
 # Servers that Debian lacks, or has in too old a version. Go builds only what has changed.

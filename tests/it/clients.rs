@@ -1,4 +1,4 @@
-//! Real client programs against a node: decK, aio-kong, schemathesis, grpcio, sslyze and Chromium.
+//! Real client programs against a node: decK, aio-kong, schemathesis, grpcio, sslyze, Chromium and Kong's plugin servers.
 //!
 //! Admin API clients talk to a follower, so their writes are forwarded to the leader. The tests are ignored
 //! by default because the programs may be missing. `./ci test` installs them and runs these tests.
@@ -8,6 +8,7 @@ mod deck;
 mod grpc;
 mod models;
 mod openid;
+mod plugin_servers;
 mod schemathesis;
 mod tls_scan;
 mod zitadel;
