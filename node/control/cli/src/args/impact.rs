@@ -8,7 +8,7 @@ pub(crate) struct ImpactArgs {
     /// that cannot be told.
     #[arg(long)]
     pub(crate) fail_on_impact: bool,
-    /// With --fail-on-impact: go on if the impact cannot be told, as without recent requests.
+    /// Continue despite --fail-on-impact if the impact is unknown, for example without recent requests.
     #[arg(long, requires = "fail_on_impact")]
     pub(crate) allow_unknown_impact: bool,
 }
