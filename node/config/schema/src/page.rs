@@ -182,6 +182,7 @@ fn rule(rule: &Rule) -> Option<String> {
         Rule::IsRegex => "a regular expression".to_owned(),
         Rule::Between(low, high) => format!("{low} to {high}"),
         Rule::LenEq(len) => format!("length {len}"),
+        Rule::LenMin(0) => "may be empty".to_owned(),
         Rule::LenMin(len) => format!("length at least {len}"),
         Rule::LenMax(len) => format!("length at most {len}"),
         Rule::StartsWith(head) => format!("starts with `{head}`"),

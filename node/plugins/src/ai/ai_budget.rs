@@ -122,7 +122,7 @@ fn budget() -> Field {
         ),
         (
             "limit",
-            Field::number().required().between(0, 1e13).describe("Most tokens, or the highest cost, in a period."),
+            Field::number().required().between(0, 1e13).describe("Maximum number of tokens, or maximum cost, in a period."),
         ),
         (
             "period",
@@ -134,7 +134,7 @@ fn budget() -> Field {
                 .required()
                 .default("consumer")
                 .one_of(Per::ALL.map(Per::name))
-                .describe("Who has this much: each consumer, each consumer group, or all clients together."),
+                .describe("Whom the limit is for: each consumer, each consumer group, or all clients together."),
         ),
         ("tokens_count_strategy", Measure::field()),
         (

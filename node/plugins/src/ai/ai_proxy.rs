@@ -35,7 +35,7 @@ impl Plugin for AiProxy {
                 Field::string()
                     .default("allow")
                     .one_of(["allow", "deny", "always"])
-                    .describe("Whether clients may ask for responses piece by piece, or always get them so."),
+                    .describe("Whether clients may ask for streamed responses, may not, or always get them."),
             ),
             ("max_request_body_size", max_body_field()),
             (

@@ -57,7 +57,7 @@ impl Plugin for AiRateLimitingAdvanced {
             ),
             (
                 "error_hide_providers",
-                Field::boolean().default(false).describe("Whether they are not appended."),
+                Field::boolean().default(false).describe("Whether the message does not name the providers or policies."),
             ),
         ];
         // The format is that of the proxy, costs are always exact, and the penalty is only for `requestPrompt`.
@@ -86,7 +86,7 @@ fn providers() -> Field {
         .one_of(newer_providers())
         .err("expected the provider of a model; 'requestPrompt' and 'customCost' are not supported, use tokens_count_strategy")
         .describe("The provider.");
-    let lists = window_fields::lists("Most tokens, or the highest cost, in each window.");
+    let lists = window_fields::lists("Maximum number of tokens, or maximum cost, in each window.");
     let provider = Field::record([("name", name)].into_iter().chain(lists).collect());
     Field::array(provider.custom(window_fields::check_lists))
         .describe("Limits for each provider and `identifier`.")
@@ -98,7 +98,7 @@ fn policies() -> Field {
             "limit",
             window_fields::limit()
                 .required()
-                .describe("Most tokens, or the highest cost."),
+                .describe("Maximum number of tokens, or maximum cost."),
         ),
         (
             "window_size",

@@ -107,7 +107,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::number()
                 .default(10)
                 .between(1, 60)
-                .describe("Least time between two looks for unknown keys of an issuer, in s."),
+                .describe("Minimum time between two lookups of unknown keys of an issuer, in s."),
         ),
         (
             "well_known_template",

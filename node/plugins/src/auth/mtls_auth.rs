@@ -220,7 +220,7 @@ fn nginx_fields() -> Fields {
             "verify_depth",
             Field::integer()
                 .between(0, 6)
-                .describe("The most intermediate CAs in a chain; null for 6."),
+                .describe("Maximum number of intermediate CAs in a chain; null for 6."),
         ),
         (
             "subject_regex",

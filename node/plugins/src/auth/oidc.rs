@@ -225,7 +225,7 @@ fn tokens() -> Fields {
             "skip_already_auth_requests",
             switch(
                 "no",
-                "Whether clients are left alone that another plugin has authenticated.",
+                "Whether requests are skipped if another plugin has authenticated them.",
             ),
         ),
         (

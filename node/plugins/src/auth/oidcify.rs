@@ -147,7 +147,10 @@ fn clients() -> Fields {
                 "Secret that encrypts cookies; null for keys that the cluster makes and replaces every week.",
             ),
         ),
-        ("cookie_block_key_hex", secret("Further part of that secret.")),
+        (
+            "cookie_block_key_hex",
+            secret("Second part of the secret that encrypts cookies."),
+        ),
         (
             "session_lifetime_seconds",
             Field::integer()
@@ -192,7 +195,7 @@ fn clients() -> Fields {
         ),
         (
             "skip_already_auth",
-            flag(false).describe("Whether clients are left alone that another plugin has authenticated."),
+            flag(false).describe("Whether requests are skipped if another plugin has authenticated them."),
         ),
         (
             "logout_path",

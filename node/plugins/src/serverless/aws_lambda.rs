@@ -69,7 +69,7 @@ fn schema() -> PluginSchema {
         ),
         (
             "aws_sts_endpoint_url",
-            typedef::url().describe("URL of the service that lends roles; null for that of the region."),
+            typedef::url().describe("URL of the security token service (STS); null for that of the region."),
         ),
         (
             "aws_region",
@@ -142,7 +142,7 @@ fn schema() -> PluginSchema {
         ),
         (
             "skip_large_bodies",
-            switch(true, "Has no effect: no body is buffered on disk. Bodies are sent up to the limit of the node; larger ones get a 413."),
+            switch(true, "Has no effect. Bodies are sent up to the limit of the node; larger ones get a 413."),
         ),
         (
             "base64_encode_body",

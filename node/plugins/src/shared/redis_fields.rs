@@ -66,8 +66,9 @@ fn cluster_fields() -> [(&'static str, Field); 3] {
     [
         (
             "cluster_nodes",
-            nodes("ip")
-                .describe("Some members of a Redis Cluster, instead of `host`. They tell of the others."),
+            nodes("ip").describe(
+                "Some members of a Redis Cluster, instead of `host`. The others are discovered through them.",
+            ),
         ),
         (
             "cluster_addresses",
@@ -77,7 +78,7 @@ fn cluster_fields() -> [(&'static str, Field); 3] {
             "cluster_max_redirections",
             Field::integer()
                 .between(0, 100)
-                .describe("Most redirections that a command follows; null for 5."),
+                .describe("Maximum number of redirections that a command follows; null for 5."),
         ),
     ]
 }

@@ -44,7 +44,7 @@ impl Plugin for RateLimitingAdvanced {
 
     /// Kong Enterprise's fields and defaults.
     fn schema(&self) -> PluginSchema {
-        let lists = window_fields::lists("Most requests in each window.");
+        let lists = window_fields::lists("Maximum number of requests in each window.");
         let shape = Shape::new(lists.into_iter().chain(fields()).collect());
         window_fields::schema(handler::PLUGIN, shape).config_rule(fits_together)
     }

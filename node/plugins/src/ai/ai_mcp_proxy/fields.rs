@@ -29,7 +29,7 @@ pub(super) fn all() -> Fields {
             Field::array(Field::record([about_tool(), request_of_tool()].concat()))
                 .describe("Operations that are served as tools. With `passthrough-listener`, only their names and `acl` count."),
         ),
-        ("server", Field::record(server()).describe("How the two listeners that convert call tools.")),
+        ("server", Field::record(server()).describe("How `listener` and `conversion-listener` call tools.")),
         (
             "default_acl",
             Field::array(Field::record([vec![("scope", scope)], acl()].concat()))
@@ -41,11 +41,11 @@ pub(super) fn all() -> Fields {
                 .required()
                 .default("username")
                 .one_of(["consumer_id", "custom_id", "username"])
-                .describe("By what access lists name consumers. That of the instance which gets the MCP request counts."),
+                .describe("Field of consumers that access lists contain. The value of the instance that gets the MCP request counts."),
         ),
         (
             "include_consumer_groups",
-            flag(false).describe("Whether access lists may name consumer groups. That of the instance which gets the MCP request counts."),
+            flag(false).describe("Whether access lists may name consumer groups. The value of the instance that gets the MCP request counts."),
         ),
         ("logging", Field::record(logging()).describe("What log plugins get under `ai.mcp`.")),
         (

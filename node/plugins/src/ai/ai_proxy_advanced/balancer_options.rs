@@ -62,7 +62,7 @@ pub(super) fn field() -> Field {
             "tokens_count_strategy",
             choice(&["total-tokens", "prompt-tokens", "completion-tokens", "cost"], "What `lowest-usage` compares."),
         ),
-        ("retries", count(5, "Most further attempts of a request; no more than 100 are made.")),
+        ("retries", count(5, "Maximum number of further attempts of a request; no more than 100 are made.")),
         (
             "failover_criteria",
             Field::array(Field::string().one_of(CRITERIA))

@@ -92,7 +92,7 @@ fn browser() -> Fields {
             "authorization_cookie_name",
             typedef::cookie_name()
                 .default("authorization")
-                .describe("How names of the cookies begin that hold a login in progress."),
+                .describe("Prefix of the names of cookies that hold a login in progress."),
         ),
         (
             "authorization_rolling_timeout",

@@ -126,7 +126,7 @@ fn provider() -> Fields {
             "rediscovery_lifetime",
             seconds(
                 30,
-                "Least time between two looks for unknown keys at the provider, in s.",
+                "Minimum time between two lookups of unknown keys at the provider, in s.",
             ),
         ),
         (

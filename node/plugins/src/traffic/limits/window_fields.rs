@@ -145,7 +145,7 @@ fn refusing() -> [(&'static str, Field); 3] {
             Field::number()
                 .default(0)
                 .between(0, JITTER_MAX_S)
-                .describe("Most seconds that are added to `Retry-After` at random."),
+                .describe("Maximum number of seconds that are added to `Retry-After` at random."),
         ),
         (
             "error_code",

@@ -32,11 +32,11 @@ pub(super) fn field() -> Field {
         ),
         (
             "retry_times",
-            number(3, 1.0).describe("Most further attempts of a request."),
+            number(3, 1.0).describe("Maximum number of further attempts of a request."),
         ),
         (
             "queue_limit",
-            number(5, 1.0).describe("Most requests that wait on one node."),
+            number(5, 1.0).describe("Maximum number of requests that wait on one node."),
         ),
     ])
     .nullable()

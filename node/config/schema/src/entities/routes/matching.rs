@@ -116,7 +116,8 @@ fn values(name: Field) -> Field {
         ("name", name.required().describe("Its name.")),
         (
             "value",
-            value.describe("Its value, in this case. Without `value` and `regex`, any."),
+            value
+                .describe("Its exact value, case-sensitive. Without `value` and `regex`, any value matches."),
         ),
         (
             "regex",
