@@ -3,7 +3,7 @@
 
 use crate::{
     member_info::MemberInfo,
-    observations::{MemberObservation, Observations},
+    observations::{MemberObservation, Observations, SILENT_AFTER},
 };
 use std::{cmp::Reverse, time::Duration};
 
@@ -48,7 +48,9 @@ pub(crate) fn is_out_of_reach(leader: u64, voters: &[MemberInfo], observations: 
             let is_near = seen
                 .round_trip
                 .is_some_and(|time| time <= observations.timing.round_trip_max);
+            // The usual round trip follows a change only after two slow pings, which take their time.
             is_near
+                && seen.late_for < SILENT_AFTER
                 && seen
                     .reaches
                     .as_ref()
@@ -128,6 +130,7 @@ mod tests {
             round_trip: Some(NEAR),
             answers: true,
             silent_for: Duration::ZERO,
+            late_for: Duration::ZERO,
             disk: Some(DiskTimes::default()),
             reaches: Some(
                 (1..=4)
@@ -174,6 +177,9 @@ mod tests {
         assert!(of(|members| members
             .iter_mut()
             .for_each(|member| member.round_trip = Some(FAR))));
+        assert!(of(|members| members
+            .iter_mut()
+            .for_each(|member| member.late_for = SILENT_AFTER)));
         assert!(!of(|members| members
             .iter_mut()
             .for_each(|member| member.reaches = None)));

@@ -9,7 +9,7 @@ use std::{
 };
 
 /// A member that has not answered for this long, and two round trips, is silent: three pings in a row.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// The reason why a learner is not promoted is repeated with each ping. It is forgotten after this time.
 const NOTICE_VALID: Duration = Duration::from_secs(5);
 
@@ -33,6 +33,8 @@ pub struct MemberObservation {
     pub answers: bool,
     /// Time since its last answer, or since this node knows it.
     pub silent_for: Duration,
+    /// Like `silent_for`, of answers that took no longer than a voter's may.
+    pub late_for: Duration,
     /// As it reports; none if it does not answer, or runs a version that does not tell.
     pub disk: Option<DiskTimes>,
     /// The members that answer its calls, with their round trips; none like `disk`.
@@ -73,6 +75,7 @@ struct Pinged {
     round_trips: RecentTimes,
     /// The last answer; before the first, when the member became known.
     heard_at: Instant,
+    in_time_at: Instant,
     report: Option<Report>,
 }
 
@@ -85,15 +88,25 @@ impl Measurements {
             measured.members.entry(*id).or_insert_with(|| Pinged {
                 round_trips: RecentTimes::default(),
                 heard_at: Instant::now(),
+                in_time_at: Instant::now(),
                 report: None,
             });
         }
     }
 
-    pub(crate) fn record_answer(&self, id: u64, round_trip: Duration, report: Option<Report>) {
+    pub(crate) fn record_answer(
+        &self,
+        id: u64,
+        round_trip: Duration,
+        round_trip_max: Duration,
+        report: Option<Report>,
+    ) {
         if let Some(member) = self.lock().members.get_mut(&id) {
             member.round_trips.record(round_trip);
             member.heard_at = Instant::now();
+            if round_trip <= round_trip_max {
+                member.in_time_at = member.heard_at;
+            }
             member.report = report;
         }
     }
@@ -109,6 +122,7 @@ impl Measurements {
                 round_trip,
                 answers: round_trip.is_some(),
                 silent_for,
+                late_for: member.in_time_at.elapsed(),
                 disk: report.map(|report| report.disk),
                 reaches: report.map(|report| report.reaches.clone()),
             }
@@ -212,12 +226,24 @@ mod tests {
     }
 
     #[test]
+    fn a_member_is_late_since_its_last_answer_in_time() {
+        let measurements = Measurements::default();
+        measurements.set_members(&[2]);
+        let (limit, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        measurements.lock().members.get_mut(&2).unwrap().in_time_at -= minute;
+        measurements.record_answer(2, limit * 2, limit, None);
+        assert!(measurements.members()[0].late_for >= minute);
+        measurements.record_answer(2, limit, limit, None);
+        assert!(measurements.members()[0].late_for < minute);
+    }
+
+    #[test]
     fn a_member_answers_from_its_first_reply_until_it_is_silent() {
         let measurements = Measurements::default();
         measurements.set_members(&[2]);
         assert!(!measurements.members()[0].answers);
         let round_trip = Duration::from_secs(5);
-        measurements.record_answer(2, round_trip, None);
+        measurements.record_answer(2, round_trip, Duration::MAX, None);
         assert_eq!(measurements.members()[0].round_trip, Some(round_trip));
         measurements.lock().members.get_mut(&2).unwrap().heard_at -= SILENT_AFTER + round_trip * 2;
         assert_eq!(measurements.members()[0].round_trip, None);

@@ -6,7 +6,7 @@
 use super::{RaftStore, measuring::running};
 use crate::{
     fitness,
-    observations::Observations,
+    observations::{Observations, SILENT_AFTER},
     types::{LogId, NOBODY, Types, Vote},
 };
 use openraft::{ServerState, async_runtime::WatchReceiver, raft::VoteRequest};
@@ -18,6 +18,8 @@ use tokio::time::{sleep, timeout};
 
 /// How long a leader that a majority follows may be of no use before it hands over: as long as a write waits.
 const PATIENCE_MIN: Duration = Duration::from_secs(5);
+/// It takes two seconds to see that a leader is out of reach. With these, it has been so for [`PATIENCE_MIN`].
+const PATIENCE_OUT_OF_REACH: Duration = PATIENCE_MIN.saturating_sub(SILENT_AFTER);
 /// With entries that wait, the patience doubles each time, up to this. If all lines are slow, some leader must have time
 /// for the largest message: 4 MiB at 1 Mbit/s.
 const PATIENCE_MAX: Duration = Duration::from_secs(40);
@@ -161,7 +163,7 @@ impl Troubles {
         if !look.has_successor {
             return None;
         }
-        if lasts(self.out_of_reach, PATIENCE_MIN) {
+        if lasts(self.out_of_reach, PATIENCE_OUT_OF_REACH) {
             return Some(Reason::OutOfReach);
         }
         let recent = self.handed_over.filter(|(at, _)| now - *at < PATIENCE_RESET);
@@ -232,7 +234,7 @@ mod tests {
         let cut_off = with(|look| (look.has_majority, look.has_successor) = (false, false));
         assert_eq!(first(cut_off, |_, _| {}), Some((2, Reason::NoMajority)));
         let far = with(|look| look.is_out_of_reach = true);
-        assert_eq!(first(far, |_, _| {}), Some((5, Reason::OutOfReach)));
+        assert_eq!(first(far, |_, _| {}), Some((3, Reason::OutOfReach)));
         // Nobody would do better.
         assert_eq!(first(with(|look| look.is_alone = true), hang), None);
         assert_eq!(first(with(|look| look.has_successor = false), stall), None);

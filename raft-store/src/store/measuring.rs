@@ -242,7 +242,10 @@ async fn keep_pinging(weak: Weak<RaftStore>, id: u64) {
             Ok(Err(_)) | Err(_) => None,
         };
         if let (Some(report), Some(store)) = (answer, weak.upgrade()) {
-            store.measurements.record_answer(id, begun.elapsed(), report);
+            let limit = store.timing().round_trip_max;
+            store
+                .measurements
+                .record_answer(id, begun.elapsed(), limit, report);
         }
         sleep(if number < QUICK_PINGS {
             LOOK_PAUSE
