@@ -57,13 +57,21 @@ pub(crate) struct Report {
     pub(crate) reaches: BTreeMap<u64, Duration>,
 }
 
+/// The delay between the voters that the times of a node follow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Delay {
+    pub(crate) usual: Duration,
+    /// For the election timer and the lease.
+    pub(crate) of_elections: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Measurements(Mutex<Measured>);
 
 #[derive(Debug, Default)]
 struct Measured {
     members: BTreeMap<u64, Pinged>,
-    delay: Duration,
+    delay: Delay,
     /// The commit index, and since when entries have waited after it.
     waiting: Option<(u64, Instant)>,
     /// By the id of the learner: on the leader those to send, on a learner its own.
@@ -136,11 +144,11 @@ impl Measurements {
     }
 
     /// The delay that the timing follows.
-    pub(crate) fn delay(&self) -> Duration {
+    pub(crate) fn delay(&self) -> Delay {
         self.lock().delay
     }
 
-    pub(crate) fn set_delay(&self, delay: Duration) {
+    pub(crate) fn set_delay(&self, delay: Delay) {
         self.lock().delay = delay;
     }
 
@@ -182,14 +190,24 @@ impl Measurements {
 ///
 /// A follower must hear the leader, and be elected without it. So one distant voter does not slow the failover of the
 /// others. A leader loses nothing by being patient with all.
+///
+/// A leader that `is_too_far` is about to step down, and its handover may not arrive. Elections do not wait for it, if a
+/// majority can do without it.
 pub(crate) fn delay_to_allow(
     mut delays: Vec<Duration>,
     needed: usize,
     to_leader: Option<Duration>,
-) -> Duration {
+    is_too_far: bool,
+) -> Delay {
     delays.sort_unstable();
     delays.truncate(needed);
-    delays.pop().max(to_leader).unwrap_or_default()
+    let to_majority = delays.last().copied();
+    let usual = to_majority.max(to_leader).unwrap_or_default();
+    let without_leader = to_majority.filter(|_| is_too_far && delays.len() == needed);
+    Delay {
+        usual,
+        of_elections: without_leader.unwrap_or(usual),
+    }
 }
 
 #[cfg(test)]
@@ -206,8 +224,24 @@ mod tests {
             (vec![40], 2, None, 40),
         ] {
             let delays = delays.into_iter().map(Duration::from_millis).collect();
-            let found = delay_to_allow(delays, needed, to_leader.map(Duration::from_millis));
-            assert_eq!(found, Duration::from_millis(expected));
+            let found = delay_to_allow(delays, needed, to_leader.map(Duration::from_millis), false);
+            assert_eq!(
+                [found.usual, found.of_elections],
+                [Duration::from_millis(expected); 2]
+            );
+        }
+    }
+
+    #[test]
+    fn elections_do_not_wait_for_a_leader_that_is_too_far_if_a_majority_can_do_without_it() {
+        let (near, far) = (Duration::from_millis(40), Duration::from_millis(1_500));
+        for (delays, expected) in [
+            (vec![near, near, far], near),
+            (vec![near, far], far),
+            (vec![near], far),
+        ] {
+            let found = delay_to_allow(delays, 2, Some(far), true);
+            assert_eq!((found.usual, found.of_elections), (far, expected));
         }
     }
 

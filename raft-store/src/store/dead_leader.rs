@@ -67,7 +67,7 @@ impl RaftStore {
         let mut voters = self.members();
         voters.retain(|member| member.voter && member.id != leader);
         let earlier = voters.iter().filter(|member| member.id < self.node_id()).count();
-        let turn = TURN.max(self.measurements.delay().min(self.timing().heartbeat) * 2);
+        let turn = TURN.max(self.measurements.delay().usual.min(self.timing().heartbeat) * 2);
         sleep(TURN + turn * earlier as u32).await;
         if self.leader_contact.is_given_up() && self.vote_now().await.ok()? == vote {
             self.campaign(vote.leader_id.term).await;

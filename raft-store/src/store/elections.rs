@@ -29,14 +29,14 @@ impl RaftStore {
     /// Asks for votes whenever the leader is silent for too long, until Raft stops.
     pub(super) fn time_elections(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
-        let mut timer = Timer::new(Instant::now(), &self.timing());
+        let mut timer = Timer::new(Instant::now(), &self.election_timing());
         tokio::spawn(async move {
             while let Some(store) = running(&weak) {
                 let view = store.view();
-                let left = timer.left(&view, &store.timing(), Instant::now());
+                let left = timer.left(&view, &store.election_timing(), Instant::now());
                 if left.is_zero() {
                     store.campaign(view.vote.leader_id.term).await;
-                    timer.campaigned(Instant::now(), &store.timing());
+                    timer.campaigned(Instant::now(), &store.election_timing());
                 }
                 drop(store);
                 sleep(left.min(LOOK_PAUSE)).await;
@@ -85,7 +85,7 @@ impl RaftStore {
 
     /// Whether this node leads and a majority has answered it lately, or follows a leader that it has heard lately.
     pub(super) fn holds_lease(&self) -> bool {
-        let (lease, leader) = (self.timing().lease(), self.status().leader);
+        let (lease, leader) = (self.election_timing().lease(), self.status().leader);
         if leader == Some(self.node_id()) {
             return is_followed(&self.raft.metrics().borrow_watched(), lease);
         }

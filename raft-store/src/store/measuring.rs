@@ -4,7 +4,7 @@ use super::RaftStore;
 use crate::{
     disk::watchdog::{DiskTimes, Watchdog},
     network::TrafficClass,
-    observations::{CommitProgress, Observations, Report, delay_to_allow},
+    observations::{CommitProgress, Delay, Observations, Report, delay_to_allow},
     options::REPLY_TIMEOUT,
     timing::Timing,
 };
@@ -49,7 +49,12 @@ impl RaftStore {
     }
 
     pub fn timing(&self) -> Timing {
-        Timing::of(self.measurements.delay(), self.options.pinned_timing)
+        Timing::of(self.measurements.delay().usual, self.options.pinned_timing)
+    }
+
+    /// The times of the election timer and of the lease.
+    pub(super) fn election_timing(&self) -> Timing {
+        Timing::of(self.measurements.delay().of_elections, self.options.pinned_timing)
     }
 
     /// A timeout for a call to this member that would have `base` between neighbours.
@@ -145,7 +150,7 @@ impl RaftStore {
     }
 
     /// The delay that the timing of this node must allow for.
-    fn delay(&self) -> Duration {
+    fn delay(&self) -> Delay {
         let leader = self.raft.metrics().borrow_watched().current_leader;
         let voters = self.members().into_iter().filter(|member| member.voter);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
@@ -161,7 +166,13 @@ impl RaftStore {
         let needed = if leads { voters.len() } else { voters.len() / 2 };
         // The answer to a heartbeat waits for the disk of the follower.
         let to_leader = leader.and_then(|id| self.measurements.last_round_trip(id));
-        delay_to_allow(delays.collect(), needed, to_leader.map(|time| time + own_sync))
+        let is_too_far = to_leader.is_some_and(|time| time > self.timing().round_trip_max);
+        delay_to_allow(
+            delays.collect(),
+            needed,
+            to_leader.map(|time| time + own_sync),
+            is_too_far,
+        )
     }
 
     /// Probes the disk while nothing else is synced, and tells the log when it hangs.
