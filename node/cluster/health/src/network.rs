@@ -68,6 +68,13 @@ pub(crate) fn answers_others(seen: &Observations, node: &Node) -> bool {
     links.any(|link| link.round_trip_ms.is_some() && link.silent_ms < LINK_SILENCE_MAX_MS / 2)
 }
 
+/// No member that reports has heard from the node for some time.
+pub(crate) fn is_lost(seen: &Observations, node: &Node) -> bool {
+    let links = seen.members().filter_map(|other| other.link_to(node.id));
+    let silence = links.map(|link| link.silent_ms).min();
+    node.is_silent() && silence.is_some_and(|ms| ms >= LINK_SILENCE_MAX_MS)
+}
+
 fn silent(seen: &Observations, node: &Node) -> Option<Reason> {
     if !node.is_silent() {
         return None;

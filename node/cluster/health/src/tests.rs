@@ -136,6 +136,23 @@ fn each_dead_voter_lowers_the_tolerance() {
 }
 
 #[test]
+fn a_lost_majority_is_named_while_the_leader_still_sends_heartbeats() {
+    let mut seen = cluster(5);
+    (3..=5).for_each(|id| kill(&mut seen, id));
+    let unreachable = [3, 4, 5].map(|id| (Code::MemberUnreachable, id));
+    let reasons = [&[(Code::NoQuorum, 0)], &unreachable[..]].concat();
+    check(&seen, Some(-1), "lr", &reasons);
+    assert!(
+        verdict(&seen).reasons[0]
+            .message
+            .contains("too few voters respond")
+    );
+    // The leader still hears one of them.
+    set_link(&mut seen, 2, 5, Some(300.0));
+    assert!(verdict(&seen).writable);
+}
+
+#[test]
 fn a_member_that_has_just_ended_is_not_taken_for_a_cut_link() {
     let mut seen = cluster(3);
     seen.nodes[2].contact = Contact::Silent;

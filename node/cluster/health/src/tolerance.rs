@@ -1,7 +1,7 @@
 //! How many more voters may fail, and whether this node takes a write.
 
 use crate::{
-    network::{LINK_SILENCE_MAX_MS, answers_others, is_broken},
+    network::{LINK_SILENCE_MAX_MS, answers_others, is_broken, is_lost},
     observations::{Contact, Node, Observations},
     reason::{Details, reason},
 };
@@ -81,10 +81,13 @@ pub(crate) fn not_writable(seen: &Observations, tolerance: Option<Tolerance>) ->
     if me.is_some_and(|me| is_broken(me) || seen.is_edge && me.says(Code::LoadingSnapshot)) {
         return None;
     }
-    // A node whose disk hangs may still answer heartbeats. Silence alone is left to Raft, which knows it sooner.
+    // A node whose disk hangs may still answer heartbeats.
     let lacks_disks = seen.voters().any(|node| node.says(Code::DiskHanging))
         && tolerance.is_some_and(|tolerance| tolerance.failures < 0);
-    let Some(leader) = seen.leader.filter(|_| seen.has_quorum && !lacks_disks) else {
+    let Some(leader) = seen
+        .leader
+        .filter(|_| seen.has_quorum && !lacks_disks && !lacks_voters(seen))
+    else {
         return Some(no_quorum(seen).failing(&[Writable]));
     };
     if me.is_some_and(|me| me.says(Code::LoadingSnapshot)) {
@@ -121,10 +124,17 @@ pub(crate) fn not_writable(seen: &Observations, tolerance: Option<Tolerance>) ->
     Some(found.failing(&[Writable]))
 }
 
+/// Raft's patience grows with the leader's distance and the time of its syncs, so it can take many seconds to notice.
+fn lacks_voters(seen: &Observations) -> bool {
+    let lost = seen.voters().filter(|node| is_lost(seen, node)).count();
+    lost > 0 && lost * 2 >= seen.voters().count()
+}
+
 fn no_quorum(seen: &Observations) -> Reason {
     let cause = match seen.leader {
         None => "there is no leader",
         Some(leader) if leader == seen.me => "this node is the leader but has no quorum",
+        Some(_) if lacks_voters(seen) => "too few voters respond",
         Some(_) => "too few voters have a working disk",
     };
     let fix = if !seen.has_quorum && seen.anybody_has_quorum() {
