@@ -33,7 +33,7 @@ pub struct MemberObservation {
     pub answers: bool,
     /// Time since its last answer, or since this node knows it.
     pub silent_for: Duration,
-    /// Like `silent_for`, of answers that took no longer than a voter's may.
+    /// Time since its last answer within the longest round trip that a voter may have.
     pub late_for: Duration,
     /// As it reports; none if it does not answer, or runs a version that does not tell.
     pub disk: Option<DiskTimes>,

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 /// How long a leader that a majority follows may be of no use before it hands over: as long as a write waits.
 const PATIENCE_MIN: Duration = Duration::from_secs(5);
-/// It takes two seconds to see that a leader is out of reach. With these, it has been so for [`PATIENCE_MIN`].
+/// A leader notices only after two seconds that it is out of reach. They count towards its patience.
 const PATIENCE_OUT_OF_REACH: Duration = PATIENCE_MIN.saturating_sub(SILENT_AFTER);
 /// With entries that wait, the patience doubles each time, up to this. If all lines are slow, some leader must have time
 /// for the largest message: 4 MiB at 1 Mbit/s.
