@@ -21,7 +21,7 @@ use crate::connect::{AdminAddress, TlsArgs, open_stream, runtime, until};
 const NOT_IN_TARGET: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// Largest response: every record of a cluster with a million of them. This only guards against nonsense.
-const RESPONSE_MAX_BYTES: usize = 512 << 20;
+pub(crate) const RESPONSE_MAX_BYTES: usize = 512 << 20;
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Response {

@@ -1,4 +1,6 @@
-//! All records of a cluster at one revision: lines of JSON, one record each.
+//! All records of a cluster at one revision: lines of JSON, one record each. They are read while they arrive.
+
+use std::io::{self, BufRead as _, BufReader, Read};
 
 use troop_api_types::changes::RecordsHead;
 use troop_declarative::Records;
@@ -7,7 +9,7 @@ use troop_schema::{Flavor, Record, Registry};
 use crate::args::{KnownPlugins, Tables, Target};
 use crate::command::status::scoped;
 use crate::error::CommandError;
-use crate::http::Request;
+use crate::http::RESPONSE_MAX_BYTES;
 
 pub(crate) struct Inventory {
     pub(crate) revision: u64,
@@ -20,36 +22,49 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Reads the records from a node; with `local`, that node's own state without asking the leader.
     pub(crate) fn take(target: &Target, tables: Tables<'_>, local: bool) -> Result<Self, CommandError> {
-        let response = target.ask(Request {
-            method: "GET",
-            path: &scoped("/troop/records", local),
-            body: None,
-        })?;
-        if response.status != 200 {
-            return Err(target.error_of(&response));
-        }
-        let text = String::from_utf8_lossy(&response.body);
-        read(&text, tables).map_err(|reason| {
-            CommandError::Document(format!(
+        let body = target.download(&scoped("/troop/records", local))?;
+        read(body, tables, RESPONSE_MAX_BYTES as u64).map_err(|error| match error {
+            ReadError::CutOff(error) => target.cut_off(error),
+            ReadError::Invalid(reason) => CommandError::Document(format!(
                 "cannot read the configuration of {}: {reason}",
                 target.admin()
-            ))
+            )),
         })
     }
 }
 
-fn read(text: &str, tables: Tables<'_>) -> Result<Inventory, String> {
-    let mut lines = text.lines();
-    let head: RecordsHead = serde_json::from_str(lines.next().unwrap_or_default())
+#[derive(Debug)]
+enum ReadError {
+    CutOff(io::Error),
+    Invalid(String),
+}
+
+impl From<String> for ReadError {
+    fn from(reason: String) -> Self {
+        ReadError::Invalid(reason)
+    }
+}
+
+fn read(body: impl Read, tables: Tables<'_>, max_bytes: u64) -> Result<Inventory, ReadError> {
+    let mut body = BufReader::new(body).take(max_bytes + 1);
+    let mut next_line = || {
+        let mut line = Vec::new();
+        body.read_until(b'\n', &mut line).map_err(ReadError::CutOff)?;
+        if body.limit() == 0 {
+            return Err(ReadError::Invalid("the response is too long".to_owned()));
+        }
+        Ok(Some(line).filter(|line| !line.is_empty()))
+    };
+    let head: RecordsHead = serde_json::from_slice(&next_line()?.unwrap_or_default())
         .map_err(|error| format!("the first line is invalid ({error})"))?;
     let registry = tables(
         flavor(head.router_flavor.as_deref())?,
         KnownPlugins::OfCluster(&head.plugins),
     )?;
     let mut records = Records::new();
-    for line in lines {
+    while let Some(line) = next_line()? {
         let (name, record): (String, Record) =
-            serde_json::from_str(line).map_err(|error| format!("a record is invalid ({error})"))?;
+            serde_json::from_slice(&line).map_err(|error| format!("a record is invalid ({error})"))?;
         let entity = registry.entity(&name).ok_or_else(|| unknown("entity", &name))?;
         records
             .insert(entity, record)
@@ -79,9 +94,15 @@ fn unknown(what: &str, name: &str) -> String {
 mod tests {
     use super::*;
 
+    const MAX_BYTES: u64 = 100;
+
     fn read_with(text: &str) -> Result<(u64, Flavor, usize), String> {
+        read_from(text.as_bytes())
+    }
+
+    fn read_from(body: impl Read) -> Result<(u64, Flavor, usize), String> {
         let tables = |flavor, _: KnownPlugins<'_>| Ok(Registry::of_flavor(flavor, Vec::new()).unwrap());
-        let inventory = read(text, &tables)?;
+        let inventory = read(body, &tables, MAX_BYTES).map_err(|error| format!("{error:?}"))?;
         let flavor = inventory.registry.flavor();
         Ok((inventory.revision, flavor, inventory.records.len()))
     }
@@ -93,6 +114,12 @@ mod tests {
         assert_eq!(read_with(&text), Ok((7, Flavor::TraditionalCompatible, 1)));
         let text = "{\"revision\":7,\"router_flavor\":\"expressions\"}\n";
         assert_eq!(read_with(text), Ok((7, Flavor::Expressions, 0)));
+    }
+
+    #[test]
+    fn an_endless_inventory_is_refused() {
+        let error = read_from(b"{\"revision\":7}\n".chain(io::repeat(b' '))).unwrap_err();
+        assert!(error.contains("too long"), "{error}");
     }
 
     #[test]
