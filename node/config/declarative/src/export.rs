@@ -1,4 +1,4 @@
-//! Writes records as a document. The document contains secrets.
+//! Writes records as a document, one top-level entity at a time. The document contains secrets.
 //!
 //! Kong: flat collections, parents first, every field with its value, references as bare ids, and a header
 //! that says that secrets are already hashed.
@@ -10,52 +10,43 @@ use crate::{
     order::parents_first,
     packed::PackedRecord,
     records::{Records, referred_id},
-    text::write,
+    text::write::{self, Member},
 };
-use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    io,
+};
 use troop_schema::{Auto, Entity, Foreign, MEMBERSHIPS, Record, Registry};
 use uuid::Uuid;
 
-#[derive(Clone, Debug, PartialEq)]
-pub struct Export {
+pub struct Export<'a> {
+    registry: &'a Registry,
+    records: &'a Records,
     /// In the order in which they are written.
     header: Vec<(&'static str, Value)>,
-    collections: Vec<(&'static str, Vec<PackedRecord>)>,
+    /// `None` for flat collections.
+    tree: Option<Tree<'a>>,
 }
 
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Member<'a> {
-    Header(&'a Value),
-    Collection(&'a [PackedRecord]),
-}
-
-impl Export {
+impl<'a> Export<'a> {
     /// In Kong's format.
-    pub fn new(registry: &Registry, records: &Records) -> Self {
-        let mut collections = Vec::new();
+    pub fn new(registry: &'a Registry, records: &'a Records) -> Self {
         let header = vec![
             (FORMAT_VERSION, json!(CURRENT_VERSION)),
             (TRANSFORM, json!(false)),
         ];
-        for entity in parents_first(registry) {
-            let list: Vec<_> = records
-                .of(entity.name())
-                .map(|(_, record)| PackedRecord::new(&written(entity, &record)))
-                .collect();
-            if !list.is_empty() {
-                collections.push((entity.name(), list));
-            }
+        Export {
+            registry,
+            records,
+            header,
+            tree: None,
         }
-        Export { header, collections }
     }
 
     /// In decK's dialect: children nested in their parents, without timestamps and without nulls, which decK
     /// does not read. decK knows credentials only below their consumer and targets only below their upstream.
-    pub fn nested(registry: &Registry, records: &Records) -> Self {
-        let mut collections = Vec::new();
+    pub fn nested(registry: &'a Registry, records: &'a Records) -> Self {
         let mut header = vec![(FORMAT_VERSION, json!(CURRENT_VERSION))];
         // Written only if needed, because decK does not read it: a hashed password would be hashed again.
         let holds_hash = |entity: &Entity| {
@@ -67,19 +58,12 @@ impl Export {
         if !transform {
             header.push((TRANSFORM, json!(false)));
         }
-        let tree = Tree::of(registry, records);
-        for entity in parents_first(registry) {
-            let roots = records
-                .packed_of(entity.name())
-                .filter(|(id, _)| !tree.nested.contains(&(entity.name(), **id)));
-            let list: Vec<_> = roots
-                .map(|(id, record)| PackedRecord::new(&tree.written(entity, id, &record.unpack())))
-                .collect();
-            if !list.is_empty() {
-                collections.push((entity.name(), list));
-            }
+        Export {
+            registry,
+            records,
+            header,
+            tree: Some(Tree::of(registry, records)),
         }
-        Export { header, collections }
     }
 
     /// decK: says that the document manages only records with these tags. Without it, applying a part of the records
@@ -92,34 +76,62 @@ impl Export {
         self
     }
 
-    pub fn to_value(&self) -> Value {
-        json!(self.by_name())
+    /// # Errors
+    /// Those of `out`.
+    pub fn write_yaml(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        write::yaml_members(out, self.members())
     }
 
-    pub fn to_json(&self) -> String {
-        write::to_json(&self.by_name())
+    /// Members are in the order of their names.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write_json(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        let mut members = self.members();
+        members.sort_by_key(|(name, _)| *name);
+        write::json_members(out, members)
+    }
+
+    pub fn to_value(&self) -> Value {
+        let whole = |(name, member)| match member {
+            Member::Value(value) => (name, value.clone()),
+            Member::List(list) => (name, list.collect()),
+        };
+        self.members().into_iter().map(whole).collect()
     }
 
     pub fn to_yaml(&self) -> String {
-        let mut out = String::new();
-        for (name, value) in &self.header {
-            write::member(&mut out, name, value);
-        }
-        for (name, list) in &self.collections {
-            write::list_member(&mut out, name, list.iter().map(|record| record.unpack().into()));
-        }
-        out
+        let mut text = Vec::new();
+        self.write_yaml(&mut text)
+            .expect("invariant: a vector takes every write");
+        String::from_utf8(text).expect("invariant: it was written from strings")
     }
 
-    fn by_name(&self) -> BTreeMap<&str, Member<'_>> {
-        let header = self
-            .header
-            .iter()
-            .map(|(name, value)| (*name, Member::Header(value)));
-        let collections = self.collections.iter();
-        header
-            .chain(collections.map(|(name, list)| (*name, Member::Collection(list))))
-            .collect()
+    /// The header, then the collections that are not empty.
+    fn members(&self) -> Vec<(&'static str, Member<'_>)> {
+        let header = self.header.iter();
+        let header = header.map(|(name, value)| (*name, Member::Value(value)));
+        let entities = parents_first(self.registry).into_iter();
+        let collections = entities
+            .filter(|entity| self.at_top(entity).next().is_some())
+            .map(|entity| (entity.name(), Member::List(Box::new(self.collection(entity)))));
+        header.chain(collections).collect()
+    }
+
+    fn collection(&self, entity: &Entity) -> impl Iterator<Item = Value> {
+        self.at_top(entity).map(move |(id, record)| {
+            Value::Object(match &self.tree {
+                Some(tree) => tree.written(entity, id, &record.unpack()),
+                None => written(entity, &record.unpack()),
+            })
+        })
+    }
+
+    fn at_top(&self, entity: &Entity) -> impl Iterator<Item = (&Uuid, &PackedRecord)> {
+        let name = entity.name();
+        let nested = self.tree.as_ref().map(|tree| &tree.nested);
+        let all = self.records.packed_of(name);
+        all.filter(move |(id, _)| nested.is_none_or(|nested| !nested.contains(&(name, **id))))
     }
 }
 

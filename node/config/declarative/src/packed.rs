@@ -1,6 +1,5 @@
 //! Records as JSON text. As a tree of values, a route takes eight times as much, and a document has many thousands.
 
-use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 use troop_schema::Record;
@@ -21,12 +20,6 @@ impl PackedRecord {
     pub(crate) fn unpack(&self) -> Record {
         // Documents and stored records were read with the same limit of depth, or a lower one.
         serde_json::from_slice(&self.0).expect("invariant: it was packed from a record")
-    }
-}
-
-impl Serialize for PackedRecord {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.unpack().serialize(serializer)
     }
 }
 

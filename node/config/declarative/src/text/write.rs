@@ -3,8 +3,8 @@
 //! A string is written without quotes only if all readers take it for the same string: Kong and PyYAML with YAML 1.1,
 //! decK with a mixture, others with YAML 1.2. The rest is quoted as in JSON, whose escapes YAML shares.
 
-use serde::Serialize;
 use serde_json::{Number, Value};
+use std::io;
 use troop_text::UNDECODABLE;
 
 /// Booleans and null for some reader, in some letter case.
@@ -13,17 +13,57 @@ const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false"
 /// A longer key needs a `?` before it.
 const SIMPLE_KEY_MAX_BYTES: usize = 1_000;
 
-/// A member of the top-level mapping.
-pub(crate) fn member(out: &mut String, key: &str, value: &Value) {
-    entry(out, key, value, 0);
-    out.push('\n');
+/// The value of a member of the top-level mapping.
+pub(crate) enum Member<'a> {
+    Value(&'a Value),
+    /// Not empty. Each element is written before the next one is asked for.
+    List(Box<dyn Iterator<Item = Value> + 'a>),
 }
 
-/// The same for a list that is not empty, one element at a time.
-pub(crate) fn list_member(out: &mut String, key: &str, list: impl Iterator<Item = Value>) {
-    out.push_str(&text(key));
-    out.push(':');
-    list.for_each(|element| elements(out, &[element], 0));
+pub(crate) fn yaml_members(out: &mut dyn io::Write, members: Vec<(&str, Member<'_>)>) -> io::Result<()> {
+    for (key, value) in members {
+        let mut piece = String::new();
+        match value {
+            Member::Value(value) => member(&mut piece, key, value),
+            Member::List(list) => {
+                write!(out, "{}:", text(key))?;
+                for element in list {
+                    elements(&mut piece, &[element], 0);
+                    out.write_all(piece.as_bytes())?;
+                    piece.clear();
+                }
+                piece.push('\n');
+            }
+        }
+        out.write_all(piece.as_bytes())?;
+    }
+    Ok(())
+}
+
+/// Writes at least one member as a JSON document.
+pub(crate) fn json_members(out: &mut dyn io::Write, members: Vec<(&str, Member<'_>)>) -> io::Result<()> {
+    for (at, (key, value)) in members.into_iter().enumerate() {
+        write!(out, "{}\n  {}: ", if at == 0 { '{' } else { ',' }, quoted(key))?;
+        match value {
+            Member::Value(value) => out.write_all(json(value, 1).as_bytes())?,
+            Member::List(list) => {
+                for (at, element) in list.enumerate() {
+                    write!(
+                        out,
+                        "{}\n    {}",
+                        if at == 0 { '[' } else { ',' },
+                        json(&element, 2)
+                    )?;
+                }
+                out.write_all(b"\n  ]")?;
+            }
+        }
+    }
+    out.write_all(b"\n}\n")
+}
+
+fn member(out: &mut String, key: &str, value: &Value) {
+    entry(out, key, value, 0);
     out.push('\n');
 }
 
@@ -161,9 +201,9 @@ fn quoted(word: &str) -> String {
     literal(&troop_stdx::escaped(&Value::from(word).to_string()))
 }
 
-/// Any value as a JSON document, for readers that take it for YAML and replace placeholders in it.
-pub(crate) fn to_json(value: &impl Serialize) -> String {
-    let text = serde_json::to_string_pretty(value).expect("invariant: names are strings") + "\n";
+/// Indented JSON, for readers that take it for YAML and replace placeholders in it.
+fn json(value: &Value, depth: usize) -> String {
+    let text = format!("{value:#}").replace('\n', &format!("\n{}", "  ".repeat(depth)));
     literal(&troop_stdx::escaped_lines(&text))
 }
 
@@ -187,6 +227,33 @@ mod tests {
             out,
             "a:\n- b:\n  - 1\n  - x\n  c: {}\n-\n  -\n    - true\n  - null\nd:\n  e:\n    f: \"no\"\n"
         );
+    }
+
+    #[test]
+    fn members_give_the_text_of_the_whole_value() {
+        let whole = json!({"a": {"b": [1]}, "c": [{"d": "1\n2", "e": {}}, [], 3], "f": [null]});
+        let list = |name: &str| Member::List(Box::new(whole[name].as_array().unwrap().iter().cloned()));
+        let members = || {
+            vec![
+                ("a", Member::Value(&whole["a"])),
+                ("c", list("c")),
+                ("f", list("f")),
+            ]
+        };
+        let (mut yaml, mut json) = (Vec::new(), Vec::new());
+        yaml_members(&mut yaml, members()).unwrap();
+        json_members(&mut json, members()).unwrap();
+        assert_eq!(String::from_utf8(yaml).unwrap(), to_yaml(&whole));
+        assert_eq!(String::from_utf8(json).unwrap(), format!("{whole:#}\n"));
+    }
+
+    #[test]
+    fn a_list_is_written_while_it_is_made() {
+        for write in [yaml_members, json_members] {
+            let endless = Member::List(Box::new(std::iter::repeat(json!({"a": 1}))));
+            let error = write(&mut &mut [0; 100][..], vec![("list", endless)]).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::WriteZero);
+        }
     }
 
     #[test]
@@ -247,7 +314,7 @@ mod tests {
     #[test]
     fn a_value_is_never_taken_for_a_placeholder() {
         let value = json!({"${{ key }}": ["${{ price }}", "\\${{ env `DECK_X` }}", "\u{fdd0}"]});
-        for written in [to_yaml(&value), to_json(&value)] {
+        for written in [to_yaml(&value), json(&value, 0)] {
             let filled = crate::environment::fill(&written, &|_| None).unwrap();
             assert_eq!(read(&filled, Format::Either).unwrap().value, value, "{written}");
         }

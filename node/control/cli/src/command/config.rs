@@ -3,28 +3,25 @@
 //! changed since the records were read; otherwise the file is compared again.
 
 pub(super) mod apply;
+mod export;
 mod file;
 mod folder;
 pub(super) mod inventory;
 mod messages;
 mod send;
 
-use std::fs::{File, Permissions};
-use std::io;
 use std::io::Write;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 use troop_api_types::changes::ChangeSetState;
-use troop_declarative::{Document, Export, LoadedFiles, Outside};
-use troop_schema::{Flavor, MASK};
+use troop_declarative::{Document, LoadedFiles, Outside};
+use troop_schema::Flavor;
 
 use self::apply::{ApplyMode, Difference, apply, preview};
 use self::file::Texts;
 use self::inventory::Inventory;
-use self::messages::{unusable, warn};
+use self::messages::warn;
 use crate::args::{ConfigCommand, KnownPlugins, Output, Tables, Target, TextFormat};
 use crate::columns::print;
 use crate::error::CommandError;
@@ -35,14 +32,6 @@ const EXPRESSIONS: &str = "routes with an `expression` need nodes with `router_f
 
 /// Result of `validate` if some values are in variables that are not set.
 const VALID_SO_FAR: &str = "valid, as far as can be seen without the missing variables\n";
-
-/// Warning of `export`, whose file may be meant as a backup.
-const MASKED: &str = "the role of this token does not see secrets: the file has ****** in their place, and no cluster accepts these as secrets";
-
-const TOO_LARGE: &str = "the export is larger than `troop config apply` reads; export parts with --select-tag, or save a snapshot";
-
-/// Mode of an exported file.
-const FILE_MODE: u32 = 0o600;
 
 pub(super) fn run(
     command: ConfigCommand,
@@ -143,41 +132,24 @@ pub(super) fn run(
             format,
             target,
         } => {
-            if let Some(name @ ("json" | "yaml")) = file.as_deref().and_then(Path::to_str) {
-                return Err(CommandError::Usage(format!(
-                    "-o names the output file: write --format {name} for the format, or -o ./{name} for a file of this name"
-                )));
-            }
-            let mut inventory = match Inventory::take(&target, tables, local) {
-                Err(CommandError::Refused { status: 503, .. }) if !local => {
-                    target.warn_without_quorum(&Value::Bool(false), errors)?;
-                    Inventory::take(&target, tables, true)
-                }
-                result => result,
-            }?;
-            if !run_time {
-                inventory.records.drop_made_at_run_time(&inventory.registry);
-            }
-            if skip_consumers {
-                inventory.records.drop_consumers(&inventory.registry);
-            }
-            let records = inventory.records.tagged(&select_tags);
-            if records.iter().any(|(_, _, record)| record.values().any(has_mask)) {
-                warn(&[MASKED], errors)?;
-            }
-            let export = Export::nested(&inventory.registry, &records).selecting(&select_tags);
+            let selection = export::Selection {
+                local,
+                select_tags: &select_tags,
+                run_time,
+                skip_consumers,
+            };
             let format = format.unwrap_or(match target.output {
                 Output::Json => TextFormat::Json,
                 Output::Text | Output::Yaml => TextFormat::Yaml,
             });
-            let text = match format {
-                TextFormat::Yaml => export.to_yaml(),
-                TextFormat::Json => export.to_json(),
-            };
-            if text.len() > troop_declarative::limits::DOCUMENT_MAX_BYTES {
-                warn(&[TOO_LARGE], errors)?;
-            }
-            write_text(&text, file.as_deref(), output)?;
+            export::run(
+                selection,
+                (file.as_deref(), format),
+                tables,
+                &target,
+                output,
+                errors,
+            )?;
             Ok(exit::OK)
         }
     }
@@ -186,38 +158,6 @@ pub(super) fn run(
 fn has_expressions(document: &Document) -> bool {
     let mut routes = document.records().of("routes");
     routes.any(|(_, route)| route.get("expression").is_some_and(Value::is_string))
-}
-
-fn has_mask(value: &Value) -> bool {
-    match value {
-        Value::String(text) => text.contains(MASK),
-        Value::Array(list) => list.iter().any(has_mask),
-        Value::Object(members) => members.values().any(has_mask),
-        _ => false,
-    }
-}
-
-/// An export holds credentials and keys: only the file's owner may read it, also if the file existed before.
-fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(FILE_MODE)
-        .open(path)?;
-    // Not on a pipe or a terminal.
-    if file.metadata()?.is_file() {
-        file.set_permissions(Permissions::from_mode(FILE_MODE))?;
-    }
-    file.write_all(text.as_bytes())
-}
-
-fn write_text(text: &str, file: Option<&Path>, output: &mut dyn Write) -> Result<(), CommandError> {
-    match file {
-        Some(path) => write_private(path, text).map_err(|error| unusable(path, &error.to_string())),
-        None => Ok(output.write_all(text.as_bytes())?),
-    }
 }
 
 /// What the files would change, and warnings about them. They are validated for the `router_flavor` of the node, which
