@@ -26,6 +26,10 @@ pub struct ChunkedApply {
     stage: Key,
     summary: StateSummary,
     ordinal: u32,
+    /// The next chunk is looked for behind this one. RocksDB keeps removed chunks for a while, and a scan over them would
+    /// decompress each again. After a crash that happens once.
+    #[serde(skip)]
+    last_chunk: Option<Key>,
 }
 
 /// Starts the entry at `index`, if it only unstages a change set and would be applied. Otherwise returns
@@ -49,6 +53,7 @@ pub fn begin(state: &dyn StateView, index: u64, txn: &Txn) -> Result<Option<Chun
         stage: stage.clone(),
         summary,
         ordinal: 0,
+        last_chunk: None,
     }))
 }
 
@@ -73,7 +78,8 @@ impl ChunkedApply {
             revision,
             ordinal: self.ordinal,
         };
-        if execution.apply_chunk_after(&self.stage, None)?.is_some() {
+        if let Some(chunk) = execution.apply_chunk_after(&self.stage, self.last_chunk.as_ref())? {
+            self.last_chunk = Some(chunk);
             (self.summary, self.ordinal) = (execution.summary, execution.ordinal);
             let changes = execution.overlay.into_changes();
             batch.absorb(changes);

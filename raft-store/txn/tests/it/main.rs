@@ -11,3 +11,4 @@ mod overlay;
 mod properties;
 mod revisions;
 mod sessions;
+mod tombstones;
