@@ -61,6 +61,9 @@ pub struct OpenState {
     dir: SnapshotDir,
     /// A read-only checkpoint.
     is_read_only: bool,
+    /// The latest event that was removed since it was opened. Events are removed oldest first, so scans can start behind it.
+    /// Otherwise each step of a compaction would walk over the tombstones of those before, up to a million in one revision.
+    last_removed_event: RwLock<Option<Bytes>>,
 }
 
 impl StateDb {
@@ -213,6 +216,7 @@ impl OpenState {
             db,
             dir,
             is_read_only: false,
+            last_removed_event: RwLock::default(),
         })
     }
 
@@ -225,19 +229,30 @@ impl OpenState {
             db,
             dir: dir.clone(),
             is_read_only: true,
+            last_removed_event: RwLock::default(),
         })
     }
 
     /// Writes all changes as one batch, unsynced.
     pub fn write(&self, changes: Changes) -> Result<(), DiskError> {
-        let mut batch = WriteBatch::default();
+        let (mut batch, mut removed_event) = (WriteBatch::default(), None);
         for ((table, key), value) in changes {
-            match value {
-                Some(value) => batch.put_cf(self.family(table), key, value),
-                None => batch.delete_cf(self.family(table), key),
+            match &value {
+                Some(value) => batch.put_cf(self.family(table), &key, value),
+                None => batch.delete_cf(self.family(table), &key),
+            }
+            if table == Table::Events && value.is_none() {
+                removed_event = Some(key);
             }
         }
-        self.db.write(batch).map_err(database("write", self.dir.path()))
+        self.db.write(batch).map_err(database("write", self.dir.path()))?;
+        if removed_event.is_some() {
+            *self
+                .last_removed_event
+                .write()
+                .unwrap_or_else(PoisonError::into_inner) = removed_event;
+        }
+        Ok(())
     }
 
     /// Writes pairs of a snapshot without a write-ahead log. Call [`OpenState::flush`] afterwards.
@@ -319,6 +334,12 @@ impl OpenState {
         }
     }
 
+    /// No key of the table up to this one is left.
+    fn removed_up_to(&self, table: Table) -> Option<Bytes> {
+        let last = (table == Table::Events).then(|| self.last_removed_event.read())?;
+        last.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn family(&self, table: Table) -> &rocksdb::ColumnFamily {
         self.db
             .cf_handle(name_of(table))
@@ -342,6 +363,8 @@ impl StateView for OpenState {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Pair>, StateError> {
+        let removed = self.removed_up_to(table);
+        let after = after.max(removed.as_deref());
         let from = first_key(prefix, after);
         let mode = IteratorMode::From(&from, Direction::Forward);
         collect(
@@ -460,7 +483,7 @@ fn name_of(table: Table) -> &'static str {
 mod tests {
     use super::*;
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
-    use troop_store::entry::ENTRY_MAX_BYTES;
+    use troop_store::{Revision, entry::ENTRY_MAX_BYTES, event::event_key};
 
     #[test]
     fn a_missing_key_is_not_searched_among_recent_writes() {
@@ -474,6 +497,24 @@ mod tests {
         assert_eq!(state.get(Table::Rows, b"b").unwrap(), None);
         assert_eq!(counters.metric(PerfMetric::BloomMemtableMissCount), 1);
         assert_eq!(state.get(Table::Rows, b"a").unwrap(), Some(Bytes::from("1")));
+    }
+
+    #[test]
+    fn a_scan_does_not_walk_over_removed_events() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = OpenState::open(dir.path()).unwrap();
+        let key = |ordinal| Bytes::copy_from_slice(&event_key(Revision::new(1), ordinal));
+        let event = |ordinal| (key(ordinal), Bytes::from("event"));
+        state.load(Table::Events, (0..102).map(event).collect()).unwrap();
+        let removals = (0..100).map(|ordinal| ((Table::Events, key(ordinal)), None));
+        state.write(removals.collect()).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        let scan = |after: Option<&[u8]>| state.scan(Table::Events, &[], after, 10).unwrap();
+        assert_eq!(scan(None), [event(100), event(101)]);
+        assert_eq!(counters.metric(PerfMetric::InternalDeleteSkippedCount), 1);
+        assert_eq!(scan(Some(&key(100))), [event(101)]);
     }
 
     #[test]
