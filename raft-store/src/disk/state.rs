@@ -464,7 +464,10 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
             options.set_memtable_whole_key_filtering(true);
         }
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
-        options.set_bottommost_compression_type(rocksdb::DBCompressionType::Zstd);
+        // Rows are read one by one, and zstd sets up its tables anew for each block that is not in the cache.
+        if table != Table::Rows {
+            options.set_bottommost_compression_type(rocksdb::DBCompressionType::Zstd);
+        }
         ColumnFamilyDescriptor::new(name_of(table), options)
     };
     Table::ALL.map(describe).into()
