@@ -33,25 +33,38 @@ pub fn measure(troop: &Path, report: &mut Report) -> Result<()> {
     // No request is sent to it.
     let origin = SocketAddr::from(([127, 0, 0, 1], 9));
     let dir = tempfile::tempdir()?;
-    let node = Node::create(&Setup::plain(troop), dir.path())?;
+    let mut node = Node::create(&Setup::plain(troop), dir.path())?;
+    let idle_mib = node.program.rss_mib()?;
     let what = format!("a document of {SERVICES} services with routes and plugins");
-    post(
+    let kept_mib = post(
         &node,
         (what.as_str(), ""),
         &Kind::Services.document(SERVICES, origin)?,
         201,
         report,
     )?;
-    export(troop, &node, dir.path(), report)
+    export(troop, &node, dir.path(), report)?;
+    node.restart()?;
+    thread::sleep(RETURN_TIME);
+    let needed_mib = node.program.rss_mib()? - idle_mib;
+    report.count(
+        format!("{what}: memory that is kept, over that after a restart"),
+        kept_mib / needed_mib,
+        "x",
+        "document_kept_ratio",
+        format!("{kept_mib:.0} MiB, {needed_mib:.0} MiB"),
+    );
+    Ok(())
 }
 
+/// Returns the MiB that the node keeps.
 fn post(
     node: &Node,
     (what, ceiling): (&str, &'static str),
     body: &Value,
     status: u16,
     report: &mut Report,
-) -> Result<()> {
+) -> Result<f64> {
     let size_mib = body.to_string().len() as f64 / MIB;
     let idle_mib = node.program.rss_mib()?;
     let response = node.admin()?.exchange("POST", "/config", Some(body))?;
@@ -72,7 +85,7 @@ fn post(
     );
     let note = format!("after {} s", RETURN_TIME.as_secs());
     report.count(format!("{what}: memory that is kept"), kept_mib, "MiB", "", note);
-    Ok(())
+    Ok(kept_mib)
 }
 
 fn export(troop: &Path, node: &Node, dir: &Path, report: &mut Report) -> Result<()> {

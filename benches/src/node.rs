@@ -106,6 +106,15 @@ impl Node {
         Ok(node)
     }
 
+    /// Kills the node, starts it again and returns when it is ready.
+    pub fn restart(&mut self) -> Result<()> {
+        self.program.crash()?;
+        self.program.start_again()?;
+        let admin = self.admin;
+        self.program
+            .wait_until("the node is ready", START_TIMEOUT, || is_ready(admin))
+    }
+
     fn start(setup: &Setup, dir: &Path, name: &str, join: &[OsString]) -> Result<Self> {
         Node::listening(setup, dir, name, "", join)
     }
