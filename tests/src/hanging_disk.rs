@@ -1,8 +1,7 @@
-//! A disk whose syncs or writes hang or fail, for one node. `hanging_disk.c` is loaded into its process. It is C because our
-//! crates forbid `unsafe`, and is compiled with `cc`, which Rust needs for linking anyway.
+//! A disk whose syncs or writes hang or fail, for one node. `hanging_disk.c` is loaded into its process.
 
-use crate::node::Node;
-use std::{fs, process::Command};
+use crate::{node::Node, preload};
+use std::fs;
 use tempfile::TempDir;
 
 const SOURCE: &str = include_str!("hanging_disk.c");
@@ -20,11 +19,7 @@ impl HangingDisk {
         let disk = HangingDisk {
             home: TempDir::with_prefix("troop-disk-").expect("a temporary directory"),
         };
-        let (source, library) = (disk.path("disk.c"), disk.path("disk.so"));
-        fs::write(&source, SOURCE).expect("the source can be written");
-        let arguments = ["-shared", "-fPIC", "-o", &library, &source, "-ldl"];
-        let compiled = Command::new("cc").args(arguments).output().expect("cc runs");
-        assert!(compiled.status.success(), "{compiled:?}");
+        let library = preload::compile(SOURCE, disk.home.path());
         let root = node.data_dir().canonicalize().expect("a data directory");
         node.stop();
         node.start_with_env(&[

@@ -29,6 +29,7 @@ pub mod load;
 pub mod node;
 pub mod permits;
 pub mod postgres;
+pub mod preload;
 pub mod program;
 pub mod relay;
 pub mod release;
