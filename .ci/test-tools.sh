@@ -29,7 +29,6 @@ provide() { # NAME
         OpenLDAP) PATH=$PATH:/usr/sbin && need_command slapd slapd ;;
         Chromium) need_command chromedriver chromium chromium-driver ;;
         decK) need_command deck deck ;;
-        faketime) need_command faketime faketime ;;
         'Lua modules in C') dpkg -s "${lua_modules[@]}" >/dev/null 2>&1 || need_packages "${lua_modules[@]}" ;;
         pebble) need_command pebble pebble ;;
         'the Go programs') install_go_programs ;;

@@ -2,27 +2,23 @@
 
 use crate::verdict::wait_named;
 use serde_json::json;
-use std::{env::consts::ARCH, path::Path};
 use troop_tests::{
     cluster::{token, with_cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
+    preload,
     wire::Request,
 };
 
 fn start_a_day_ahead(node: &mut Node) {
-    let library = format!("/usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
-    assert!(Path::new(&library).exists(), "{library} is missing");
-    node.start_with_env(&[
-        ("LD_PRELOAD", &library),
-        ("FAKETIME", "+1d"),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ]);
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let library = preload::compile(include_str!("wrong_clocks.c"), home.path());
+    node.start_with_env(&[("LD_PRELOAD", &library)]);
+    node.wait_healthy();
 }
 
 #[test]
-#[ignore = "needs faketime"]
 fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
     with_cluster_and(3, &[("history_max_age", "1h")], |cluster| {
         let leader = cluster.leader();
@@ -38,7 +34,6 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
 
         cluster.node_mut(wrong).stop();
         start_a_day_ahead(cluster.node_mut(wrong));
-        cluster.node_mut(wrong).wait_healthy();
         let id = cluster.node(wrong).id();
         admin.post("/troop/leader", &json!({ "id": id })).expecting(200);
         let warnings = admin.status().expect("a status")["warnings"].to_string();
@@ -69,7 +64,6 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
 }
 
 #[test]
-#[ignore = "needs faketime"]
 fn a_member_and_an_edge_that_are_a_day_ahead_hide_and_stamp_by_the_time_of_the_cluster() {
     let origin = Origin::start("origin");
     with_cluster(3, |cluster| {
@@ -88,7 +82,6 @@ fn a_member_and_an_edge_that_are_a_day_ahead_hide_and_stamp_by_the_time_of_the_c
         for n in [3, edge] {
             cluster.node_mut(n).stop();
             start_a_day_ahead(cluster.node_mut(n));
-            cluster.node_mut(n).wait_healthy();
             let node = cluster.node(n);
             eventually(DEADLINE, "the key is not hidden", || {
                 match node.admin().get("/consumers/ann/key-auth/for-an-hour").status {
