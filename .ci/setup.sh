@@ -62,7 +62,7 @@ version_of() { # CRATE
 }
 
 rocksdb_dir() { printf '%s/rocksdb-%s' "$cache" "$(version_of librocksdb-sys)"; }
-jemalloc_archive() { printf '%s/jemalloc-%s/libjemalloc_pic.a' "$cache" "$(version_of tikv-jemalloc-sys)"; }
+jemalloc_archive() { printf '%s/jemalloc-unprefixed-%s/libjemalloc_pic.a' "$cache" "$(version_of tikv-jemalloc-sys)"; }
 
 # Other processes may want the same archives at the same time: one makes them, the others wait.
 build_archives() {

@@ -19,7 +19,7 @@ cp -r "$crate/jemalloc/." "$work"
 cp "$crate/configure/configure" "$work"
 cd "$work"
 CC=${CC:-cc} EXTRA_CFLAGS=-g0 sh configure --with-version="$version" --disable-cxx --enable-doc=no --enable-shared=no \
-    --disable-stats --with-jemalloc-prefix=_rjem_ --with-private-namespace=_rjem_ >configure.log 2>&1 ||
+    --disable-stats --with-private-namespace=_rjem_ >configure.log 2>&1 ||
     { tail configure.log >&2; exit 1; }
 make --silent -j "$(nproc)" lib/libjemalloc_pic.a >make.log 2>&1 || { tail make.log >&2; exit 1; }
 mkdir -p "$(dirname "$archive")"
