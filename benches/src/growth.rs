@@ -13,13 +13,19 @@ use crate::{
     program::{self, words},
 };
 use anyhow::{Context, Result, ensure};
+use nix::{
+    sys::{
+        resource::{UsageWho, getrusage},
+        time::TimeValLike as _,
+    },
+    time::ClockId,
+    unistd::Pid,
+};
 use serde_json::json;
-use std::{fs, net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, path::Path, time::Duration};
 
-/// The unit of CPU times in `/proc`, which include threads and commands that have ended.
-const TICK_S: f64 = 0.01;
-/// A shorter time counts as this one, because a tick more or less would decide its ratio.
-const TIME_MIN_S: f64 = 5.0 * TICK_S;
+/// A shorter time counts as this one, because the node's timers would decide its ratio.
+const TIME_MIN_S: f64 = 0.05;
 /// The same for memory: the allocator and the store take theirs in pieces of some MiB.
 const MEMORY_MIN_MIB: f64 = 8.0;
 /// A busy neighbouring core can double a CPU time. So a kind that grows too fast is run again, and the lowest costs count.
@@ -72,7 +78,7 @@ fn compare(troop: &Path, kind: Kind, few: usize, origin: SocketAddr, report: &mu
     for (small, large) in with_few.iter().zip(&with_many) {
         let (step, unit) = (small.0, small.2);
         let note = format!(
-            "{:.2} {unit} with {many}, {:.2} {unit} with {few}",
+            "{:.3} {unit} with {many}, {:.3} {unit} with {few}",
             large.1, small.1
         );
         report.count(
@@ -164,11 +170,7 @@ fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<C
     };
     costs.push(("export", seconds(&node, export)?, "s"));
     restart(&mut node, &kind.probe())?;
-    costs.push((
-        "start",
-        cpu_seconds(&node.program.pid().to_string(), OWN_TIMES)?,
-        "s",
-    ));
+    costs.push(("start", cpu_seconds(&node)?, "s"));
     costs.push((MEMORY, node.program.rss_mib()? - idle_mib, "MiB"));
     let empty = json!({"_format_version": "3.0"});
     let delete = |node: &Node| node.admin()?.post("/config", &empty).map(drop);
@@ -207,23 +209,21 @@ fn restart(node: &mut Node, probe: &Probe) -> Result<()> {
     })
 }
 
-/// Places of user and system time in `/proc/PID/stat`, counted from behind the name.
-const OWN_TIMES: usize = 11;
-const TIMES_OF_CHILDREN: usize = 13;
-
 /// CPU time of the node and of the commands that `step` runs.
 fn seconds(node: &Node, step: impl FnOnce(&Node) -> Result<()>) -> Result<f64> {
-    let pid = node.program.pid().to_string();
-    let so_far =
-        || Ok::<_, anyhow::Error>(cpu_seconds(&pid, OWN_TIMES)? + cpu_seconds("self", TIMES_OF_CHILDREN)?);
+    let so_far = || Ok::<_, anyhow::Error>(cpu_seconds(node)? + cpu_seconds_of_commands()?);
     let before = so_far()?;
     step(node)?;
     Ok(so_far()? - before)
 }
 
-fn cpu_seconds(process: &str, place: usize) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let (_, fields) = stat.rsplit_once(") ").context("a name in parentheses")?;
-    let ticks = fields.split(' ').skip(place).take(2).map(str::parse::<f64>);
-    Ok(ticks.sum::<Result<f64, _>>()? * TICK_S)
+/// With the threads that have ended. `/proc` has it only in ticks of 10 ms, of which a small step takes five to ten.
+fn cpu_seconds(node: &Node) -> Result<f64> {
+    let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(node.program.pid().try_into()?))?;
+    Ok(Duration::from(clock.now()?).as_secs_f64())
+}
+
+fn cpu_seconds_of_commands() -> Result<f64> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok((usage.user_time() + usage.system_time()).num_microseconds() as f64 / 1e6)
 }
