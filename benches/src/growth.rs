@@ -22,7 +22,12 @@ use nix::{
     unistd::Pid,
 };
 use serde_json::json;
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
 
 /// A shorter time counts as this one, because the node's timers would decide its ratio.
 const TIME_MIN_S: f64 = 0.05;
@@ -34,6 +39,8 @@ const GROWTH_CEILING: &str = "growth_ratio";
 const CHANGES: usize = 100;
 const REQUESTS: usize = 10_000;
 const START_TIMEOUT: Duration = Duration::from_secs(240);
+/// Longer than the second after which a leader begins its work in the background.
+const IDLE_WINDOW: Duration = Duration::from_millis(1_200);
 
 /// Enough for 250,000 consumers with their keys.
 const BODY_MAX: &str = "64m";
@@ -170,8 +177,9 @@ fn costs(troop: &Path, kind: Kind, count: usize, origin: SocketAddr) -> Result<C
     };
     costs.push(("export", seconds(&node, export)?, "s"));
     restart(&mut node, &kind.probe())?;
-    costs.push(("start", cpu_seconds(&node)?, "s"));
     costs.push((MEMORY, node.program.rss_mib()? - idle_mib, "MiB"));
+    wait_until_idle(&node)?;
+    costs.push(("start", cpu_seconds(&node)?, "s"));
     let empty = json!({"_format_version": "3.0"});
     let delete = |node: &Node| node.admin()?.post("/config", &empty).map(drop);
     costs.push((DELETE, seconds(&node, delete)?, "s"));
@@ -207,6 +215,19 @@ fn restart(node: &mut Node, probe: &Probe) -> Result<()> {
         ask(&mut Connection::open(proxy)?, probe)?;
         Ok(Connection::open(admin)?.get("/troop/health")?["healthy"] == json!(true))
     })
+}
+
+/// A new leader reads its whole history in the background. That is a cost of the start, not of the step after it.
+fn wait_until_idle(node: &Node) -> Result<()> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    let pause = |_: &Node| {
+        thread::sleep(IDLE_WINDOW);
+        Ok(())
+    };
+    while seconds(node, pause)? > TIME_MIN_S {
+        ensure!(Instant::now() < deadline, "the node stays busy after its start");
+    }
+    Ok(())
 }
 
 /// CPU time of the node and of the commands that `step` runs.
