@@ -234,7 +234,8 @@ build_release() { # COMMIT
     say "building the release $1 once: some minutes"
     source=$(mktemp -d)
     mkdir -p "$source/.cargo" "$TROOP_RELEASES"
-    { cat .cargo/config.toml && dev_profile; } >"$source/.cargo/config.toml"
+    # The releases call jemalloc by names with a prefix, which the archive of this tree lacks. So cargo compiles theirs.
+    { grep -v '^JEMALLOC_OVERRIDE ' .cargo/config.toml && dev_profile; } >"$source/.cargo/config.toml"
     git archive "$1" | tar --extract --touch --directory "$source" &&
         (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
             cargo build --quiet --locked --bin troop "${with_features_of_tests[@]}") &&
