@@ -2,6 +2,11 @@
 
 use crate::verdict::wait_named;
 use serde_json::json;
+use std::{
+    fs,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use tempfile::TempDir;
 use troop_tests::{
     cluster::{token, with_cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
@@ -11,11 +16,57 @@ use troop_tests::{
     wire::Request,
 };
 
-fn start_a_day_ahead(node: &mut Node) {
-    let home = tempfile::tempdir().expect("a temporary directory");
-    let library = preload::compile(include_str!("wrong_clocks.c"), home.path());
-    node.start_with_env(&[("LD_PRELOAD", &library)]);
-    node.wait_healthy();
+const CORRECTED: &str = "the clock of this machine is wrong";
+const RIGHT_AGAIN: &str = "the clock of this machine is right again";
+
+/// The wall clock of a node's machine. It is right again when this is dropped.
+struct Clock(TempDir);
+
+impl Clock {
+    /// Restarts the node with a clock that can be set.
+    fn of(node: &mut Node, is_a_day_ahead: bool) -> Self {
+        let clock = Clock(tempfile::tempdir().expect("a temporary directory"));
+        let library = preload::compile(include_str!("wrong_clocks.c"), clock.0.path());
+        if is_a_day_ahead {
+            clock.set_a_day_ahead();
+        }
+        node.stop();
+        node.start_with_env(&[("LD_PRELOAD", &library), ("AHEAD_WHILE", &clock.file())]);
+        node.wait_healthy();
+        clock
+    }
+
+    fn set_a_day_ahead(&self) {
+        fs::write(self.file(), "").expect("a file");
+    }
+
+    fn set_right(&self) {
+        fs::remove_file(self.file()).expect("the clock is wrong");
+    }
+
+    fn file(&self) -> String {
+        self.0.path().join("ahead").display().to_string()
+    }
+}
+
+#[track_caller]
+fn wait_logged(node: &Node, text: &str, times: usize) {
+    eventually(DEADLINE, text, || match node.log() {
+        log if log.matches(text).count() >= times => Ok(()),
+        log => Err(log),
+    });
+}
+
+#[track_caller]
+fn check_stamps_the_right_time(node: &Node, name: &str) {
+    let created = node.admin().post("/consumers", &json!({ "username": name }));
+    let created_s = created.expecting(201).json()["created_at"].as_u64();
+    let now_s = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("a time")
+        .as_secs();
+    let is_right = created_s.is_some_and(|created_s| created_s.abs_diff(now_s) < 3_600);
+    assert!(is_right, "{created_s:?} at {now_s}");
 }
 
 #[test]
@@ -32,8 +83,7 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
         let revision = created.expecting(201).revision();
         token(cluster.node(leader), &json!({"ttl_seconds": 3_600}));
 
-        cluster.node_mut(wrong).stop();
-        start_a_day_ahead(cluster.node_mut(wrong));
+        let _clock = Clock::of(cluster.node_mut(wrong), true);
         let id = cluster.node(wrong).id();
         admin.post("/troop/leader", &json!({ "id": id })).expecting(200);
         let warnings = admin.status().expect("a status")["warnings"].to_string();
@@ -73,15 +123,16 @@ fn a_member_and_an_edge_that_are_a_day_ahead_hide_and_stamp_by_the_time_of_the_c
         admin
             .post("/plugins", &json!({"name": "key-auth"}))
             .expecting(201);
-        let ann = admin.post("/consumers", &json!({"username": "ann"}));
-        let began_s = ann.expecting(201).json()["created_at"].as_u64().expect("a time");
+        admin
+            .post("/consumers", &json!({"username": "ann"}))
+            .expecting(201);
         let key = json!({"key": "for-an-hour", "ttl": 3_600});
         admin
             .post("/consumers/ann/key-auth?wait=all", &key)
             .expecting(201);
+        let mut clocks = Vec::new();
         for n in [3, edge] {
-            cluster.node_mut(n).stop();
-            start_a_day_ahead(cluster.node_mut(n));
+            clocks.push(Clock::of(cluster.node_mut(n), true));
             let node = cluster.node(n);
             eventually(DEADLINE, "the key is not hidden", || {
                 match node.admin().get("/consumers/ann/key-auth/for-an-hour").status {
@@ -91,14 +142,21 @@ fn a_member_and_an_edge_that_are_a_day_ahead_hide_and_stamp_by_the_time_of_the_c
             });
             node.proxy(&Request::get("/a").header("apikey", "for-an-hour"))
                 .expecting(200);
-            let created = node
-                .admin()
-                .post("/consumers", &json!({"username": format!("at-{n}")}));
-            let created_s = created.expecting(201).json()["created_at"]
-                .as_u64()
-                .expect("a time");
-            assert!(created_s.abs_diff(began_s) < 3_600, "{began_s} {created_s}");
+            check_stamps_the_right_time(node, &format!("at-{n}"));
             wait_named(cluster.node(1), "clock_wrong", Some(node.id()));
         }
+    });
+}
+
+#[test]
+fn the_time_of_a_node_does_not_jump_when_its_clock_is_set_right() {
+    with_cluster(3, |cluster| {
+        let clock = Clock::of(cluster.node_mut(3), true);
+        let node = cluster.node(3);
+        wait_logged(node, CORRECTED, 1);
+        clock.set_right();
+        check_stamps_the_right_time(node, "at-once");
+        wait_logged(node, RIGHT_AGAIN, 1);
+        check_stamps_the_right_time(node, "afterwards");
     });
 }

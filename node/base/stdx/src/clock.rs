@@ -1,13 +1,18 @@
 //! The wall clock. It can jump, so deadlines use `Instant`. A clock that is set before 1970 reads as 0.
 //!
-//! On a node whose machine has a wrong time, it shows the time of the cluster: see [`correct_by`].
+//! On a node whose machine has a wrong time, it shows the time of the cluster: see [`correct`].
 
 use std::{
-    sync::atomic::{AtomicI64, Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    sync::{
+        LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-static CORRECTION_MS: AtomicI64 = AtomicI64::new(0);
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+/// The [`Origin`] of the corrected clock. Zero while that of the machine is used.
+static CORRECTED_MS: AtomicU64 = AtomicU64::new(0);
 
 /// Seconds since 1970.
 pub fn now_s() -> u64 {
@@ -31,11 +36,9 @@ pub fn now_ns() -> u64 {
 
 /// The time since 1970.
 pub fn since_1970() -> Duration {
-    let system = system_time();
-    match correction_ms() {
-        0 => system,
-        ms @ 1.. => system.saturating_add(Duration::from_millis(ms.unsigned_abs())),
-        ms => system.saturating_sub(Duration::from_millis(ms.unsigned_abs())),
+    match corrected() {
+        None => system_time(),
+        Some(origin) => origin.time(),
     }
 }
 
@@ -44,13 +47,41 @@ pub fn system_ms() -> u64 {
     u64::try_from(system_time().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// From now on, this much is added to the clock of the machine in the whole process.
-pub fn correct_by(ms: i64) {
-    CORRECTION_MS.store(ms, Ordering::Relaxed);
+/// From now on, the whole process uses this clock, which does not jump when somebody sets that of the machine. `None`
+/// returns to the clock of the machine.
+pub fn correct(origin: Option<Origin>) {
+    CORRECTED_MS.store(origin.map_or(0, |origin| origin.0.max(1)), Ordering::Relaxed);
 }
 
-pub fn correction_ms() -> i64 {
-    CORRECTION_MS.load(Ordering::Relaxed)
+/// The clock that is used in place of the machine's.
+pub fn corrected() -> Option<Origin> {
+    Some(Origin(CORRECTED_MS.load(Ordering::Relaxed))).filter(|origin| origin.0 != 0)
+}
+
+/// A wall clock, as its time at one fixed moment of the monotonic clock. It stays the same unless the wall clock jumps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin(u64);
+
+impl Origin {
+    pub fn of_machine() -> Self {
+        let elapsed = START.elapsed();
+        Origin(u64::try_from(system_time().saturating_sub(elapsed).as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// The clock that is this much ahead.
+    #[must_use]
+    pub fn plus_ms(self, ms: i64) -> Self {
+        Origin(self.0.saturating_add_signed(ms))
+    }
+
+    pub fn distance_ms(self, other: Self) -> u64 {
+        self.0.abs_diff(other.0)
+    }
+
+    #[cold]
+    fn time(self) -> Duration {
+        Duration::from_millis(self.0).saturating_add(START.elapsed())
+    }
 }
 
 fn system_time() -> Duration {

@@ -3,10 +3,10 @@
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use troop_health::clocks::DIFFERENCE_MAX_MS;
-use troop_stdx::clock::{correct_by, correction_ms, now_ms, system_ms};
+use troop_stdx::clock::{Origin, correct, corrected, now_ms, system_ms};
 
 /// Subject of the query for the time: milliseconds since 1970 in eight bytes, and whether voters agree on it in one.
 pub(crate) const TIME: &str = "time";
@@ -22,8 +22,6 @@ pub(crate) struct ClusterTime(Mutex<Known>);
 struct Known {
     /// A majority of at least three voters has agreed on the time at the last comparison.
     is_agreed: bool,
-    /// While the clock is corrected: a moment, and the time of the cluster then.
-    anchor: Option<(Instant, u64)>,
     source: Option<SourceTime>,
 }
 
@@ -40,36 +38,14 @@ impl ClusterTime {
     pub(crate) fn record(&self, ahead_ms: Option<i64>) {
         let mut known = self.known();
         known.is_agreed = ahead_ms.is_some();
-        if let Some(ahead_ms) = ahead_ms {
-            known.anchor = Some((Instant::now(), system_ms().saturating_add_signed(ahead_ms)));
-        }
-        drop(known);
-        self.adjust();
+        let machine = Origin::of_machine();
+        follow(ahead_ms.map(|ms| machine.plus_ms(ms)).or(corrected()), machine);
     }
 
     /// Also without a comparison, the correction must end when somebody sets the clock of the machine.
     pub(crate) fn adjust(&self) {
-        let mut known = self.known();
-        let cluster_ms = known
-            .anchor
-            .map(|(at, ms)| ms.saturating_add(at.elapsed().as_millis() as u64));
-        let ahead_ms = cluster_ms.and_then(|ms| ms.checked_signed_diff(system_ms()));
-        let before = correction_ms();
-        let after = next_correction(before, ahead_ms.unwrap_or_default());
-        correct_by(after);
-        if after == 0 {
-            // The monotonic clock stands still while a machine is suspended, so a right clock is the better one.
-            known.anchor = None;
-        }
-        match (before, after) {
-            (0, 0) => {}
-            (0, _) => tracing::warn!(
-                correction_ms = after,
-                "the clock of this machine is wrong; using the time of the cluster"
-            ),
-            (_, 0) => tracing::info!("the clock of this machine is right again"),
-            _ => {}
-        }
+        let _turn = self.known();
+        follow(corrected(), Origin::of_machine());
     }
 
     pub(crate) fn to_reply(&self) -> Vec<u8> {
@@ -107,20 +83,30 @@ pub(crate) fn ahead_ms(clock_ms: u64, round_trip: Duration) -> Option<i64> {
         .filter(|_| round_trip <= ROUND_TRIP_MAX)
 }
 
-/// A correction ends at half the difference at which it begins, so that a clock near the limit does not jump.
-fn next_correction(current_ms: i64, ahead_ms: i64) -> i64 {
-    let limit_ms = if current_ms == 0 {
-        DIFFERENCE_MAX_MS
-    } else {
-        DIFFERENCE_MAX_MS / 2
-    };
-    if ahead_ms.unsigned_abs() <= limit_ms {
-        0
-    } else if ahead_ms.abs_diff(current_ms) < STEP_MIN_MS {
-        current_ms
-    } else {
-        ahead_ms
+/// Uses the clock `right` if that of the machine differs from it.
+fn follow(right: Option<Origin>, machine: Origin) {
+    let before = corrected();
+    let after = right.and_then(|right| next_correction(before, right, machine));
+    correct(after);
+    match (before, after) {
+        (None, Some(_)) => tracing::warn!(
+            correction_ms = now_ms().checked_signed_diff(system_ms()),
+            "the clock of this machine is wrong; using the time of the cluster"
+        ),
+        (Some(_), None) => tracing::info!("the clock of this machine is right again"),
+        _ => {}
     }
+}
+
+/// A correction ends at half the difference at which it begins, so that a clock near the limit does not jump. It does
+/// end, because the monotonic clock stands still while a machine is suspended.
+fn next_correction(current: Option<Origin>, right: Origin, machine: Origin) -> Option<Origin> {
+    let limit_ms = match current {
+        None => DIFFERENCE_MAX_MS,
+        Some(_) => DIFFERENCE_MAX_MS / 2,
+    };
+    let steady = current.filter(|current| current.distance_ms(right) < STEP_MIN_MS);
+    (right.distance_ms(machine) > limit_ms).then(|| steady.unwrap_or(right))
 }
 
 #[cfg(test)]
@@ -129,18 +115,18 @@ mod tests {
 
     #[test]
     fn only_a_wrong_clock_is_corrected_and_the_correction_is_steady() {
-        let mut current = 0;
+        let (machine, mut current) = (Origin::of_machine(), None);
         for (ahead, expected) in [
-            (40, 0),
-            (-4_900, 0),
-            (-5_100, -5_100),
-            (-4_900, -5_100),
-            (-3_000, -3_000),
-            (90_000, 90_000),
-            (2_000, 0),
+            (40, None),
+            (-4_900, None),
+            (-5_100, Some(-5_100)),
+            (-4_900, Some(-5_100)),
+            (-3_000, Some(-3_000)),
+            (90_000, Some(90_000)),
+            (2_000, None),
         ] {
-            current = next_correction(current, ahead);
-            assert_eq!(current, expected, "{ahead}");
+            current = next_correction(current, machine.plus_ms(ahead), machine);
+            assert_eq!(current, expected.map(|ms| machine.plus_ms(ms)), "{ahead}");
         }
     }
 }
