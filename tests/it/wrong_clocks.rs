@@ -160,3 +160,25 @@ fn the_time_of_a_node_does_not_jump_when_its_clock_is_set_right() {
         check_stamps_the_right_time(node, "afterwards");
     });
 }
+
+#[test]
+fn an_edge_does_not_follow_the_jumps_of_the_clock_of_its_source() {
+    with_cluster(3, |cluster| {
+        let clocks = [1, 2, 3].map(|n| Clock::of(cluster.node_mut(n), false));
+        let edge = cluster.join("edge");
+        let edge = cluster.node(edge);
+        let source = eventually(DEADLINE, "the edge has a source", || {
+            let log = edge.log();
+            let is_source = |n: &usize| log.contains(&format!("source={} ", cluster.node(*n).id()));
+            (1..=3).find(is_source).ok_or(log)
+        });
+        // The source notices each jump after a second, and the edge asks every three.
+        for round in 1..=4 {
+            clocks[source - 1].set_a_day_ahead();
+            wait_logged(cluster.node(source), CORRECTED, round);
+            clocks[source - 1].set_right();
+            wait_logged(cluster.node(source), RIGHT_AGAIN, round);
+        }
+        assert!(!edge.log().contains(CORRECTED), "{}", edge.log());
+    });
+}

@@ -20,8 +20,8 @@ pub(crate) struct ClusterTime(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
-    /// A majority of at least three voters has agreed on the time at the last comparison.
-    is_agreed: bool,
+    /// The clock on which a majority of at least three voters has agreed at the last comparison.
+    agreed: Option<Origin>,
     source: Option<SourceTime>,
 }
 
@@ -34,12 +34,17 @@ pub(crate) struct SourceTime {
 }
 
 impl ClusterTime {
-    /// `ahead_ms`: the agreed time minus that of this machine; none if there is no agreement now.
-    pub(crate) fn record(&self, ahead_ms: Option<i64>) {
-        let mut known = self.known();
-        known.is_agreed = ahead_ms.is_some();
+    /// `ahead_ms`: the agreed time minus that of this machine; none if there is no agreement now. `compared_with`: the
+    /// clock of this machine when the comparison began.
+    pub(crate) fn record(&self, ahead_ms: Option<i64>, compared_with: Origin) {
         let machine = Origin::of_machine();
-        follow(ahead_ms.map(|ms| machine.plus_ms(ms)).or(corrected()), machine);
+        // Nobody knows which replies came before the jump.
+        if machine.distance_ms(compared_with) >= STEP_MIN_MS {
+            return self.adjust();
+        }
+        let mut known = self.known();
+        known.agreed = ahead_ms.map(|ms| machine.plus_ms(ms));
+        follow(known.agreed.or(corrected()), machine);
     }
 
     /// Also without a comparison, the correction must end when somebody sets the clock of the machine.
@@ -48,9 +53,15 @@ impl ClusterTime {
         follow(corrected(), Origin::of_machine());
     }
 
+    /// Empty if the clock of this node has jumped since the last comparison: edges would follow it.
     pub(crate) fn to_reply(&self) -> Vec<u8> {
-        let mut reply = now_ms().to_le_bytes().to_vec();
-        reply.push(self.known().is_agreed.into());
+        let (agreed, time_ms) = (self.known().agreed, now_ms());
+        let own = corrected().unwrap_or_else(Origin::of_machine);
+        if agreed.is_some_and(|agreed| agreed.distance_ms(own) > DIFFERENCE_MAX_MS) {
+            return Vec::new();
+        }
+        let mut reply = time_ms.to_le_bytes().to_vec();
+        reply.push(agreed.is_some().into());
         reply
     }
 
@@ -59,11 +70,12 @@ impl ClusterTime {
         let Some((time, flags)) = reply.split_first_chunk() else {
             return;
         };
+        let machine = Origin::of_machine();
         let Some(ahead_ms) = ahead_ms(u64::from_le_bytes(*time), round_trip) else {
             return;
         };
         self.known().source = Some(SourceTime { ahead_ms, round_trip });
-        self.record(Some(ahead_ms).filter(|_| flags.first() == Some(&1)));
+        self.record(Some(ahead_ms).filter(|_| flags.first() == Some(&1)), machine);
     }
 
     pub(crate) fn source(&self) -> Option<SourceTime> {
@@ -128,5 +140,13 @@ mod tests {
             current = next_correction(current, machine.plus_ms(ahead), machine);
             assert_eq!(current, expected.map(|ms| machine.plus_ms(ms)), "{ahead}");
         }
+    }
+
+    #[test]
+    fn a_comparison_during_which_the_clock_was_set_is_ignored() {
+        const DAY_MS: i64 = 86_400_000;
+        let time = ClusterTime::default();
+        time.record(Some(-DAY_MS), Origin::of_machine().plus_ms(DAY_MS));
+        assert_eq!((time.known().agreed, corrected()), (None, None));
     }
 }

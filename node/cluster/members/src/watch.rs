@@ -12,6 +12,7 @@ use tonic::Status;
 use troop_api_types::cluster::ReasonCode;
 use troop_health::{Exclusion, Report, clocks};
 use troop_raft_store::MemberInfo;
+use troop_stdx::clock::Origin;
 use troop_store::read;
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -46,8 +47,9 @@ impl Cluster {
             }
             (member.id, reply.ok())
         };
+        let own_clock = Origin::of_machine();
         let replies = join_all(members.iter().map(ask)).await;
-        self.time.record(agreed_ahead_ms(&members, &replies));
+        self.time.record(agreed_ahead_ms(&members, &replies), own_clock);
         self.record_edges(&replies);
         self.sightings.record(replies, Instant::now());
     }
