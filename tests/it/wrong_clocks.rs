@@ -182,3 +182,23 @@ fn an_edge_does_not_follow_the_jumps_of_the_clock_of_its_source() {
         assert!(!edge.log().contains(CORRECTED), "{}", edge.log());
     });
 }
+
+#[test]
+fn a_correction_ends_when_all_clocks_agree_also_with_two_voters() {
+    with_cluster(3, |cluster| {
+        let edge = cluster.join("edge");
+        let clocks = [2, 3].map(|n| Clock::of(cluster.node_mut(n), true));
+        // They have the right time, and are outvoted.
+        for n in [1, edge] {
+            wait_logged(cluster.node(n), CORRECTED, 1);
+        }
+        let path = format!("/troop/nodes/{}", cluster.node(3).id());
+        cluster.node(1).admin().delete(&path).expecting(204);
+        cluster.wait_left(3);
+        clocks[0].set_right();
+        for n in [1, edge] {
+            wait_logged(cluster.node(n), RIGHT_AGAIN, 1);
+            check_stamps_the_right_time(cluster.node(n), &format!("at-{n}"));
+        }
+    });
+}

@@ -25,6 +25,17 @@ struct Known {
     source: Option<SourceTime>,
 }
 
+/// The result of comparing clocks: the time of the others minus that of this machine, in milliseconds.
+#[derive(Clone, Copy)]
+pub(crate) enum Comparison {
+    /// With a majority of at least three voters.
+    Agreed(i64),
+    /// With all of fewer voters, or with a source that knows no agreed time. Such a clock is no better than any other,
+    /// and a fault of it must not spread to all nodes. So it can end a correction, but not begin one.
+    Unconfirmed(i64),
+    Undecided,
+}
+
 /// What an edge has measured at its source.
 #[derive(Clone, Copy)]
 pub(crate) struct SourceTime {
@@ -34,17 +45,23 @@ pub(crate) struct SourceTime {
 }
 
 impl ClusterTime {
-    /// `ahead_ms`: the agreed time minus that of this machine; none if there is no agreement now. `compared_with`: the
-    /// clock of this machine when the comparison began.
-    pub(crate) fn record(&self, ahead_ms: Option<i64>, compared_with: Origin) {
+    /// `compared_with`: the clock of this machine when the comparison began.
+    pub(crate) fn record(&self, comparison: Comparison, compared_with: Origin) {
         let machine = Origin::of_machine();
         // Nobody knows which replies came before the jump.
         if machine.distance_ms(compared_with) >= STEP_MIN_MS {
             return self.adjust();
         }
         let mut known = self.known();
-        known.agreed = ahead_ms.map(|ms| machine.plus_ms(ms));
-        follow(known.agreed.or(corrected()), machine);
+        known.agreed = match comparison {
+            Comparison::Agreed(ahead_ms) => Some(machine.plus_ms(ahead_ms)),
+            Comparison::Unconfirmed(_) | Comparison::Undecided => None,
+        };
+        let right = match comparison {
+            Comparison::Unconfirmed(ahead_ms) if ahead_ms.unsigned_abs() <= DIFFERENCE_MAX_MS => None,
+            _ => known.agreed.or(corrected()),
+        };
+        follow(right, machine);
     }
 
     /// Also without a comparison, the correction must end when somebody sets the clock of the machine.
@@ -75,7 +92,11 @@ impl ClusterTime {
             return;
         };
         self.known().source = Some(SourceTime { ahead_ms, round_trip });
-        self.record(Some(ahead_ms).filter(|_| flags.first() == Some(&1)), machine);
+        let comparison = match flags.first() {
+            Some(1) => Comparison::Agreed(ahead_ms),
+            _ => Comparison::Unconfirmed(ahead_ms),
+        };
+        self.record(comparison, machine);
     }
 
     pub(crate) fn source(&self) -> Option<SourceTime> {
@@ -146,7 +167,7 @@ mod tests {
     fn a_comparison_during_which_the_clock_was_set_is_ignored() {
         const DAY_MS: i64 = 86_400_000;
         let time = ClusterTime::default();
-        time.record(Some(-DAY_MS), Origin::of_machine().plus_ms(DAY_MS));
+        time.record(Comparison::Agreed(-DAY_MS), Origin::of_machine().plus_ms(DAY_MS));
         assert_eq!((time.known().agreed, corrected()), (None, None));
     }
 }

@@ -1,7 +1,11 @@
 //! Each member asks all others for their reports, once a second. Edges do not: there may be thousands.
 
 use crate::{
-    cluster::Cluster, cluster_time, member_records, reports, require_member::exclusion_in, token::Role,
+    cluster::Cluster,
+    cluster_time::{self, Comparison},
+    member_records, reports,
+    require_member::exclusion_in,
+    token::Role,
 };
 use futures_util::future::join_all;
 use std::{
@@ -49,7 +53,7 @@ impl Cluster {
         };
         let own_clock = Origin::of_machine();
         let replies = join_all(members.iter().map(ask)).await;
-        self.time.record(agreed_ahead_ms(&members, &replies), own_clock);
+        self.time.record(compare_clocks(&members, &replies), own_clock);
         self.record_edges(&replies);
         self.sightings.record(replies, Instant::now());
     }
@@ -85,11 +89,13 @@ impl Cluster {
     }
 }
 
-/// The time on which most voters agree, minus that of this machine. The clock of an only voter is no better than any
-/// other, and a fault of it must not spread to all nodes.
-fn agreed_ahead_ms(members: &[MemberInfo], replies: &[(u64, Option<Report>)]) -> Option<i64> {
+fn compare_clocks(members: &[MemberInfo], replies: &[(u64, Option<Report>)]) -> Comparison {
     let voters = || members.iter().zip(replies).filter(|(member, _)| member.voter);
-    let count = Some(voters().count()).filter(|count| *count >= 3)?;
+    let count = voters().count();
     let measured = voters().filter_map(|(_, (_, report))| report.as_ref()?.clock_ahead_ms);
-    clocks::of_majority(measured.collect(), count)
+    match clocks::of_majority(measured.collect(), count) {
+        Some(ahead_ms) if count >= 3 => Comparison::Agreed(ahead_ms),
+        Some(ahead_ms) => Comparison::Unconfirmed(ahead_ms),
+        None => Comparison::Undecided,
+    }
 }
