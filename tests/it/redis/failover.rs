@@ -179,14 +179,16 @@ fn migrate(node: &Node, members: &[Redis]) {
     assert_eq!(to.command(&["GET", key]).trim(), "3");
 }
 
+/// The replica, which is the first seed, takes over by plan and then fails. No member is elected twice: within two node
+/// timeouts of an election, Redis 7.0 takes its votes for those of the next, and the other members never accept that.
 fn check_cluster(program: Program, rights: &str, seeds: usize, fail: fn(&mut Redis)) {
     let (node, origin) = (Node::single(&[]), Origin::start("a"));
     let directory = tempfile::tempdir().expect("a directory");
     let rights = format!("{RIGHTS} {rights}");
     let mut members = start_cluster(program, directory.path(), &user(&rights));
-    let seeds = members[..seeds]
+    let seeds = [3, 1][..seeds]
         .iter()
-        .map(|member| json!({"ip": "127.0.0.1", "port": member.port}));
+        .map(|seed| json!({"ip": "127.0.0.1", "port": members[*seed].port}));
     limits(
         &node,
         &origin,
@@ -202,22 +204,20 @@ fn check_cluster(program: Program, rights: &str, seeds: usize, fail: fn(&mut Red
     assert_eq!(use_small(3), [3; CLIENTS]);
     replicate(&members[0], &members[3]);
     under_load(&node, || {
-        for primary in [3, 0] {
-            eventually(DEADLINE, "a planned failover", || {
-                members[primary].command(&["CLUSTER", "FAILOVER"]);
-                thread::sleep(10 * LOOK_INTERVAL);
-                let role = members[primary].command(&["ROLE"]);
-                if role.starts_with("master") {
-                    Ok(())
-                } else {
-                    Err(role)
-                }
-            });
-            wait_counting(&members[primary]);
-            wait_replicated(&members, primary);
-        }
-        fail(&mut members[0]);
+        eventually(DEADLINE, "a planned failover", || {
+            members[3].command(&["CLUSTER", "FAILOVER"]);
+            thread::sleep(10 * LOOK_INTERVAL);
+            let role = members[3].command(&["ROLE"]);
+            if role.starts_with("master") {
+                Ok(())
+            } else {
+                Err(role)
+            }
+        });
         wait_counting(&members[3]);
+        wait_replicated(&members, 3);
+        fail(&mut members[3]);
+        wait_counting(&members[0]);
     });
     assert_eq!(use_small(4), [2; CLIENTS]);
 }
