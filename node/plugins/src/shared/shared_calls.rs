@@ -59,9 +59,12 @@ impl<T: Clone + Send + Sync + 'static> SharedCalls<T> {
         let running = Arc::clone(&self.running);
         let work = async move {
             let result = call.await;
+            // First, so that a client which tries again after an error does not get the same one.
+            running
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .remove(&key);
             sender.send_replace(Some(result));
-            let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-            running.remove(&key);
         };
         self.tasks.spawn(name, Box::pin(work));
         Some(Call(receiver))
@@ -72,8 +75,50 @@ impl<T: Clone + Send + Sync + 'static> SharedCalls<T> {
 mod tests {
     use super::*;
     use crate::{shared::secret_cache::SecretCache, test_exchange::TestTasks};
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use std::{
+        future::{Ready, ready},
+        pin::pin,
+        sync::atomic::{AtomicUsize, Ordering::Relaxed},
+        task::{Context, Wake, Waker},
+    };
     use tokio::sync::Semaphore;
+
+    /// Tries again at the moment when it is told of a result, as a request on another thread can.
+    struct Retry {
+        calls: SharedCalls<()>,
+        key: SecretHash,
+        started: AtomicUsize,
+    }
+
+    impl Wake for Retry {
+        fn wake(self: Arc<Self>) {
+            self.calls.join("test", self.key, || {
+                self.started.fetch_add(1, Relaxed);
+                None::<Ready<()>>
+            });
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_after_the_result_starts_a_new_call() {
+        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        let retry = Arc::new(Retry {
+            calls: SharedCalls::new(&tasks),
+            key: SecretCache::<()>::new(1).hash("x", &["a"]),
+            started: AtomicUsize::new(0),
+        });
+        let join = || {
+            retry
+                .calls
+                .join("test", retry.key, || Some(ready(())))
+                .expect("a call")
+        };
+        let mut first = pin!(join().result());
+        let waker = Waker::from(Arc::clone(&retry));
+        assert!(first.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        join().result().await;
+        assert_eq!(retry.started.load(Relaxed), 1);
+    }
 
     #[tokio::test]
     async fn requests_with_the_same_key_share_a_call() {
@@ -101,9 +146,7 @@ mod tests {
         assert_eq!(join("a").result().await, Some(1));
         assert!(
             calls
-                .join("test", hashes.hash("x", &["b"]), || None::<
-                    std::future::Ready<usize>,
-                >)
+                .join("test", hashes.hash("x", &["b"]), || None::<Ready<usize>>)
                 .is_none()
         );
     }
