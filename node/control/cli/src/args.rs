@@ -74,7 +74,7 @@ Guarded changes: 10 undone, 11 cannot be undone, 12 too little traffic to judge.
 pub(crate) enum Command {
     /// Run a node: a new cluster on an empty data directory, or a member with --join.
     Start {
-        /// Run in the background, with the log in `troop.log` in the data directory. Returns when the node is ready.
+        /// Run in the background, with the log in `troop.log` in the data directory. Returns when its ports are open.
         #[arg(long, short = 'd')]
         detach: bool,
         /// Set by --detach for the node that it starts.

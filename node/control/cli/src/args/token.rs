@@ -40,7 +40,7 @@ pub(crate) enum Role {
     /// Votes once it has caught up.
     #[default]
     Voter,
-    /// Replicates and serves, but never votes.
+    /// Replicates and serves, but does not vote until it is promoted.
     Learner,
     /// Follows the cluster without being a member: for tens or hundreds of gateways.
     Edge,
