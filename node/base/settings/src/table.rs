@@ -492,8 +492,8 @@ settings! {
         stream_tls_trusted_certificates: TrustedCertificates = "system", kong "nginx_stream_proxy_ssl_trusted_certificate";
         /// Certificate authorities that are trusted for `tracing_endpoint`, unless `tracing_ca_cert` is set,
         /// for `pg_host` with `pg_ssl_verify`, for health checks over TLS, and for the servers that plugins and
-        /// scripts call: `system` is those the machine trusts. Services have `ca_certificates` of their own, and
-        /// log plugins do not verify certificates. A relative path starts in `data_dir`.
+        /// scripts call: `system` is those the machine trusts. Services have `ca_certificates` of their own, and log
+        /// plugins verify certificates only with `ssl_verify`. A relative path starts in `data_dir`.
         trusted_certificates: TrustedCertificates = "system", kong "lua_ssl_trusted_certificate";
         /// Certificate files of `admin_listen`, as for `ssl_cert`. TLS versions and cipher suites are the
         /// same as for clients.

@@ -101,7 +101,7 @@ fn schema() -> PluginSchema {
         ),
         (
             "host",
-            typedef::host().describe("Host to call instead of AWS, such as `localhost`. Its certificate is not verified."),
+            typedef::host().describe("Host to call instead of AWS, such as `localhost`. Its certificate is verified only with `ssl_verify`."),
         ),
         ("port", typedef::port().default(443).describe("Port to call.")),
         ("disable_https", switch(false, "Whether the function is called without TLS.")),
