@@ -196,10 +196,9 @@ settings! {
         /// list only to find the others after all addresses changed; host names are more useful for that than
         /// IP addresses.
         join: Vec<HostPort> = "";
-        /// Secret of at least 32 characters that all nodes of a cluster share, written down before the first
-        /// one starts; `openssl rand -hex 32` makes one. Nodes with it join without a token. If no node in
-        /// `join` belongs to a cluster, the one listed first creates it; see [Shared
-        /// secrets](../operate/compose.md).
+        /// Secret of at least 32 characters that all nodes of a cluster share. Choose it before the first one starts;
+        /// `openssl rand -hex 32` makes one. Nodes with it join without a token. If no node in `join` belongs to a
+        /// cluster, the one listed first creates it; see [Shared secrets](../operate/compose.md).
         cluster_secret: Option<Secret> = "", secret true;
         /// Key that [encrypts the stored configuration](../operate/encryption.md): at least 43 random characters, as
         /// `openssl rand -base64 32` prints. Must be the same on every node.
@@ -436,7 +435,7 @@ settings! {
         /// When to compress for a request with `Via`, which came through another proxy. The conditions are those of
         /// nginx's `gzip_proxied`: `auth`, `expired`, `no-cache`, `no-store`, `private`, `no_last_modified`, `no_etag`.
         compression_proxied: ProxiedConditions = "any";
-        /// Compresses also for HTTP/1.0 clients, whose connection then ends with the response.
+        /// Also compresses responses to HTTP/1.0 clients, whose connection then ends with the response.
         compression_http_10: bool = "off";
         /// A higher level of gzip takes more CPU time for a smaller response.
         compression_gzip_level: CompressionLevel = "4";

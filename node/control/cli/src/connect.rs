@@ -123,7 +123,7 @@ pub(crate) struct TlsArgs {
     /// is such a file. Without this flag and without a token, the variable `TROOP_ADMIN_TOKEN_FILE` names it.
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The Admin token itself. Other users of the machine see flags: rather set the variable, or use a file.
+    /// The Admin token itself. Other users of the machine can see flags, so prefer the variable or a file.
     #[arg(long, value_name = "TOKEN", env = "TROOP_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub(crate) admin_token: Option<Secret>,
 }

@@ -12,8 +12,8 @@ pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:8001";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// Admin API of the node: HOST:PORT, https://HOST:PORT, or unix:/PATH. Of several, separated by commas, the first
-    /// healthy one is used.
+    /// Admin API of the node: HOST:PORT, https://HOST:PORT, or unix:/PATH. With a comma-separated list, the first
+    /// healthy node is used.
     #[arg(
         long = "admin",
         id = "admin",

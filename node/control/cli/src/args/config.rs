@@ -41,7 +41,7 @@ pub(crate) enum ConfigCommand {
         dry_run: bool,
         #[command(flatten)]
         impact: ImpactArgs,
-        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
+        /// Do not ask before most of the configuration is deleted. The command asks only in a terminal.
         #[arg(long)]
         yes: bool,
         /// Delete nothing: keep entities that the file does not have.
@@ -73,7 +73,7 @@ pub(crate) enum ConfigCommand {
     },
     /// Write the configuration of the cluster to a file that `apply` and decK can read. It contains secrets.
     Export {
-        /// Export the state of this node, also without a quorum.
+        /// Export the state of this node, even without a quorum.
         #[arg(long)]
         local: bool,
         /// Export only entities with this tag; may be repeated: entities with all of the tags.

@@ -14,7 +14,7 @@ pub(crate) struct ImportArgs {
     /// (postgres://USER:PASSWORD@HOST:PORT/DATABASE), or `postgres` for the database in the settings `pg_*`.
     #[arg(long, value_name = "URL", value_parser = Source::parse)]
     pub(crate) from: Source,
-    /// Token for its Admin API, if it asks for one. Other users of the machine see flags: rather set the variable.
+    /// Token for its Admin API, if it asks for one. Other users of the machine can see flags, so prefer the variable.
     #[arg(long, value_name = "TOKEN", env = "KONG_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub(crate) from_token: Option<Secret>,
     /// Settings file with `pg_*` for `--from postgres`.

@@ -22,7 +22,8 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Give learners a vote. The number of voters must stay odd, so name two, or one that others wait for.
+    /// Give learners a vote. The number of voters must stay odd, so name two, or one if another learner already waits
+    /// for a vote.
     Promote {
         /// Their ids or names, as `node list` prints them.
         #[arg(required = true)]
@@ -51,7 +52,7 @@ pub(crate) enum NodeCommand {
     Remove {
         /// Its id or name, as `node list` prints it.
         id: NodeName,
-        /// Do not ask first. Only a terminal is asked.
+        /// Do not ask first. The command asks only in a terminal.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]

@@ -24,11 +24,11 @@ pub(crate) enum PluginCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Tell what plugins need and a node with these settings would lack. Needs no node, and runs their code here.
+    /// List what plugins would lack on a node with these settings. Needs no node, and runs their code here.
     Check(CheckArgs),
     /// List the plugins that were uploaded.
     List(Target),
-    /// Show one of them with its files; with `--output json` also their text.
+    /// Show an uploaded plugin with its files; with `--output json` also their text.
     Show {
         /// Its name.
         #[arg(value_parser = id)]
@@ -36,7 +36,7 @@ pub(crate) enum PluginCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Remove one that is not configured.
+    /// Remove an uploaded plugin that is not configured.
     Remove {
         /// Its name.
         #[arg(value_parser = id)]

@@ -34,7 +34,7 @@ pub(crate) enum SnapshotCommand {
     Save {
         /// The file. It appears when it is complete and verified.
         file: PathBuf,
-        /// Save the state of this node, also without a quorum.
+        /// Save the state of this node, even without a quorum.
         #[arg(long)]
         local: bool,
         #[command(flatten)]
@@ -47,14 +47,14 @@ pub(crate) enum SnapshotCommand {
         #[command(flatten)]
         start: StartArgs,
     },
-    /// Make the configuration in a file that of the running cluster: all of it at one revision, or nothing.
+    /// Replace the running cluster's configuration with that of a file: all of it at one revision, or nothing.
     Apply {
         /// The file.
         file: PathBuf,
         /// Show what would change, and change nothing.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask before most of the configuration is deleted. Only a terminal is asked.
+        /// Do not ask before most of the configuration is deleted. The command asks only in a terminal.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -110,7 +110,7 @@ pub(crate) enum SnapshotCommand {
     },
     /// Make a backup in `backup_target` now. Returns when it was verified.
     Backup(Target),
-    /// Save what can be read in the data directory of a stopped node, also of one that does not start because its
+    /// Save what can be read in the data directory of a stopped node, even if it does not start because its
     /// log is damaged. `restore` makes a cluster of it.
     Salvage {
         /// The file.
