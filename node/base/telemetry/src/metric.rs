@@ -68,7 +68,7 @@ metrics! {
     PROPAGATION_SECONDS: Histogram = "troop_propagation_seconds";
     /// Time to compile one batch of configuration changes, or the whole configuration at the start.
     CONFIG_BUILD_SECONDS: Histogram = "troop_config_build_seconds";
-    /// Stored records that the gateway could not compile. The previous version of such a record stays in use.
+    /// Stored entities that the gateway could not compile. The previous version of such an entity stays in use.
     RECORDS_SKIPPED_TOTAL: Counter = "troop_records_skipped_total";
     /// Addresses of Kubernetes Services that this node has, counted once for each port.
     ENDPOINTS: Gauge = "troop_endpoints";
@@ -124,8 +124,8 @@ metrics! {
     /// When the certificate of this node for connections to other nodes expires, in seconds since 1970. It is
     /// renewed months before.
     CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_certificate_expiry_timestamp_seconds";
-    /// When a certificate expires that this node sends to clients or services, in seconds since 1970. Of the
-    /// certificates, the 1,000 that expire first are there.
+    /// When a certificate expires that this node sends to clients or services, in seconds since 1970. Limited to the
+    /// 1,000 certificates that expire first.
     SERVED_CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_served_certificate_expiry_timestamp_seconds"
         ["certificate": "an SNI, or the node's own files"];
     /// When `troop status` begins to warn of such a certificate, in seconds since 1970: two weeks before it expires, one

@@ -132,18 +132,18 @@ fn schema() -> PluginSchema {
 fn with_old_names(schema: PluginSchema) -> PluginSchema {
     let one = |name: &str, value: &Value| Record::from_iter([(name.to_owned(), value.clone())]);
     let renamed = |old, new: &'static str, field: Field| {
-        let field = field.describe("Name of older versions.");
+        let field = field.describe("Field of older Kong versions.");
         Shorthand::new(old, field, move |value| one(new, value))
     };
     let same_site = Shorthand::new(
         "cookie_samesite",
-        Field::string().describe("Name of older versions of `cookie_same_site`."),
+        Field::string().describe("Former name of `cookie_same_site`."),
         move |value| match value.as_str() {
             Some("off") => one("cookie_same_site", &json!("Lax")),
             _ => one("cookie_same_site", value),
         },
     );
-    let ignored = Field::number().describe("Name of older versions. Has no effect, as in Kong.");
+    let ignored = Field::number().describe("Field of older Kong versions. Has no effect, as in Kong.");
     schema
         .shorthand(renamed("cookie_lifetime", "rolling_timeout", Field::number()))
         .shorthand(renamed("cookie_idletime", "idling_timeout", Field::number()))

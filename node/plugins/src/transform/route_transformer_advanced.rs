@@ -70,8 +70,7 @@ impl Plugin for RouteTransformerAdvanced {
             ),
             (
                 "escape_path",
-                flag(false)
-                    .describe("Whether a stray `%` is escaped, as all else is that a path cannot contain."),
+                flag(false).describe("Whether a stray `%` is escaped. Other invalid characters always are."),
             ),
         ];
         PluginSchema::new(self.name(), fields)

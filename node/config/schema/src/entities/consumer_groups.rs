@@ -12,7 +12,7 @@ pub(crate) fn table() -> Entity {
             (
                 "name",
                 Field::string().required().unique().describe(
-                    "Name of the group. If several groups of a consumer have a plugin, the first name decides.",
+                    "Name of the group. If several groups of a consumer have a plugin, the name that sorts first wins.",
                 ),
             ),
             ("tags", typedef::tags()),

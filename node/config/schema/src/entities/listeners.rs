@@ -54,7 +54,7 @@ fn address_fields() -> Vec<(&'static str, Field)> {
         (
             "protocol",
             Field::string().one_of(PROTOCOLS).required().describe(
-                "What clients speak. With `tls` the gateway ends TLS and forwards the bytes; with `tls_passthrough` the service ends it.",
+                "What clients speak. With `tls` the gateway terminates TLS and forwards the bytes; with `tls_passthrough` the service terminates it.",
             ),
         ),
         (
@@ -76,7 +76,7 @@ fn address_fields() -> Vec<(&'static str, Field)> {
         (
             "public_scheme",
             Field::string().one_of(["http", "https"]).describe(
-                "Scheme that clients use, if a load balancer ends TLS for them; null for `protocol`.",
+                "Scheme that clients use, if a load balancer terminates TLS; null for `protocol`.",
             ),
         ),
         (

@@ -108,7 +108,7 @@ fn acl() -> Fields {
         ),
         (
             "deny",
-            names().describe("Consumers and groups without access, also if `allow` names them."),
+            names().describe("Consumers and groups without access, even if `allow` names them."),
         ),
     ]
 }
