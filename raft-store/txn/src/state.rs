@@ -94,7 +94,14 @@ impl<'a> Overlay<'a> {
 
     /// Adds the changes of another overlay over this one.
     pub fn absorb(&mut self, changes: Changes) {
-        self.changes.extend(changes);
+        if changes.len() <= self.changes.len() {
+            self.changes.extend(changes);
+            return;
+        }
+        // Each insertion is a search, so the smaller map goes into the larger one.
+        for (key, older) in std::mem::replace(&mut self.changes, changes) {
+            self.changes.entry(key).or_insert(older);
+        }
     }
 
     pub fn into_changes(self) -> Changes {

@@ -125,6 +125,20 @@ proptest! {
     }
 
     #[test]
+    fn the_changes_absorbed_last_win_whichever_are_more(earlier in writes(), later in writes()) {
+        let (state, mut plain) = (MemoryState::default(), Plain::new());
+        let (earlier, later) = (write(&mut plain, &earlier), write(&mut plain, &later));
+        let mut expected = earlier.clone();
+        expected.extend(later.clone());
+
+        let mut overlay = Overlay::new(&state);
+        overlay.absorb(earlier);
+        overlay.absorb(later);
+
+        prop_assert_eq!(overlay.into_changes(), expected);
+    }
+
+    #[test]
     fn a_written_overlay_reads_as_before(base in writes(), upper in writes()) {
         let mut plain = Plain::new();
         let mut state = MemoryState::default();
