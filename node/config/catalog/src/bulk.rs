@@ -13,6 +13,7 @@ use crate::{
     unique::refuse_nulls,
     unknown_entities::UnknownReferences,
 };
+use indexmap::IndexSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_schema::{Child, Entity, Record};
 use troop_store::{Ensure, Guard, Key, Op, ReadView, Revision, scan_all};
@@ -20,18 +21,21 @@ use uuid::Uuid;
 
 const CHILDREN_PER_READ: usize = 256;
 
+/// For hundreds of thousands of keys. A `HashSet` reads each key again whenever it grows, and frees them in random order.
+type KeySet = IndexSet<Key>;
+
 pub struct BulkWrite {
     now_ms: u64,
     ops: Vec<Op>,
     /// Unique keys that records of the set take.
-    claimed: HashSet<Key>,
+    claimed: KeySet,
     /// Unique keys of the stored state that the set gives up.
-    freed: HashSet<Key>,
-    written: HashSet<Key>,
-    deleted: HashSet<Key>,
+    freed: KeySet,
+    written: KeySet,
+    deleted: KeySet,
     deletions: Vec<(&'static str, Uuid)>,
     /// Index rows of children that move to another parent or are deleted.
-    moved_children: HashSet<Key>,
+    moved_children: KeySet,
     /// Unique keys taken by the set that another stored record still holds. Each must be in `freed` at the
     /// end.
     taken: Vec<(Key, Record)>,
@@ -69,12 +73,12 @@ impl BulkWrite {
         BulkWrite {
             now_ms,
             ops: Vec::new(),
-            claimed: HashSet::new(),
-            freed: HashSet::new(),
-            written: HashSet::new(),
-            deleted: HashSet::new(),
+            claimed: KeySet::new(),
+            freed: KeySet::new(),
+            written: KeySet::new(),
+            deleted: KeySet::new(),
             deletions: Vec::new(),
-            moved_children: HashSet::new(),
+            moved_children: KeySet::new(),
             taken: Vec::new(),
             new_parents: Vec::new(),
             deletes_run_time_children: false,
