@@ -10,6 +10,7 @@ use rustix::{
     thread::{CpuSet, sched_setaffinity},
 };
 use std::{
+    collections::BTreeSet,
     env,
     ffi::{OsStr, OsString},
     fs::{self, File},
@@ -17,6 +18,7 @@ use std::{
     net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    sync::{Mutex, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -26,6 +28,8 @@ const END_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Log lines to show when a process ends unexpectedly.
 const LOG_TAIL_MAX_LINES: usize = 15;
+/// The kernel chooses among some thousand ports, of which a run takes some hundred.
+const PORT_ATTEMPTS_MAX: usize = 100;
 
 /// The cores on which a process may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,11 +283,31 @@ pub fn version(troop: &Path) -> Result<String> {
 
 /// A free port on loopback. nginx cannot report a port that it chose itself.
 pub fn free_address() -> Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+    // The kernel may offer a port again before the program that got it listens.
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    for _ in 0..PORT_ATTEMPTS_MAX {
+        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+        if given.insert(address.port()) {
+            return Ok(address);
+        }
+    }
+    bail!("no unused port after {} were given out", given.len())
 }
 
 /// Prints progress to standard error.
 pub fn progress(text: &str) {
     // Standard error may be closed.
     let _ = writeln!(std::io::stderr(), "rig: {text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_port_is_given_out_twice() {
+        let addresses: BTreeSet<_> = (0..500).map(|_| free_address().unwrap()).collect();
+        assert_eq!(addresses.len(), 500);
+    }
 }
