@@ -5,8 +5,9 @@
 
 use crate::machine;
 use anyhow::{Context, Result, bail, ensure};
+use nix::time::ClockId;
 use rustix::{
-    process::{Pid, Signal, kill_process},
+    process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid},
     thread::{CpuSet, sched_setaffinity},
 };
 use std::{
@@ -77,8 +78,30 @@ impl Program {
         Ok(())
     }
 
+    /// Waits until the process has ended with success, and returns its CPU time.
+    pub fn finish(mut self) -> Result<Duration> {
+        // Its clock can be read until its status is collected.
+        let ended = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(Pid::from_child(&self.child)), ended)?;
+        let time = self.cpu_clock()?;
+        let status = self.child.wait()?;
+        ensure!(
+            status.success(),
+            "{} ended with {status}:\n{}",
+            self.name,
+            self.log_tail()
+        );
+        Ok(time)
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// CPU time of all threads, also of those that have ended.
+    pub fn cpu_clock(&self) -> Result<Duration> {
+        let pid = nix::unistd::Pid::from_raw(self.pid().try_into()?);
+        Ok(ClockId::pid_cpu_clock_id(pid)?.now()?.into())
     }
 
     /// CPU time of all threads that exist now.
@@ -305,9 +328,31 @@ pub fn progress(text: &str) {
 mod tests {
     use super::*;
 
+    fn shell(script: &str) -> Result<Duration> {
+        let dir = tempfile::tempdir().unwrap();
+        Program::start(
+            "shell",
+            &words(["sh", "-c", script]),
+            dir.path(),
+            Placement::Anywhere,
+        )?
+        .finish()
+    }
+
     #[test]
     fn no_port_is_given_out_twice() {
         let addresses: BTreeSet<_> = (0..500).map(|_| free_address().unwrap()).collect();
         assert_eq!(addresses.len(), 500);
+    }
+
+    #[test]
+    fn a_finished_program_has_its_cpu_time() {
+        assert!(shell("true").unwrap() > Duration::ZERO);
+    }
+
+    #[test]
+    fn a_program_that_fails_is_an_error_with_its_output() {
+        let error = shell("echo no such node >&2; exit 3").unwrap_err().to_string();
+        assert!(error.contains('3') && error.contains("no such node"), "{error}");
     }
 }
