@@ -9,6 +9,7 @@ use crate::{
     managed::has_controller,
     request_ids::RequestIds,
     roles::{Approval, Role, VisibleView, is_sent_back_unchanged},
+    write_order::sort_index_rows,
     writer::Writer,
 };
 use std::{sync::Arc, time::Duration};
@@ -301,6 +302,7 @@ fn compare(
         .inspect(|_| changed = true);
     let mut ops = ops(catalog, view, changes, now_ms())?;
     Approval::of_write(role, catalog, view, &ops)?;
+    sort_index_rows(&mut ops);
     // The fingerprint is that of a whole configuration.
     let is_whole = role.limits().is_none_or(|rights| rights.all);
     if is_whole && (changed || stored_fingerprint(view)?.as_deref() != Some(fingerprint)) {

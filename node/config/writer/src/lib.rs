@@ -14,6 +14,7 @@ pub mod managed;
 mod request_ids;
 pub mod roles;
 mod staging;
+mod write_order;
 mod write_queues;
 mod writer;
 
