@@ -463,11 +463,9 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
             options.set_memtable_prefix_bloom_ratio(BUFFER_BLOOM_RATIO);
             options.set_memtable_whole_key_filtering(true);
         }
+        // Not zstd: rows are read one by one, and it sets up its tables anew for each block that is not in the cache. Events
+        // come in key order, so their files move to the last level unchanged if that has the same compression.
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
-        // Rows are read one by one, and zstd sets up its tables anew for each block that is not in the cache.
-        if table != Table::Rows {
-            options.set_bottommost_compression_type(rocksdb::DBCompressionType::Zstd);
-        }
         ColumnFamilyDescriptor::new(name_of(table), options)
     };
     Table::ALL.map(describe).into()
@@ -487,6 +485,31 @@ mod tests {
     use super::*;
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
     use troop_store::{Revision, entry::ENTRY_MAX_BYTES, event::event_key};
+
+    #[test]
+    fn files_of_events_reach_the_last_level_without_being_rewritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = OpenState::open(dir.path()).unwrap();
+        let write_file = |revision| {
+            let key = Bytes::copy_from_slice(&event_key(Revision::new(revision), 0));
+            state
+                .load(Table::Events, vec![(key, Bytes::from("event"))])
+                .unwrap();
+            state.flush().unwrap();
+        };
+        write_file(1);
+        let first = state.db.live_files().unwrap().remove(0).name;
+
+        (2..=8).for_each(write_file);
+        state
+            .db
+            .wait_for_compact(&rocksdb::WaitForCompactOptions::default())
+            .unwrap();
+
+        let files = state.db.live_files().unwrap();
+        let kept = files.iter().find(|file| file.name == first);
+        assert!(kept.is_some_and(|file| file.level > 0), "{files:?}");
+    }
 
     #[test]
     fn a_missing_key_is_not_searched_among_recent_writes() {
