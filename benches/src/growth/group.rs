@@ -1,7 +1,6 @@
 //! Single nodes with the same entities, and the steps that they take. A step returns the mean cost for one node: seconds
 //! of CPU time, or MiB more than the node had without entities.
 
-use super::TIME_MIN_S;
 use crate::{
     admin::Connection,
     entity_kinds::{Kind, Probe},
@@ -24,6 +23,8 @@ const REQUESTS: usize = 10_000;
 const START_TIMEOUT: Duration = Duration::from_secs(240);
 /// Longer than the second after which a leader begins its work in the background.
 const IDLE_WINDOW: Duration = Duration::from_millis(1_200);
+/// The CPU time that the timers of an idle node may take in that window.
+const IDLE_MAX_S: f64 = 0.05;
 /// Enough for 250,000 consumers with their keys.
 const BODY_MAX: &str = "64m";
 
@@ -189,7 +190,7 @@ fn cpu_seconds_until_idle(node: &Node) -> Result<f64> {
         thread::sleep(IDLE_WINDOW);
         Ok(())
     };
-    while seconds(node, pause)? > TIME_MIN_S {
+    while seconds(node, pause)? > IDLE_MAX_S {
         ensure!(Instant::now() < deadline, "the node stays busy after its start");
     }
     cpu_seconds(node)
