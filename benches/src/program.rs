@@ -353,6 +353,9 @@ mod tests {
     #[test]
     fn a_program_that_fails_is_an_error_with_its_output() {
         let error = shell("echo no such node >&2; exit 3").unwrap_err().to_string();
-        assert!(error.contains('3') && error.contains("no such node"), "{error}");
+        assert!(
+            error.contains("exit status: 3") && error.contains("no such node"),
+            "{error}"
+        );
     }
 }
