@@ -7,7 +7,7 @@ use crate::{
     node::{Node, Setup},
     program::{Placement, Program, words},
 };
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::{
     net::SocketAddr,
@@ -40,7 +40,7 @@ pub struct Group {
 struct Member {
     node: Node,
     empty_mib: f64,
-    started_mib: f64,
+    started_mib: Option<f64>,
     // After `node`, so that the directory is removed after the node has ended.
     dir: TempDir,
 }
@@ -119,7 +119,7 @@ impl Group {
             let mut settling = Vec::new();
             for member in &mut self.members {
                 restart(&mut member.node, &probe)?;
-                member.started_mib = member.node.program.rss_mib()?;
+                member.started_mib = Some(member.node.program.rss_mib()?);
                 let node = &member.node;
                 settling.push(scope.spawn(move || cpu_seconds_until_idle(node)));
             }
@@ -132,7 +132,7 @@ impl Group {
     }
 
     pub fn memory_after_start(&mut self) -> Result<f64> {
-        self.mean(|member| Ok(member.started_mib - member.empty_mib))
+        self.mean(|member| Ok(member.started_mib.context("not restarted yet")? - member.empty_mib))
     }
 
     fn post(&self, document: &Value) -> Result<f64> {
@@ -150,7 +150,7 @@ impl Member {
         let node = Node::create(setup, dir.path())?;
         Ok(Member {
             empty_mib: node.program.rss_mib()?,
-            started_mib: f64::NAN,
+            started_mib: None,
             node,
             dir,
         })
