@@ -490,25 +490,24 @@ mod tests {
     fn files_of_events_reach_the_last_level_without_being_rewritten() {
         let dir = tempfile::tempdir().unwrap();
         let state = OpenState::open(dir.path()).unwrap();
-        let write_file = |revision| {
+
+        // Enough for several compactions: the first one moves its files with any compression.
+        for revision in 1..=12 {
             let key = Bytes::copy_from_slice(&event_key(Revision::new(revision), 0));
             state
                 .load(Table::Events, vec![(key, Bytes::from("event"))])
                 .unwrap();
             state.flush().unwrap();
-        };
-        write_file(1);
-        let first = state.db.live_files().unwrap().remove(0).name;
+            state
+                .db
+                .wait_for_compact(&rocksdb::WaitForCompactOptions::default())
+                .unwrap();
+        }
 
-        (2..=8).for_each(write_file);
-        state
-            .db
-            .wait_for_compact(&rocksdb::WaitForCompactOptions::default())
-            .unwrap();
-
+        // A rewrite would have merged them.
         let files = state.db.live_files().unwrap();
-        let kept = files.iter().find(|file| file.name == first);
-        assert!(kept.is_some_and(|file| file.level > 0), "{files:?}");
+        assert_eq!(files.len(), 12, "{files:?}");
+        assert!(files.iter().any(|file| file.level > 0), "{files:?}");
     }
 
     #[test]
