@@ -6,6 +6,7 @@
 
 use crate::{
     catalog::{Catalog, Stored, load_any},
+    child_index::ChildIndex,
     error::{CatalogError, one},
     expiry::{self, RequestedTtl},
     layout::{self, IndexRow},
@@ -50,8 +51,8 @@ pub struct BulkWrite {
     conditions: Option<Conditions>,
     /// Whether they include the code of plugins.
     guards_code: bool,
-    /// Whether an entity has stored records. Most kinds of children have none, and need no read for each parent.
-    has_records: HashMap<&'static str, bool>,
+    /// By the entity of the children and their field.
+    child_indexes: HashMap<(&'static str, &'static str), ChildIndex>,
 }
 
 /// Conditions under which a change set can be applied although others write.
@@ -86,7 +87,7 @@ impl BulkWrite {
             new_listings: BTreeSet::new(),
             conditions: None,
             guards_code: false,
-            has_records: HashMap::new(),
+            child_indexes: HashMap::new(),
         }
     }
 
@@ -199,6 +200,8 @@ impl BulkWrite {
         }
         let mut unknown = UnknownReferences::default();
         let mut checked = 0;
+        // In this order, one read finds the children of many parents.
+        self.deletions.sort_unstable();
         // Children that are deleted here may have children too.
         while let Some((entity, id)) = self.deletions.get(checked).copied() {
             checked += 1;
@@ -407,13 +410,18 @@ impl BulkWrite {
         Ok(())
     }
 
-    fn has_records(&mut self, view: &dyn ReadView, entity: &'static str) -> Result<bool, CatalogError> {
-        if let Some(known) = self.has_records.get(entity) {
-            return Ok(*known);
-        }
-        let has_some = !view.scan(&layout::records(entity), None, 1)?.is_empty();
-        self.has_records.insert(entity, has_some);
-        Ok(has_some)
+    /// The next row of a parent's children.
+    fn child_after(
+        &mut self,
+        view: &dyn ReadView,
+        child: &Child,
+        prefix: &Key,
+        position: &Key,
+    ) -> Result<Option<Key>, CatalogError> {
+        let index = self.child_indexes.entry((child.entity, child.field));
+        let index = index.or_insert_with(|| ChildIndex::new(child.entity, child.field));
+        let row = index.next(view, position)?;
+        Ok(row.filter(|row| row.strip_prefix(prefix).is_some()).cloned())
     }
 
     /// Refuses to leave a child of a deleted record behind.
@@ -426,11 +434,8 @@ impl BulkWrite {
     ) -> Result<(), CatalogError> {
         let prefix = layout::children(child.entity, child.field, id);
         self.ensure_empty(prefix.clone());
-        if !self.has_records(view, child.entity)? {
-            return Ok(());
-        }
-        for row in scan_all(view, &prefix, CHILDREN_PER_READ) {
-            let (index_row, _) = row?;
+        let mut position = prefix.clone();
+        while let Some(index_row) = self.child_after(view, child, &prefix, &position)? {
             let owner = layout::tail_id(&index_row).unwrap_or_default();
             let is_gone = self.moved_children.contains(&index_row)
                 || self.remove_expired(view, table, owner)?
@@ -441,6 +446,7 @@ impl BulkWrite {
                     entity: parent,
                 });
             }
+            position = index_row;
         }
         Ok(())
     }

@@ -61,6 +61,11 @@ fn encode_value(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
+/// The prefix of the children of all parents.
+pub(crate) fn all_children(entity: &str, field: &str) -> Key {
+    Key::index(entity, &format!("by:{field}"), &[])
+}
+
 pub(crate) fn children(entity: &str, field: &str, parent: Uuid) -> Key {
     child(entity, field, parent, &[])
 }

@@ -7,6 +7,7 @@
 mod all_records;
 mod bulk;
 mod catalog;
+mod child_index;
 mod current;
 mod delete;
 mod error;

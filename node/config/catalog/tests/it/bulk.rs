@@ -1,6 +1,9 @@
 //! Change sets are checked as a whole, whatever the order of their records.
 
-use crate::test_catalog::{TestCatalog, id, object, reference};
+use crate::{
+    read_counter::ReadCounter,
+    test_catalog::{TestCatalog, id, object, reference},
+};
 use serde_json::{Value, json};
 use troop_catalog::{BulkWrite, CatalogError};
 use troop_schema::{Record, Registry, WriteContext};
@@ -159,6 +162,52 @@ fn a_parent_is_deleted_only_if_its_children_move_or_are_deleted() {
     .unwrap();
     commit(&catalog, vec![("services", 2, None), ("routes", 3, None)]).unwrap();
     assert_eq!((catalog.count("services"), catalog.count("routes")), (0, 0));
+}
+
+/// Services 0 to `services`, whose routes have the numbers that follow. Returns the changes that delete them all.
+fn services_with_routes(catalog: &TestCatalog, services: u32, routes_each: u32) -> Vec<RecordChange> {
+    let parents = (0..services).map(|n| ("services", n, service(&format!("s{n}"))));
+    let children = (services..services * (routes_each + 1))
+        .map(|n| ("routes", n, route(&format!("r{n}"), n % services)));
+    let changes: Vec<_> = parents.chain(children).collect();
+    let deletions = changes.iter().rev().map(|(entity, n, _)| (*entity, *n, None));
+    let deletions = deletions.collect();
+    commit(catalog, changes).unwrap();
+    deletions
+}
+
+#[test]
+fn any_child_that_stays_keeps_its_parent() {
+    for (services, routes_each) in [(70, 1), (3, 33)] {
+        let catalog = TestCatalog::new();
+        let deletions = services_with_routes(&catalog, services, routes_each);
+
+        for kept in 0..(services * routes_each) as usize {
+            let mut others = deletions.clone();
+            assert_eq!(others.remove(kept).0, "routes");
+            check_refused(&catalog, others, 4);
+        }
+        commit(&catalog, deletions).unwrap();
+    }
+}
+
+#[test]
+fn the_children_of_many_parents_are_found_with_few_reads() {
+    let catalog = TestCatalog::new();
+    let deletions = services_with_routes(&catalog, 640, 1);
+
+    let reads = read(&catalog.store, |view| {
+        let mut bulk = BulkWrite::new(catalog.now_ms.get());
+        for (entity, n, _) in deletions {
+            let id = id(n).parse().unwrap();
+            bulk.add(&catalog.inner, view, entity, id, None).unwrap();
+        }
+        let counter = ReadCounter::new(view);
+        bulk.finish(&catalog.inner, &counter).unwrap();
+        counter.reads.get()
+    });
+
+    assert!(reads < 64, "{reads}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod pages;
 mod plugins;
 mod properties;
 mod races;
+mod read_counter;
 mod references;
 mod test_catalog;
 mod writes;

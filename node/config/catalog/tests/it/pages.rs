@@ -1,10 +1,11 @@
 //! Lists: order, offsets, parents, tags.
 
-use crate::test_catalog::{TestCatalog, error_body, id, reference};
+use crate::{
+    read_counter::ReadCounter,
+    test_catalog::{TestCatalog, error_body, id, reference},
+};
 use serde_json::{Value, json};
-use std::cell::Cell;
 use troop_catalog::{Page, PageQuery, Parent, TagFilter};
-use troop_store::{History, Key, ReadView, Revision, Row, ViewError};
 
 fn services(catalog: &TestCatalog, tags: &[&[&str]]) {
     for (at, tags) in tags.iter().enumerate() {
@@ -130,33 +131,6 @@ fn a_removed_tag_finds_nothing() {
     assert_eq!(catalog.page("services", &tagged("b")).data.len(), 1);
 }
 
-/// Counts the rows that are read.
-struct RowCounter<'a> {
-    view: &'a dyn ReadView,
-    rows: Cell<usize>,
-}
-
-impl ReadView for RowCounter<'_> {
-    fn revision(&self) -> Revision {
-        self.view.revision()
-    }
-
-    fn get(&self, key: &Key) -> Result<Option<Row>, ViewError> {
-        self.rows.set(self.rows.get() + 1);
-        self.view.get(key)
-    }
-
-    fn scan(&self, prefix: &Key, after: Option<&Key>, limit: usize) -> Result<Vec<(Key, Row)>, ViewError> {
-        let rows = self.view.scan(prefix, after, limit)?;
-        self.rows.set(self.rows.get() + rows.len());
-        Ok(rows)
-    }
-
-    fn history(&self) -> History<'_> {
-        self.view.history()
-    }
-}
-
 #[test]
 fn a_page_of_all_tags_reads_no_records_without_any() {
     let catalog = TestCatalog::new();
@@ -166,10 +140,7 @@ fn a_page_of_all_tags_reads_no_records_without_any() {
         catalog.insert("consumers", consumer).unwrap();
     }
     let (found, rows_read) = catalog.with_view(|view, context| {
-        let counter = RowCounter {
-            view,
-            rows: Cell::new(0),
-        };
+        let counter = ReadCounter::new(view);
         let page = catalog.inner.tags(&counter, None, 100, None, context.now_ms());
         (page.unwrap().data.len(), counter.rows.get())
     });
