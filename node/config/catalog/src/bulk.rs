@@ -147,10 +147,30 @@ impl BulkWrite {
         match after {
             Some(after) => self.put(view, entity, id, before, after),
             None => {
-                before.iter().for_each(|stored| self.remove(entity, stored));
+                if let Some(stored) = before {
+                    self.remove(entity, id, &stored.record);
+                }
                 Ok(())
             }
         }
+    }
+
+    /// Deletes a record like [`BulkWrite::add`], mostly without reading it again. `listed` must be what
+    /// [`Catalog::each`] gave for this view.
+    pub fn delete_listed(
+        &mut self,
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        entity: &str,
+        id: Uuid,
+        listed: &Record,
+    ) -> Result<(), CatalogError> {
+        // It has neither the revision for a guard, nor the exact time of expiry for the index.
+        if self.conditions.is_some() || expiry::shows_ttl(listed) {
+            return self.add(catalog, view, entity, id, None);
+        }
+        self.remove(catalog.entity(entity)?, id, listed);
+        Ok(())
     }
 
     pub fn take_ops(&mut self) -> Vec<Op> {
@@ -265,14 +285,14 @@ impl BulkWrite {
         Ok(())
     }
 
-    fn remove(&mut self, entity: &Entity, stored: &Stored) {
-        if !self.deleted.insert(layout::record(entity.name(), stored.id)) {
+    fn remove(&mut self, entity: &Entity, id: Uuid, record: &Record) {
+        if !self.deleted.insert(layout::record(entity.name(), id)) {
             return;
         }
-        self.deletions.push((entity.name(), stored.id));
-        self.free_keys(layout::index_rows(entity, &stored.record));
-        let mut prepared = PreparedWrite::new(stored.id);
-        prepared.remove(entity, stored.id, &stored.record);
+        self.deletions.push((entity.name(), id));
+        self.free_keys(layout::index_rows(entity, record));
+        let mut prepared = PreparedWrite::new(id);
+        prepared.remove(entity, id, record);
         self.push_ops(prepared);
     }
 
@@ -339,7 +359,7 @@ impl BulkWrite {
         match expired.filter(|_| !is_written) {
             Some(stored) => {
                 self.rely_on(&layout::record(entity.name(), owner), Some(stored.revision));
-                self.remove(entity, &stored);
+                self.remove(entity, owner, &stored.record);
                 Ok(true)
             }
             None => Ok(false),
@@ -357,7 +377,7 @@ impl BulkWrite {
         }
         if let Some(stored) = load_any(view, entity, owner)? {
             self.rely_on(&layout::record(entity.name(), owner), Some(stored.revision));
-            self.remove(entity, &stored);
+            self.remove(entity, owner, &stored.record);
         }
         Ok(true)
     }

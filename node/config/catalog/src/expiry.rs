@@ -86,6 +86,11 @@ pub(crate) fn is_expired(record: &Record, now_ms: u64) -> bool {
     at_ms(record).is_some_and(|at_ms| at_ms <= now_ms)
 }
 
+/// Whether a record from [`show_plain`] expires.
+pub(crate) fn shows_ttl(record: &Record) -> bool {
+    record.contains_key(TTL)
+}
+
 /// As [`show`], but without `ttl` where the record does not expire.
 pub(crate) fn show_plain(entity: &Entity, record: &mut Record, now_ms: u64) {
     show(entity, record, now_ms);

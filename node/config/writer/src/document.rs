@@ -16,8 +16,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
 use troop_declarative::{
-    Change, ChangeSet, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records, diff,
-    each_change,
+    Change, ChangeSet, ChangeStep, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records,
+    diff, each_change,
 };
 use troop_schema::{Registry, WriteContext, managed::is_managed};
 use troop_stdx::clock::now_ms;
@@ -350,9 +350,11 @@ fn ops(
     now_ms: u64,
 ) -> Result<Vec<Op>, CatalogError> {
     let mut bulk_write = BulkWrite::new(now_ms);
-    for change in changes {
-        let after = change.step.into_after();
-        bulk_write.add(catalog, view, change.entity, change.id, after)?;
+    for Change { entity, id, step } in changes {
+        match step {
+            ChangeStep::Delete { before } => bulk_write.delete_listed(catalog, view, entity, id, &before)?,
+            step => bulk_write.add(catalog, view, entity, id, step.into_after())?,
+        }
     }
     bulk_write.finish(catalog, view)
 }

@@ -211,6 +211,35 @@ fn the_children_of_many_parents_are_found_with_few_reads() {
 }
 
 #[test]
+fn a_listed_record_is_deleted_with_all_its_rows_and_read_again_only_if_it_expires() {
+    let catalog = TestCatalog::new();
+    let key = |key: &str, ttl: Value| Some(json!({"key": key, "consumer": reference(&id(1)), "ttl": ttl}));
+    let records = vec![
+        ("consumers", 1, Some(json!({"username": "c", "tags": ["t"]}))),
+        ("keyauth_credentials", 2, key("lasting", Value::Null)),
+        ("keyauth_credentials", 3, key("expiring", json!(60))),
+    ];
+    commit(&catalog, records).unwrap();
+    let (inner, now_ms) = (&catalog.inner, catalog.now_ms.get() + 1_234);
+
+    read(&catalog.store, |view| {
+        let (mut by_id, mut listed) = (BulkWrite::new(now_ms), BulkWrite::new(now_ms));
+        let counter = ReadCounter::new(view);
+        for entity in ["consumers", "keyauth_credentials"] {
+            let mut delete = |id, record| {
+                by_id.add(inner, view, entity, id, None)?;
+                listed.delete_listed(inner, &counter, entity, id, &record)
+            };
+            inner.each(view, entity, now_ms, &mut delete).unwrap();
+        }
+
+        let ops = listed.finish(inner, view).unwrap();
+        assert_eq!(ops, by_id.finish(inner, view).unwrap());
+        assert_eq!(counter.reads.get(), 1);
+    });
+}
+
+#[test]
 fn a_record_whose_id_stays_in_a_list_can_be_kept() {
     let catalog = TestCatalog::new();
     let service = |name: &str, authorities: Value| {
