@@ -41,6 +41,9 @@ const WAL_MAX_BYTES: u64 = 64 << 20;
 const BLOOM_BITS: f64 = 10.0;
 /// The same filter for writes not yet in tables, as a share of their memory: ten bits for each 60 bytes.
 const BUFFER_BLOOM_RATIO: f64 = 0.02;
+/// When a reader ends, RocksDB rewrites each file that has none below it, in case it has old versions that were kept for
+/// that reader. Few have any, and most files of a large change are soon merged with others. So only older files are cleaned.
+const CLEANUP_DELAY_S: u32 = 3_600;
 /// How often a copy at a revision is tried. Each failed attempt meets the beginning of another large change.
 const COPY_ATTEMPTS: usize = 8;
 
@@ -455,7 +458,9 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&cache);
         blocks.set_bloom_filter(BLOOM_BITS, false);
-        let mut options = rocksdb::Options::default();
+        let mut options = rocksdb::Options::default()
+            .get_options_from_string(format!("bottommost_file_compaction_delay={CLEANUP_DELAY_S}"))
+            .expect("invariant: RocksDB has this option");
         options.set_block_based_table_factory(&blocks);
         options.set_write_buffer_size(WRITE_BUFFER_BYTES);
         // A new record asks for keys that do not exist: its id, its unique values, and the id of its request.
@@ -508,6 +513,24 @@ mod tests {
         let files = state.db.live_files().unwrap();
         assert_eq!(files.len(), 12, "{files:?}");
         assert!(files.iter().any(|file| file.level > 0), "{files:?}");
+    }
+
+    #[test]
+    fn the_end_of_a_read_does_not_rewrite_new_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let state = OpenState::open(dir.path()).unwrap();
+        let load = |key: &'static str| state.load(Table::Rows, vec![(key.into(), "1".into())]).unwrap();
+        let file_names = || Vec::from_iter(state.db.live_files().unwrap().into_iter().map(|file| file.name));
+        load("a");
+        state.flush().unwrap();
+        let before = file_names();
+        load("b");
+
+        drop(state.db.snapshot());
+
+        let options = rocksdb::WaitForCompactOptions::default();
+        state.db.wait_for_compact(&options).unwrap();
+        assert_eq!(file_names(), before);
     }
 
     #[test]
