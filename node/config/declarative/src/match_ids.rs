@@ -40,9 +40,11 @@ impl Document {
             for (old, new) in matched(entity, &wanted, current) {
                 renamed.insert((entity.name(), old), new);
             }
-            for one in &wanted {
-                let computed = entity.id_of_key(&one.record.unpack());
-                renamed.extend(computed.map(|id| ((entity.name(), one.id), id)));
+            if !entity.natural_key().is_empty() {
+                for one in &wanted {
+                    let computed = entity.id_of_key(&one.record.unpack());
+                    renamed.extend(computed.map(|id| ((entity.name(), one.id), id)));
+                }
             }
             for one in wanted {
                 let mut record = one.record.unpack();
@@ -82,9 +84,10 @@ impl Document {
                 origin: RecordOrigin::default(),
             })
             .collect();
+        let has_references = entity.foreigns().next().is_some();
         for one in &mut wanted {
             one.origin = self.origins.remove(&(entity.name(), one.id)).unwrap_or_default();
-            if !renamed.is_empty() {
+            if has_references && !renamed.is_empty() {
                 let mut record = one.record.unpack();
                 for foreign in entity.foreigns() {
                     update_reference(&mut record, foreign.field, foreign.reference, renamed);
@@ -129,7 +132,8 @@ fn convert(registry: &Registry, entity: &Entity, record: &mut Record) {
 /// Old and new id of every record whose id changes.
 fn matched(entity: &Entity, wanted: &[DesiredRecord], current: &Records) -> Vec<(Uuid, Uuid)> {
     let (given, without_id): (Vec<_>, Vec<_>) = wanted.iter().partition(|one| one.gives_its_id());
-    if without_id.is_empty() {
+    // The ids of a document differ from each other, so only an existing record can make one change.
+    if without_id.is_empty() || !current.has_any(entity.name()) {
         return Vec::new();
     }
     let names_of = |one: &DesiredRecord| names(entity, &one.record.unpack(), &one.origin.auto_filled);
