@@ -16,7 +16,8 @@ use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record, Registry};
 ///
 /// Kong: the error contains the value, also that of a key. For people, who may read it in a log, a secret is masked.
 pub(crate) fn duplicates(registry: &Registry, validated: &[Validated<'_>], load_errors: &mut LoadErrors) {
-    let mut seen = HashSet::new();
+    // Most records have an id and one other key. Growing would read each key again, at a random place in memory.
+    let mut seen = HashSet::with_capacity(2 * validated.len());
     let mut all = Collections::new();
     let mut without_entity = Collections::new();
     let found = validated

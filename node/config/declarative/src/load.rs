@@ -389,7 +389,7 @@ fn finished(
     warnings: Vec<Diagnostic>,
 ) -> Document {
     let mut records = Records::new();
-    let mut origins = RecordOrigins::new();
+    let mut origins = RecordOrigins::with_capacity(validated.len());
     for one in validated {
         records.put_packed(one.entity.name(), one.id, one.record);
         let origin = RecordOrigin {
