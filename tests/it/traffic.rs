@@ -339,12 +339,15 @@ fn that_an_identity_provider_is_down_is_told_to_operators_and_a_team_sees_only_i
     let reason = message
         .strip_prefix("the plugin openid-connect fails: ")
         .expect(message);
-    assert!(reason.contains("provider"), "{reason}");
+    // A request that joins an attempt to read the document gets its error. A later one is told that an attempt failed.
+    let names_provider =
+        |text: &str| text.contains("discovery document: ") || text.contains("identity provider: ");
+    assert!(names_provider(reason), "{reason}");
     let request = json!({"url": "http://a.test/ours", "headers": {"Authorization": "Bearer opaque"}});
     let tried = admin.post("/troop/try", &request).expecting(200).json();
     let error = tried["steps"][0]["error"].as_str().unwrap_or_default();
     assert!(
-        error.contains("provider") && error.ends_with("(it responded 500)"),
+        names_provider(error) && error.ends_with("(it responded 500)"),
         "{tried}"
     );
 
