@@ -3,8 +3,8 @@
 use crate::layout;
 use troop_store::{Key, ReadView, ViewError};
 
-/// Starting a read costs about as much as ten rows. With more rows, parents that are far apart would pay for many that
-/// nobody asks for.
+/// Each read opens an iterator, so it should serve several parents. But if few parents are deleted, most of its rows
+/// belong to others and are wasted.
 const ROWS_PER_READ: usize = 32;
 
 /// The rows of one index of children that were read last. They must all be read from the same state.
