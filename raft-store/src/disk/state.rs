@@ -41,8 +41,8 @@ const WAL_MAX_BYTES: u64 = 64 << 20;
 const BLOOM_BITS: f64 = 10.0;
 /// The same filter for writes not yet in tables, as a share of their memory: ten bits for each 60 bytes.
 const BUFFER_BLOOM_RATIO: f64 = 0.02;
-/// When a reader ends, RocksDB rewrites each file that has none below it, in case it has old versions that were kept for
-/// that reader. Few have any, and most files of a large change are soon merged with others. So only older files are cleaned.
+/// When a snapshot is released, as after every read, RocksDB rewrites each new bottommost file to drop old versions. With
+/// this delay, that does not slow a large change, and files that are compacted in the meantime are not rewritten at all.
 const CLEANUP_DELAY_S: u32 = 3_600;
 /// How often a copy at a revision is tried. Each failed attempt meets the beginning of another large change.
 const COPY_ATTEMPTS: usize = 8;
