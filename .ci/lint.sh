@@ -2,51 +2,79 @@
 # The linters and type checkers. All of them run, even if one fails, and none writes into the tree.
 # Sourced by ./ci.
 #
-# All Rust code is checked. Files in other languages are checked if they were added after `unchecked_commit`; a linter is
-# installed when the first such file appears. Type checkers leave tests out.
+# All Rust code is checked, and every file in another language that .ci/unchecked-files does not list. Type checkers leave
+# tests out. A language whose linter cannot be installed is named; with CI=true that fails the run.
 : "${cache:?}"
 
-unchecked_commit=176282f
 python_linters=(ruff==0.17.8 mypy==2.5.0)
 javascript_linters=(eslint@9.39.1 @eslint/js@9.39.1 globals@17.15.1 typescript@5.9.3 @types/node@20.19.0)
 
 lint() {
-    local failures=() added language files
+    local failures=() unchecked=() all language files
     setup
     cargo fmt --all --check || failures+=(rustfmt)
     cargo clippy --locked --workspace --all-targets -- -D warnings || failures+=(clippy)
-    added=$(added_files) || die "the commit $unchecked_commit tells new files from old ones: run git fetch --unshallow"
+    all=$(source_files | grep -vxFf .ci/unchecked-files | with_languages)
     for language in shell lua python javascript go; do
-        mapfile -t files < <(files_in "$language" <<<"$added")
-        [ ${#files[@]} -eq 0 ] || "lint_$language" "${files[@]}" || failures+=("$language")
+        mapfile -t files < <(sed -n "s/^$language //p" <<<"$all")
+        [ ${#files[@]} -gt 0 ] || continue
+        if install_linters "$language"; then
+            "lint_$language" "${files[@]}" || failures+=("$language")
+        else
+            unchecked+=("$language")
+        fi
     done
+    [ ${#unchecked[@]} -eq 0 ] || say "NOT CHECKED, for lack of a linter: ${unchecked[*]}"
+    [ "${CI:-}" != true ] || failures+=("${unchecked[@]}")
     [ ${#failures[@]} -eq 0 ] || die "FAILED: lint: ${failures[*]}"
 }
 
-# A file that was only moved is not new.
-added_files() {
-    git -c core.quotePath=false diff --name-only --find-renames -l0 --diff-filter=A "$unchecked_commit" -- &&
-        git -c core.quotePath=false ls-files --others --exclude-standard
+source_files() {
+    if [ -e .git ] && command -v git >/dev/null; then
+        git -c core.quotePath=false ls-files --cached --others --exclude-standard
+    else
+        find . \( -name .git -o -name target -o -name 'troop-data*' -o -path ./docs/book \) -prune -o -type f -printf '%P\n'
+    fi
 }
 
-files_in() { # LANGUAGE, with paths on standard input
-    local file
+# Prints "LANGUAGE PATH" for the paths on standard input.
+with_languages() {
+    local file language
     while read -r file; do
-        if [ -f "$file" ] && [ "$(language_of "$file")" = "$1" ]; then
-            printf '%s\n' "$file"
-        fi
+        [ -f "$file" ] || continue
+        case $file in
+            *.sh | *.bash) language=shell ;;
+            *.lua) language=lua ;;
+            *.py) language=python ;;
+            *.js | *.mjs | *.cjs) language=javascript ;;
+            *.go) language=go ;;
+            *.rs | *.md) continue ;;
+            *) language=$(interpreter_of "$file") ;;
+        esac
+        printf '%s %s\n' "$language" "$file"
     done
 }
 
-language_of() { # FILE
+interpreter_of() { # FILE
+    sed -n -E '1 { s/^#!.*\b(ba|da)?sh\b.*/shell/p; s/^#!.*python.*/python/p; s/^#!.*\bnode\b.*/javascript/p; q }' "$1"
+}
+
+install_linters() { # LANGUAGE
+    local tools=$cache/$1-linters
     case $1 in
-        *.sh | *.bash) echo shell ;;
-        *.lua) echo lua ;;
-        *.py) echo python ;;
-        *.js | *.mjs | *.cjs) echo javascript ;;
-        *.go) echo go ;;
-        *.rs | *.md) ;;
-        *) sed -n -E '1 { s/^#!.*\b(ba|da)?sh\b.*/shell/p; s/^#!.*python.*/python/p; s/^#!.*\bnode\b.*/javascript/p; q }' "$1" ;;
+        shell) need_command shellcheck shellcheck ;;
+        lua) need_command luacheck lua-check ;;
+        go) need_command go golang-go ;;
+        python)
+            [ "$(cat "$tools/versions" 2>/dev/null)" != "${python_linters[*]}" ] || return 0
+            install_venv "$tools" "${python_linters[@]}" && echo "${python_linters[*]}" >"$tools/versions"
+            ;;
+        javascript)
+            need_command npm nodejs npm || return
+            [ "$(cat "$tools/versions" 2>/dev/null)" != "${javascript_linters[*]}" ] || return 0
+            npm install --prefix "$tools" --silent --no-audit --no-fund "${javascript_linters[@]}" >&2 &&
+                echo "${javascript_linters[*]}" >"$tools/versions"
+            ;;
     esac
 }
 
@@ -55,19 +83,15 @@ without_tests() { # FILE...
 }
 
 lint_shell() {
-    need_command shellcheck shellcheck && shellcheck "$@"
+    shellcheck "$@"
 }
 
 lint_lua() {
-    need_command luacheck lua-check && luacheck --quiet --std ngx_lua --globals kong -- "$@"
+    luacheck --quiet --std ngx_lua --globals kong -- "$@"
 }
 
 lint_python() {
     local venv=$cache/python-linters sources status=0
-    if [ "$(cat "$venv/versions" 2>/dev/null)" != "${python_linters[*]}" ]; then
-        install_venv "$venv" "${python_linters[@]}" || return
-        echo "${python_linters[*]}" >"$venv/versions"
-    fi
     "$venv/bin/ruff" check --no-cache "$@" || status=1
     mapfile -t sources < <(without_tests "$@")
     [ ${#sources[@]} -eq 0 ] || "$venv/bin/mypy" --strict --cache-dir /dev/null "${sources[@]}" || status=1
@@ -76,11 +100,6 @@ lint_python() {
 
 lint_javascript() {
     local tools=$cache/javascript-linters sources status=0
-    if [ "$(cat "$tools/versions" 2>/dev/null)" != "${javascript_linters[*]}" ]; then
-        need_command npm nodejs npm || return
-        npm install --prefix "$tools" --silent --no-audit --no-fund "${javascript_linters[@]}" >&2 || return
-        echo "${javascript_linters[*]}" >"$tools/versions"
-    fi
     # Beside the modules that it imports.
     cat >"$tools/eslint.config.mjs" <<'JS'
 import js from "@eslint/js";
@@ -97,7 +116,6 @@ JS
 # go vet also checks the types. It works on packages, that is on directories.
 lint_go() {
     local directory unformatted status=0
-    need_command go golang-go || return
     unformatted=$(gofmt -l "$@") || status=1
     [ -z "$unformatted" ] || { say "gofmt would change: $unformatted"; status=1; }
     while read -r directory; do

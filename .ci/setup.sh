@@ -136,7 +136,7 @@ build_programs() {
 }
 
 install_venv() { # DIRECTORY ARGUMENTS OF PIP INSTALL...
-    python3 -c 'import ensurepip, venv' 2>/dev/null || install_from_debian python3-venv || return
+    python3 -c 'import ensurepip, venv' 2>/dev/null || need_packages python3-venv || return
     rm -rf "$1"
     python3 -m venv "$1" && "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}" >&2
 }
