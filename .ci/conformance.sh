@@ -7,7 +7,7 @@ conformance() { # [TEST...] [-- FLAG OF THE SUITE...]
     local module=sigs.k8s.io/gateway-api/conformance
     provide Kubernetes
     if [ -z "${TROOP_BIN:-}" ]; then
-        setup
+        setup --debug
         build_programs
     fi
     export TROOP_BIN=${TROOP_BIN:-$target/debug/troop} ECHO_BASIC_BIN=$cache/go/echo-basic

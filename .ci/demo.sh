@@ -83,7 +83,7 @@ configure() { # PATH JSON
 }
 
 demo() {
-    setup
+    setup --debug
     build_programs
     troop=$target/debug/troop
     demo_dir=$(mktemp -d)

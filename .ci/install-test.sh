@@ -9,7 +9,7 @@ install_test() { # [--quick]
     case ${1:-} in
         '') install_packages && install_toolchain ;;
         --quick)
-            setup
+            setup --debug
             options=(--debug --config "$PWD/.cargo/config.toml" --target-dir "$target")
             ;;
         *) die "install-test: $1 is not --quick" ;;

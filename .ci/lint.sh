@@ -11,7 +11,7 @@ javascript_linters=(eslint@9.39.1 @eslint/js@9.39.1 globals@17.15.1 typescript@5
 
 lint() {
     local failures=() unchecked=() all language files
-    setup
+    setup --debug
     cargo fmt --all --check || failures+=(rustfmt)
     cargo clippy --locked --workspace --all-targets -- -D warnings || failures+=(clippy)
     all=$(source_files | grep -vxFf .ci/unchecked-files | with_languages)

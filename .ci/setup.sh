@@ -61,13 +61,20 @@ version_of() { # CRATE
     printf '%s' "$version"
 }
 
-rocksdb_dir() { printf '%s/rocksdb-%s' "$cache" "$(version_of librocksdb-sys)"; }
+# An optimised RocksDB serves debug builds too, once there is one. node/build.rs knows the other by its name.
+rocksdb_dir() { # [--debug]
+    local directory
+    directory=$cache/rocksdb-$(version_of librocksdb-sys)
+    [ $# -eq 0 ] || [ -f "$directory/librocksdb.a" ] || directory+=-unoptimised
+    printf '%s' "$directory"
+}
+
 jemalloc_archive() { printf '%s/jemalloc-unprefixed-%s/libjemalloc_pic.a' "$cache" "$(version_of tikv-jemalloc-sys)"; }
 
 # Other processes may want the same archives at the same time: one makes them, the others wait.
-build_archives() {
+build_archives() { # [--debug]
     local rocksdb jemalloc
-    rocksdb=$(rocksdb_dir)/librocksdb.a
+    rocksdb=$(rocksdb_dir "$@")/librocksdb.a
     jemalloc=$(jemalloc_archive)
     [ -f "$rocksdb" ] && [ -f "$jemalloc" ] && return
     mkdir -p "$cache"
@@ -80,8 +87,8 @@ build_archives() {
         building=$!
     fi
     if [ ! -f "$rocksdb" ]; then
-        say "compiling RocksDB and jemalloc once into $cache: about 7 minutes on two cores"
-        raft-store/build-rocksdb.sh "$rocksdb" >&2 || build_rocksdb_by_cargo "$rocksdb"
+        say "compiling RocksDB and jemalloc once into $cache; this takes some minutes"
+        raft-store/build-rocksdb.sh "$rocksdb" "$@" >&2 || build_rocksdb_by_cargo "$(rocksdb_dir)/librocksdb.a"
     fi
     [ -z "$building" ] || wait "$building" || say "jemalloc failed; cargo will compile it, for each profile"
     exec 9>&-
@@ -111,7 +118,7 @@ configure_cargo() {
     {
         echo '# Written by ./ci setup.'
         echo '[env]'
-        printf 'ROCKSDB_LIB_DIR = "%s"\n' "$(rocksdb_dir)"
+        printf 'ROCKSDB_LIB_DIR = "%s"\n' "$(rocksdb_dir --debug)"
         echo 'ROCKSDB_STATIC = "1"'
         echo 'PCRE2_SYS_STATIC = "1"'
         [ ! -f "$jemalloc" ] || printf 'JEMALLOC_OVERRIDE = "%s"\n' "$jemalloc"
@@ -119,10 +126,12 @@ configure_cargo() {
     mv .cargo/config.new .cargo/config.toml
 }
 
-setup() {
+# With --debug it prepares only debug builds, which is quicker.
+setup() { # [--debug]
+    [ "${*:---debug}" = --debug ] || die "setup: $* is not --debug"
     install_packages
     install_toolchain
-    build_archives
+    build_archives "$@"
     configure_cargo
 }
 

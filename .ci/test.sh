@@ -9,7 +9,7 @@
 run_tests() { # [ARGUMENTS OF CARGO TEST]
     local passed=0 failed=0 ignored=0 skipped log notes=() runnable=() cargo_arguments=() argument
     install_test_tools
-    setup
+    setup --debug
     # The integration tests start the real program, which `cargo test` alone does not build for them.
     build_programs
     log=$(mktemp)

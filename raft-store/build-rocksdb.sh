@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Compiles the RocksDB of the crate librocksdb-sys into the archive ARCHIVE: build-rocksdb.sh ARCHIVE
+# Compiles the RocksDB of the crate librocksdb-sys into the archive ARCHIVE: build-rocksdb.sh ARCHIVE [--debug]
 #
 # The crate compiles its 340 sources one by one, and most of that time goes into the headers they share. Here a
 # compiler gets some 20 of them at once: 10 minutes of one core instead of 50. Defines and flags are those of the
-# crate's build script for Linux with lz4 and zstd.
+# crate's build script for Linux with lz4 and zstd. --debug leaves out optimisation, which is half of the rest.
 set -euo pipefail
 
+optimisation=-O2
+[ "${2:-}" != --debug ] || optimisation=-O0
 groups=16
 # Memory for one compiler. 24 files of db/ had taken 1.4 GB when they were measured, before the end.
 group_kib=2000000
@@ -28,7 +30,7 @@ lz4=$(source_of lz4-sys)
 zstd=$(source_of zstd-sys)
 
 flags=(
-    -O2 -fPIC -ffunction-sections -fdata-sections -std=c++20 -w -include cstdint
+    "$optimisation" -fPIC -ffunction-sections -fdata-sections -std=c++20 -w -include cstdint
     -DNDEBUG=1 -DLZ4=1 -DZSTD=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
     -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
     -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT
