@@ -1,9 +1,10 @@
 # shellcheck shell=bash
-# Three nodes on loopback with a working route.
+# Three nodes on loopback with a route that has an API key and a rate limit.
 # Sourced by ./ci.
 : "${cache:?}" "${target:?}"
 
 pids=()
+demo_key=anna-key
 
 end_demo() {
     trap - EXIT INT TERM
@@ -105,9 +106,16 @@ demo() {
     say "configuring at node 2, asking at node 3"
     configure '/services?wait=all' '{"name":"echo","url":"http://echo.troop.internal"}'
     configure '/services/echo/routes?wait=all' '{"name":"echo","paths":["/echo"]}'
+    configure '/routes/echo/plugins?wait=all' '{"name":"key-auth"}'
+    configure '/routes/echo/plugins?wait=all' '{"name":"rate-limiting","config":{"minute":10,"policy":"cluster"}}'
+    configure '/consumers?wait=all' '{"username":"anna"}'
+    configure '/consumers/anna/key-auth?wait=all' "{\"key\":\"$demo_key\"}"
     local response
     response=$(request "$(port_of proxy 3)" GET /echo/hello)
-    case $response in "HTTP/1.1 200"*) ;; *) die "node 3 does not serve the route: $response" ;; esac
+    [[ $response == "HTTP/1.1 401"* ]] || die "node 3 does not ask for a key: $response"
+    response=$(request "$(port_of proxy 3)" GET "/echo/hello?apikey=$demo_key")
+    [[ ${response,,} == "http/1.1 200"*"x-ratelimit-remaining-minute: 9"* ]] ||
+        die "node 3 does not serve the route with its limit: $response"
     announce
     wait || true
 }
@@ -118,6 +126,7 @@ announce() {
     cat <<TXT
 
 Three nodes are up, and a route configured at node 2 is served by all of them.
+It needs an API key, and allows 10 requests a minute over all nodes.
 Open http://localhost:$(port_of console 1) in a browser to see and change the cluster.
 
            proxy                    Admin API                console                  process
@@ -128,10 +137,11 @@ $(for n in 1 2 3; do
 
 Try next, in another terminal:
 
-  curl -i localhost:$(port_of proxy 3)/echo/hello                       the route, at node 3
-  $troop status --admin $admin_1   who leads, who serves which revision
-  curl -i $admin_2/services -d name=a -d url=http://$proxy_2/echo
-  kill -9 ${pids[0]}; curl -i $proxy_2/echo/hello   lose a node: the others go on
+  curl -i localhost:$(port_of proxy 3)/echo/hello -H 'apikey: $demo_key'    # 200, and 429 past the limit
+  curl -i localhost:$(port_of proxy 3)/echo/hello                          # 401 without the key
+  $troop status --admin $admin_1    # who leads, who serves which revision
+  kill -9 ${pids[0]}    # lose a node: the others go on
+  curl -i $proxy_2/echo/hello -H 'apikey: $demo_key'
   $troop status --admin $admin_2
 
 Logs and data are in $demo_dir until Ctrl-C ends the demonstration.

@@ -86,7 +86,7 @@ run_demo() {
     demo_took=$((SECONDS - began))
     # The first command that the demo suggests.
     exec 3<>"/dev/tcp/127.0.0.1/$(sed -n 's/.*curl -i localhost:\([0-9]*\).*/\1/p' "$log" | head -n 1)"
-    printf 'GET /echo/hello HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3
+    printf 'GET /echo/hello HTTP/1.1\r\nHost: localhost\r\napikey: anna-key\r\nConnection: close\r\n\r\n' >&3
     read -r answer <&3
     exec 3>&-
     [[ $answer == "HTTP/1.1 200"* ]] || die "./ci demo reports that it is up, but its route responds: $answer"
