@@ -6,6 +6,7 @@ mod client;
 mod credentials;
 mod error;
 mod json;
+mod kubeconfig;
 mod position;
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,12 @@
 //! Where the API server is and how troop proves its identity: from a kubeconfig, or else from the pod's service
 //! account. Files with a token or a client certificate are read for each use, so they may be replaced.
 
-use super::error::ApiError;
+use super::{error::ApiError, kubeconfig};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
-use kube::config::{Kubeconfig, KubeconfigError};
 use rustls::{crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use serde_json::Value;
 use std::{
     env, io,
     path::{Path, PathBuf},
@@ -17,16 +15,6 @@ use troop_client::CertificateSource;
 use uuid::Uuid;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-
-/// Members of a kubeconfig that would change where requests go or whose they are.
-const UNSUPPORTED: [&str; 6] = [
-    "exec",
-    "auth-provider",
-    "username",
-    "as",
-    "proxy-url",
-    "tls-server-name",
-];
 
 pub struct Credentials {
     /// A URL without a `/` at its end.
@@ -76,55 +64,35 @@ impl Credentials {
     }
 
     pub fn of_kubeconfig(path: &Path) -> Result<Self, String> {
-        let config = Kubeconfig::read_from(path).map_err(|error| match error {
-            KubeconfigError::ReadConfig(error, _) => error.to_string(),
-            // The parser quotes the file.
-            _ => "not a valid kubeconfig".to_owned(),
-        });
-        let config =
-            config.and_then(|config| serde_json::to_value(config).map_err(|error| error.to_string()));
-        let credentials = config.and_then(|config| Credentials::of_current_context(&config));
-        credentials.map_err(|error| format!("{}: {error}", path.display()))
+        Credentials::of_current_context(path).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    fn of_current_context(config: &Value) -> Result<Self, String> {
-        let context = named(config, "context", &config["current-context"]).ok_or("no current context")?;
-        let cluster =
-            named(config, "cluster", &context["cluster"]).ok_or("the context's cluster is missing")?;
-        let user = named(config, "user", &context["user"]).unwrap_or(&Value::Null);
-        let is_set = |name: &&str| !cluster[*name].is_null() || !user[*name].is_null();
-        if let Some(name) = UNSUPPORTED.into_iter().find(is_set) {
-            return Err(format!(
-                "`{name}` is not supported; use a token or a client certificate"
-            ));
-        }
-        let server = cluster["server"].as_str().ok_or("the cluster has no `server`")?;
-        let token_file = user["tokenFile"].as_str().map(|path| Material::File(path.into()));
-        let token = user["token"].as_str().map(|token| Material::Bytes(token.into()));
-        let authorities = Material::of(cluster, "certificate-authority")?;
-        let identity = Material::of(user, "client-certificate")?.zip(Material::of(user, "client-key")?);
+    fn of_current_context(path: &Path) -> Result<Self, String> {
+        let (cluster, user) = kubeconfig::read(path)?;
+        let server = cluster.server.ok_or("the cluster has no `server`")?;
+        let file = |name: Option<PathBuf>| name.map(|name| Material::File(path.with_file_name(name)));
+        let token = user.token.map(|token| Material::Bytes(token.into()));
+        let authorities = Material::decode("certificate-authority", cluster.certificate_authority_data)?
+            .or(file(cluster.certificate_authority));
+        let chain = Material::decode("client-certificate", user.client_certificate_data)?
+            .or(file(user.client_certificate));
+        let key = Material::decode("client-key", user.client_key_data)?.or(file(user.client_key));
         Ok(Credentials {
             server: server.trim_end_matches('/').to_owned(),
             authorities: authorities.map(|pem| pem.text()).transpose()?,
-            verifies: cluster["insecure-skip-tls-verify"] != true,
-            token: token_file.or(token),
-            certificate: identity.map(|(chain, key)| ClientCertificate { chain, key }),
+            verifies: cluster.insecure_skip_tls_verify != Some(true),
+            token: file(user.token_file).or(token),
+            certificate: chain
+                .zip(key)
+                .map(|(chain, key)| ClientCertificate { chain, key }),
         })
     }
 }
 
-/// The `what` of this name in the list of them.
-fn named<'a>(config: &'a Value, what: &str, name: &Value) -> Option<&'a Value> {
-    let mut all = config[format!("{what}s")].as_array()?.iter();
-    all.find(|one| one["name"] == *name).map(|one| &one[what])
-}
-
 impl Material {
-    /// The member `NAME-data`, or the file that `NAME` names.
-    fn of(section: &Value, name: &str) -> Result<Option<Self>, String> {
-        let Some(encoded) = section[format!("{name}-data")].as_str() else {
-            return Ok(section[name].as_str().map(|path| Material::File(path.into())));
-        };
+    /// The value of the member `NAME-data`.
+    fn decode(name: &str, encoded: Option<String>) -> Result<Option<Self>, String> {
+        let Some(encoded) = encoded else { return Ok(None) };
         let bytes = STANDARD.decode(encoded.trim());
         let bytes = bytes.map_err(|_| format!("`{name}-data` is not base64"))?;
         Ok(Some(Material::Bytes(bytes)))
