@@ -1,5 +1,6 @@
 //! Encryption at rest: what lies on the disks of nodes, in backups and at edges, and who can use it.
 
+use crate::command_line::run_with_all;
 use flate2::read::DeflateDecoder;
 use serde_json::{Value, json};
 use std::{
@@ -290,20 +291,6 @@ fn without_its_key_an_encrypted_configuration_is_of_no_use() {
     check_served(&restored);
 }
 
-/// Runs a command that needs a timely answer of each node, and again if a busy one was late.
-#[track_caller]
-fn run_with_all(node: &Node, arguments: &[&str]) -> program::Finished {
-    let finished = eventually(DEADLINE, "all nodes respond in time", || {
-        let finished = node.run_command(arguments);
-        if finished.stderr.contains("do not respond") {
-            Err(finished.stderr)
-        } else {
-            Ok(finished)
-        }
-    });
-    finished.expecting(0)
-}
-
 /// Restarts the nodes one by one with other keys.
 #[track_caller]
 fn restart_with(cluster: &mut Cluster, key: &str, previous: &str) {
@@ -351,10 +338,10 @@ fn a_cluster_in_use_is_encrypted_gets_new_keys_and_is_decrypted() {
         };
         let node = cluster.node(1);
         while_repeating([write], || {
-            let done = run_with_all(node, &["encryption", "on"]);
+            let done = run_with_all(node, &["encryption", "on"]).expecting(0);
             assert!(done.stdout.contains("encryption on"), "{done:?}");
             assert!(done.stdout.contains("values in plain text"), "{done:?}");
-            run_with_all(node, &["encryption", "new-data-key"]);
+            run_with_all(node, &["encryption", "new-data-key"]).expecting(0);
         });
         let written = written.into_inner();
         let page = node.admin().get("/consumers?size=1000").expecting(200).json();
