@@ -36,12 +36,7 @@ fn an_edge_leaves_a_member_that_is_cut_off_and_the_wait_for_all_nodes_includes_i
         let others: Vec<usize> = (1..=3).filter(|n| *n != source).collect();
         let pids: Vec<u32> = others.iter().map(|n| cluster.node(*n).pid()).collect();
         // A leader opens its connections itself, so it would not notice the cut.
-        let leader = json!({"id": cluster.node(others[0]).id()});
-        cluster
-            .node(others[0])
-            .admin()
-            .post("/troop/leader", &leader)
-            .expecting(200);
+        cluster.make_leader(others[0]);
         links[source - 1].cut_from(&pids);
         let cut_at = Instant::now();
         let deleted = cluster.node(others[0]).admin().delete("/routes/old?wait=all");
@@ -85,8 +80,7 @@ fn the_wait_for_all_nodes_is_not_complete_while_an_edge_may_be_changing_its_sour
         let (id, source) = (cluster.node(edge).id(), source_of(cluster, edge));
         let here = if source == 1 { 2 } else { 1 };
         let admin = cluster.node(here).admin();
-        let lead = json!({"id": cluster.node(here).id()});
-        admin.post("/troop/leader", &lead).expecting(200);
+        cluster.make_leader(here);
         let wait = |name: &str| {
             let written = admin.post("/consumers?wait=all", &json!({ "username": name }));
             written.expecting(201).required_header("X-Troop-Wait") == "complete"

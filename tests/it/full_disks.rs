@@ -24,8 +24,15 @@ fn a_leader_with_a_nearly_full_disk_transfers_leadership() {
         cluster.node_mut(full).wait_healthy();
         let id = cluster.node(full).id();
         let admin = cluster.node(full).admin();
-        let moved = admin.post("/troop/leader", &json!({"id": id}));
-        assert_eq!(moved.expecting(200).json()["leader"], id);
+        // The node may reply late, or pass leadership on before the request has seen that it leads.
+        let moved = eventually(DEADLINE, "the node takes over", || {
+            let moved = admin.post("/troop/leader", &json!({"id": id}));
+            match moved.status {
+                200 => Ok(moved),
+                _ => Err(moved.text()),
+            }
+        });
+        assert_eq!(moved.json()["leader"], id);
         eventually(DEADLINE, "another node leads", || {
             let status = admin.status()?;
             if status["leader"].is_u64() && status["leader"] != id {
