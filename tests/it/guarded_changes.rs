@@ -1,5 +1,6 @@
 //! Guarded changes on three nodes under traffic.
 
+use crate::command_line::run_with_all;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -29,6 +30,7 @@ const BASELINE: usize = 60;
 /// Sends requests for `paths` in turn to the proxies of all nodes while `test` runs. A random tenth of them
 /// gets 500 from the origin.
 fn under_traffic<T>(cluster: &mut Cluster, paths: &[String], test: impl FnOnce(&mut Cluster) -> T) -> T {
+    raise_feature_level(cluster);
     let answered = &AtomicUsize::new(0);
     let client = |proxy: SocketAddr| {
         let (mut sent, mut connection) = (0, None);
@@ -63,6 +65,13 @@ fn under_traffic<T>(cluster: &mut Cluster, paths: &[String], test: impl FnOnce(&
         }
         test(cluster)
     })
+}
+
+/// Raises the feature level with a role. Otherwise the first guard does, and is refused if a member replies late.
+fn raise_feature_level(cluster: &Cluster) {
+    let role = ["admin-role", "set", "a", "--tag", "a", "--host", "unused.test"];
+    run_with_all(cluster.node(1), &role).expecting(0);
+    cluster.wait_same_state();
 }
 
 fn guard_of(response: &Response) -> String {
@@ -254,6 +263,7 @@ fn changes_that_turn_requests_into_404_401_or_502_are_undone() {
 #[test]
 fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_one_stays() {
     with_cluster(3, |cluster| {
+        raise_feature_level(cluster);
         let create = |name: &str, within: &str| {
             let (path, service) = (
                 format!("/services?confirm_within={within}"),
@@ -307,7 +317,15 @@ fn guards_raise_the_feature_level_until_a_downgrade_and_work_while_a_member_is_d
                 .post(&format!("/troop/guards/{made}/confirm"), &json!({}))
                 .expecting(200)
         };
-        confirm(&create());
+        let first = eventually(DEADLINE, "all members respond in time", || {
+            let response = admin.post("/services?confirm_within=1h", &service);
+            if response.text().contains("do not respond") {
+                Err(response.text())
+            } else {
+                Ok(response)
+            }
+        });
+        confirm(&guard_of(&first.expecting(201)));
         assert_eq!(level(), 4);
         cluster.node_mut(other).kill();
         let made = create();
