@@ -250,6 +250,7 @@ fn a_restarted_member_does_not_replace_a_newer_file() {
             cluster.node_mut(n).start();
             cluster.node_mut(n).wait_healthy();
             served(cluster.node(2), 420);
+            served(cluster.node(3), 420);
         }
         let log = cluster.node(3).log();
         assert!(log.contains("the cluster has another configuration"), "{log}");

@@ -372,6 +372,8 @@ fn a_cluster_in_use_is_encrypted_gets_new_keys_and_is_decrypted() {
                 Ok(())
             }
         });
+        // A node needs the old key until it has applied the change.
+        cluster.wait_same_state();
         restart_with(cluster, OTHER_KEY, "");
         for n in cluster.numbers() {
             check_served(cluster.node(n));
@@ -384,6 +386,7 @@ fn a_cluster_in_use_is_encrypted_gets_new_keys_and_is_decrypted() {
             let now = state(cluster.node(1));
             if now["key"].is_null() { Ok(()) } else { Err(now) }
         });
+        cluster.wait_same_state();
         restart_with(cluster, "", "");
         for n in cluster.numbers() {
             check_served(cluster.node(n));
