@@ -313,11 +313,11 @@ fn the_leader_makes_backups_by_schedule_and_the_next_leader_goes_on() {
             program::run(&["snapshot", "verify", text(&copy)]).expecting(0);
         }
         let other = cluster.others(leader)[0];
-        let metrics = cluster.node(other).admin().get("/metrics").expecting(200).text();
-        assert!(
-            metrics.contains("troop_backup_last_timestamp_seconds 1"),
-            "{metrics}"
-        );
+        eventually(DEADLINE, "the node knows of a backup", || {
+            let metrics = cluster.node(other).admin().get("/metrics").expecting(200).text();
+            let is_known = metrics.contains("troop_backup_last_timestamp_seconds 1");
+            is_known.then_some(()).ok_or(metrics)
+        });
         let listed = cluster
             .node(other)
             .run_with_settings("snapshot list", &["--output", "json"]);

@@ -1,6 +1,9 @@
 //! The removal of nodes that do not respond for `dead_node_timeout`.
 
-use crate::verdict::{probe, wait_named};
+use crate::{
+    edges::wait_listed,
+    verdict::{probe, wait_named},
+};
 use serde_json::json;
 use troop_tests::{
     cluster::{Cluster, with_cluster_and},
@@ -75,6 +78,8 @@ fn an_edge_that_was_cut_off_for_too_long_serves_and_is_listed_again() {
                 assert!(cluster.node_mut(edge).is_running(), "the edge has ended");
                 cluster.node(1).member(ids[0])
             });
+            // A write waits only for edges that follow a member.
+            wait_listed(cluster.node(1), ids[0]);
             let path = format!("/{name}");
             cluster.node(1).admin().publish(name, origin.address(), &path);
             cluster.node(edge).fetch(&path).expecting(200);

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 use troop_tests::{
-    deadline::{DEADLINE, try_within, wait_for_time_left},
+    deadline::{DEADLINE, eventually, try_within, wait_for_time_left},
     permits::ProcessPermits,
     ports, program,
 };
@@ -370,7 +370,11 @@ fn a_detached_node_ends_with_its_page() {
     let admin = ports.replace("127.0.0.1:8001");
     program::run(&["health", "--admin", &admin]).expecting(0);
     drop(leftovers);
-    program::run(&["health", "--admin", &admin]).expecting(3);
+    // A killed process loses its environment before its sockets are closed.
+    eventually(DEADLINE, "nothing listens", || {
+        let health = program::run(&["health", "--admin", &admin]);
+        (health.code == Some(3)).then_some(()).ok_or(health.stderr)
+    });
 }
 
 #[test]

@@ -20,7 +20,7 @@ use troop_tests::{
 
 /// Waits until a node lists `id` as an edge that serves what the others serve.
 #[track_caller]
-fn wait_listed(here: &Node, id: u64) -> Value {
+pub fn wait_listed(here: &Node, id: u64) -> Value {
     eventually(DEADLINE, &format!("edge {id} is listed and up to date"), || {
         let edge = here.member(id)?;
         if edge["role"] == "edge" && edge["lag"] == 0 && edge["served_revision"].is_u64() {

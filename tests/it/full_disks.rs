@@ -1,7 +1,7 @@
 //! A node whose disk is nearly full gives up leadership and reports a warning. Without another node, records can only
 //! be deleted.
 
-use crate::command_line::run_with_all;
+use crate::{command_line::run_with_all, one_route::wait_logged};
 use serde_json::json;
 use troop_tests::{
     admin::Admin,
@@ -64,8 +64,7 @@ fn a_leader_with_a_nearly_full_disk_transfers_leadership() {
         assert!(health.stdout.contains("the disk is nearly full"), "{health:?}");
         let metrics = admin.get("/metrics").text();
         assert!(metrics.contains("troop_disk_short 1"), "{metrics}");
-        let log = cluster.node(full).log();
-        assert!(log.contains("the disk is nearly full: free some space"), "{log}");
+        wait_logged(cluster.node(full), "the disk is nearly full: free some space");
         cluster.node_mut(full).set("disk_reserve", "1m");
     });
 }
