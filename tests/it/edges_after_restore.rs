@@ -1,7 +1,13 @@
 //! What becomes of the edges when all members are lost and a snapshot is restored.
 
 use serde_json::json;
-use troop_tests::{cluster::token, node::Node, origin::Origin, permits::ProcessPermits};
+use troop_tests::{
+    cluster::token,
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    origin::Origin,
+    permits::ProcessPermits,
+};
 
 const SECRET: (&str, &str) = ("cluster_secret", "the same long secret on all of the nodes");
 
@@ -60,13 +66,21 @@ fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other(
     restored.admin().publish("new", origin.address(), "/new");
     with_token.set_join(&peer(&restored), &edge_token(&restored));
     with_secret.set_join_addresses(&peer(&restored));
-    for edge in [&mut with_token, &mut with_secret] {
-        // The second time it is a node of that cluster, and the token is used up.
-        for _ in 0..2 {
-            restart(edge);
-            edge.fetch("/old").expecting(200);
-            edge.fetch("/new").expecting(200);
+    restart(&mut with_token);
+    // An edge with a secret looks for one second at each start, and then goes on with what it has.
+    eventually(DEADLINE, "a restart finds the restored cluster", || {
+        restart(&mut with_secret);
+        match with_secret.fetch("/new").status {
+            200 => Ok(()),
+            status => Err(status),
         }
+    });
+    for edge in [&mut with_token, &mut with_secret] {
+        let statuses = |edge: &Node| ["/old", "/new"].map(|path| edge.fetch(path).status);
+        assert_eq!(statuses(edge), [200; 2], "{}", edge.name());
+        // Now it is a node of that cluster, and the token is used up.
+        restart(edge);
+        assert_eq!(statuses(edge), [200; 2], "{}", edge.name());
         assert_eq!(restored.member(edge.id()).expect("it is listed")["role"], "edge");
     }
 }
