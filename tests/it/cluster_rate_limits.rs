@@ -122,7 +122,12 @@ fn an_isolated_node_uses_its_own_counts_or_refuses_without_fault_tolerance() {
         limited(cluster, &origin);
         let admin = cluster.node(1).admin();
         admin.publish("strict", origin.address(), "/strict");
-        limit(cluster.node(1), "strict", json!({"fault_tolerant": false}));
+        // Polling must not use up this limit.
+        limit(
+            cluster.node(1),
+            "strict",
+            json!({"fault_tolerant": false, "year": 1_000_000}),
+        );
         let status = |cluster: &Cluster, path: &str| cluster.node(1).fetch(path).status;
         let wait_for_status = |cluster: &Cluster, path: &str, wanted: u16| {
             eventually(DEADLINE, &format!("{path} gives {wanted}"), || {

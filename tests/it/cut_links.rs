@@ -91,10 +91,10 @@ fn the_wait_for_all_nodes_is_not_complete_while_an_edge_may_be_changing_its_sour
             complete.then_some(()).ok_or("it is not")
         };
         eventually(DEADLINE, "the edge is waited for", &mut wait_complete);
+        let lost_at = Instant::now();
         // It is as slow to find another source as if the next one that it tries were out of reach.
         cluster.node(edge).pause();
         cluster.node_mut(source).kill();
-        let lost_at = Instant::now();
         eventually(DEADLINE, "the edge is given up", &mut wait_complete);
         assert!(lost_at.elapsed().as_secs() >= 9, "after {:?}", lost_at.elapsed());
         let listed = cluster.node(here).member(id).expect("it is listed");

@@ -27,7 +27,13 @@ use troop_tests::{
 /// A page with three nodes takes 10 s on a quiet machine.
 const TIMEOUT: Duration = Duration::from_secs(480);
 /// Limits of the pages, with the seconds after which their counters begin anew.
-const PERIODS: [(&str, u64); 3] = [(".hour=", 3_600), ("{hour:", 3_600), (".day=", 86_400)];
+const PERIODS: [(&str, u64); 5] = [
+    (".hour=", 3_600),
+    ("{hour:", 3_600),
+    ("window_size[]=3600", 3_600),
+    (".day=", 86_400),
+    (r#""period": "day""#, 86_400),
+];
 /// troop's default ports.
 const DEFAULT_PORTS: [u16; 5] = [8000, 8443, 8001, 8007, 7443];
 /// Settings that hold the default ports.

@@ -268,7 +268,8 @@ fn a_failing_authorizer_fails_the_request_and_holds_up_no_other() {
         ("broken", broken.address(), "the authorizer cannot be asked"),
         ("silent", silent.address(), "no response within"),
     ] {
-        protect(&node, name, &origin, address, json!({"timeout": 2000}));
+        let timeout_ms = if name == "silent" { 2_000 } else { 600_000 };
+        protect(&node, name, &origin, address, json!({"timeout": timeout_ms}));
         node.fetch(&format!("/{name}")).expecting(500);
         wait_logged(&node, logged);
     }
