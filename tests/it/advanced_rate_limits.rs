@@ -143,15 +143,18 @@ fn short_windows(changes: Value) -> Value {
 #[test]
 fn only_a_sliding_window_includes_the_previous_one() {
     let (node, origin) = (Node::single(&[]), Origin::start("a"));
-    for (name, slides) in [("sliding", true), ("fixed", false)] {
+    for name in ["sliding", "fixed"] {
         limit(
             &node,
             &origin,
             name,
             short_windows(json!({ "window_type": name })),
         );
-        check_sliding(&node, &node, &format!("/{name}"), slides);
     }
+    thread::scope(|scope| {
+        scope.spawn(|| check_sliding(&node, &node, "/sliding", true));
+        check_sliding(&node, &node, "/fixed", false);
+    });
 }
 
 #[test]
@@ -159,14 +162,19 @@ fn members_and_edges_share_both_windows() {
     let origin = Origin::start("a");
     with_cluster(2, |cluster| {
         let edge = cluster.join("edge");
-        limit(
-            cluster.node(1),
-            &origin,
-            "a",
-            short_windows(json!({"strategy": "cluster"})),
-        );
-        check_sliding(cluster.node(1), cluster.node(2), "/a", true);
-        check_sliding(cluster.node(1), cluster.node(edge), "/a", true);
+        let [first, second, third] = [1, 2, edge].map(|n| cluster.node(n));
+        for name in ["member", "edge"] {
+            limit(
+                first,
+                &origin,
+                name,
+                short_windows(json!({"strategy": "cluster"})),
+            );
+        }
+        thread::scope(|scope| {
+            scope.spawn(|| check_sliding(first, second, "/member", true));
+            check_sliding(first, third, "/edge", true);
+        });
         limit(
             cluster.node(1),
             &origin,
