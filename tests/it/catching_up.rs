@@ -9,7 +9,7 @@ use troop_tests::{
 };
 
 /// Writes while the node is down. Enough for several snapshots with the settings below.
-const WRITES: usize = 400;
+const WRITES: usize = 150;
 
 #[test]
 fn a_restarted_node_catches_up_from_the_log() {

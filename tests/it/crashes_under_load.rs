@@ -68,10 +68,10 @@ fn write_responses_are_correct_while_nodes_are_killed() {
             count(Outcome::Unknown)
         );
         for (name, outcome) in outcomes {
-            let status = cluster.node(1).admin().get(&format!("/services/{name}")).status;
+            let status = || cluster.node(1).admin().get(&format!("/services/{name}")).status;
             match outcome {
-                Outcome::Created => assert_eq!(status, 200, "{name} was acknowledged and is lost"),
-                Outcome::Refused => assert_eq!(status, 404, "{name} was refused and is there"),
+                Outcome::Created => assert_eq!(status(), 200, "{name} was acknowledged and is lost"),
+                Outcome::Refused => assert_eq!(status(), 404, "{name} was refused and is there"),
                 Outcome::Unknown => {}
             }
         }

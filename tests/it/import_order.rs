@@ -7,24 +7,33 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 /// A module's path within its crate; the root is empty.
 type Module = Vec<String>;
 type Imports = BTreeMap<Module, BTreeSet<Module>>;
 
+/// The imports of each crate, read once for both tests.
+static IMPORTS: LazyLock<Vec<(PathBuf, Imports)>> = LazyLock::new(|| {
+    crates()
+        .iter()
+        .map(|source| (source.clone(), imports(source)))
+        .collect()
+});
+
 #[test]
 fn files_of_a_crate_do_not_import_each_other() {
-    for source in crates() {
-        assert_one_way(&source, imports(&source));
+    for (source, files) in IMPORTS.iter() {
+        assert_one_way(source, files.clone());
     }
 }
 
 #[test]
 fn folders_of_a_crate_do_not_import_each_other() {
-    for source in crates() {
+    for (source, files) in IMPORTS.iter() {
         let mut folders = Imports::new();
-        for (module, imported) in imports(&source) {
+        for (module, imported) in files {
             let Some(folder) = module.first() else { continue };
             let others = imported.iter().filter_map(|module| module.first());
             let others = others.filter(|other| *other != folder);
@@ -33,7 +42,7 @@ fn folders_of_a_crate_do_not_import_each_other() {
                 .or_default()
                 .extend(others.map(|other| vec![other.clone()]));
         }
-        assert_one_way(&source, folders);
+        assert_one_way(source, folders);
     }
 }
 
