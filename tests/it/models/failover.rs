@@ -160,13 +160,16 @@ fn a_stream_that_has_begun_stays_with_its_target() {
     let mut client = node.connect();
     client.send(&chat("a", json!({"stream": true}))).unwrap();
     assert_eq!(model(&client.receive_head().unwrap()), "openai/first");
-    first.listener.close_connections();
     let mut body = Vec::new();
+    while !String::from_utf8_lossy(&body).contains("Hello") {
+        body.extend(client.next_chunk().unwrap().expect("the text"));
+    }
+    first.listener.close_connections();
     while let Ok(Some(chunk)) = client.next_chunk() {
         body.extend(chunk);
     }
     let body = String::from_utf8(body).unwrap();
-    assert!(body.contains("Hello") && !body.contains("[DONE]"), "{body}");
+    assert!(!body.contains("[DONE]"), "{body}");
     assert!(second.requests().is_empty());
 }
 
