@@ -42,7 +42,12 @@ fn each_failure_leads_to_the_next_target_only_if_the_criteria_say_so() {
     ];
     for (number, (behaviour, criteria, status)) in cases.into_iter().enumerate() {
         let (first, name) = (Provider::start(behaviour), format!("r{number}"));
-        let timeout = if behaviour == Waits { 3_000 } else { 100_000 };
+        let timeout = match (behaviour, status) {
+            // The second target has to respond within it.
+            (Waits, 200) => 5_000,
+            (Waits, _) => 200,
+            _ => 100_000,
+        };
         let balancer = json!({"failover_criteria": criteria, "read_timeout": timeout});
         route(
             &node,
@@ -53,8 +58,13 @@ fn each_failure_leads_to_the_next_target_only_if_the_criteria_say_so() {
                 balancer,
             )],
         );
-        for streams in [false, true] {
-            let response = node.proxy(&chat(&name, json!({ "stream": streams })));
+        let clients = [false, true].map(|streams| {
+            let mut client = node.connect();
+            client.send(&chat(&name, json!({ "stream": streams }))).unwrap();
+            client
+        });
+        for mut client in clients {
+            let response = client.receive("POST").unwrap();
             let expected = if status == 200 { "openai/second" } else { "" };
             assert_eq!(
                 (response.status, model(&response)),
@@ -63,6 +73,8 @@ fn each_failure_leads_to_the_next_target_only_if_the_criteria_say_so() {
             );
             assert_eq!(response.text().contains("Hello"), status == 200);
         }
+        // A busy provider may read a request after it was given up.
+        first.wait_for_requests(2);
         assert_eq!(first.requests().len(), 2);
     }
 }
