@@ -1,5 +1,6 @@
 //! Connections to a dead member are retried with backoff, and it is reconnected soon after its restart.
 
+use crate::membership::remove_member;
 use std::{
     net::TcpListener,
     sync::{
@@ -66,8 +67,7 @@ fn reconnecting_to_a_dead_member_backs_off() {
                 Err(log)
             }
         });
-        let path = format!("/troop/nodes/{id}");
-        cluster.node(leader).admin().delete(&path).expecting(204);
+        remove_member(cluster.node(leader), id);
         cluster.exclude(down);
     });
 }

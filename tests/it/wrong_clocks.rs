@@ -1,6 +1,6 @@
 //! A node whose clock is wrong destroys nothing, and uses the time of the others.
 
-use crate::verdict::wait_named;
+use crate::{membership::remove_member, verdict::wait_named};
 use serde_json::json;
 use std::{
     fs,
@@ -84,8 +84,7 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
         token(cluster.node(leader), &json!({"ttl_seconds": 3_600}));
 
         let _clock = Clock::of(cluster.node_mut(wrong), true);
-        let id = cluster.node(wrong).id();
-        admin.post("/troop/leader", &json!({ "id": id })).expecting(200);
+        cluster.make_leader(wrong);
         let warnings = admin.status().expect("a status")["warnings"].to_string();
         assert!(warnings.contains("s ahead of"), "{warnings}");
         // With a new token, those that have expired are deleted.
@@ -192,8 +191,7 @@ fn a_correction_ends_when_all_clocks_agree_also_with_two_voters() {
         for n in [1, edge] {
             wait_logged(cluster.node(n), CORRECTED, 1);
         }
-        let path = format!("/troop/nodes/{}", cluster.node(3).id());
-        cluster.node(1).admin().delete(&path).expecting(204);
+        remove_member(cluster.node(1), cluster.node(3).id());
         cluster.wait_left(3);
         clocks[0].set_right();
         for n in [1, edge] {
