@@ -59,6 +59,10 @@ fn all_nodes_open_a_listener_and_do_so_again_without_a_quorum() {
         wait_named(true);
         assert!(cluster.node(edge).log().contains("listener is not served"));
         drop(holder);
+        // The warning is also absent while the edge is late to report.
+        eventually(DEADLINE, "the edge has opened the port", || {
+            wire::send(address(edge), &Request::get("/"))
+        });
         wait_named(false);
         assert_eq!(status(address(edge)), 200);
 

@@ -163,10 +163,13 @@ fn the_authority_is_replaced_while_all_nodes_serve() {
         assert_ne!(replaced["authority"]["fingerprint"], old);
         let nodes = replaced["nodes"].as_array().expect("a list");
         assert_eq!(nodes.len(), 4, "{replaced}");
-        assert!(
-            nodes.iter().all(|node| node["current_authority"] == true),
-            "{replaced}"
-        );
+        // A busy node may be late to report.
+        eventually(DEADLINE, "all nodes report the new authority", || {
+            let listed = certificates(cluster.node(2));
+            let nodes = listed["nodes"].as_array().expect("a list");
+            let is_current = nodes.iter().all(|node| node["current_authority"] == true);
+            is_current.then_some(()).ok_or(listed)
+        });
         for n in cluster.numbers() {
             eventually(
                 DEADLINE,

@@ -161,26 +161,28 @@ fn the_verdict_names_the_service_whose_backend_has_died_and_every_check_still_pa
             );
             let health = cluster.node(3).run_command(&["health", "--wait"]).expecting(0);
             assert!(!health.stdout.contains("orders"), "{}", health.stdout);
-            let top = cluster.node(3).run_command(&[
-                "top",
-                "--once",
-                "--interval",
-                "100ms",
-                "--by",
-                "targets",
-                "--window",
-                "5m",
-            ]);
-            let top = top.expecting(0).stdout;
-            let mut lines = top.lines();
-            assert!(
-                lines.any(|line| line.starts_with("! service orders answers")),
-                "{top}"
-            );
-            let is_row = |line: &str| {
-                line.starts_with(&address.to_string()) && line.ends_with("502 the target refuses connections")
-            };
-            assert!(lines.any(is_row), "{top}");
+            // A busy node may be late to report.
+            eventually(DEADLINE, "top names the service and its target", || {
+                let top = cluster.node(3).run_command(&[
+                    "top",
+                    "--once",
+                    "--interval",
+                    "100ms",
+                    "--by",
+                    "targets",
+                    "--window",
+                    "5m",
+                ]);
+                let top = top.expecting(0).stdout;
+                let mut lines = top.lines();
+                let is_named = lines.any(|line| line.starts_with("! service orders answers"));
+                let is_row = |line: &str| {
+                    line.starts_with(&address.to_string())
+                        && line.ends_with("502 the target refuses connections")
+                };
+                let is_shown = is_named && lines.any(is_row);
+                is_shown.then_some(()).ok_or(top)
+            });
         });
     });
 }

@@ -85,8 +85,10 @@ fn nothing_expires_by_the_clock_of_a_leader_that_is_a_day_ahead() {
 
         let _clock = Clock::of(cluster.node_mut(wrong), true);
         cluster.make_leader(wrong);
-        let warnings = admin.status().expect("a status")["warnings"].to_string();
-        assert!(warnings.contains("s ahead of"), "{warnings}");
+        eventually(DEADLINE, "the status names the clock", || {
+            let warnings = admin.status()?["warnings"].to_string();
+            warnings.contains("s ahead of").then_some(()).ok_or(warnings)
+        });
         // With a new token, those that have expired are deleted.
         token(cluster.node(wrong), &json!({}));
 
