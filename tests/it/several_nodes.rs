@@ -6,6 +6,7 @@ use std::fs;
 use tempfile::TempDir;
 use troop_tests::{
     cluster::{Cluster, with_cluster},
+    deadline::{DEADLINE, eventually},
     program,
 };
 
@@ -24,10 +25,13 @@ fn a_command_uses_the_first_address_at_which_a_node_works() {
         let run = |arguments: &[&str]| program::run(&[arguments, &["--admin", &all]].concat());
         let name = || -> Value { run(&["status", "--output", "json"]).expecting(0).json()["name"].clone() };
         assert_eq!(name(), "node-1");
+        let first = cluster.node(1).id();
         // It accepts connections, and does not respond.
         cluster.node(1).pause();
         assert_ne!(name(), "node-1");
         cluster.node_mut(1).kill();
+        // A write that is forwarded to the dead leader may have an unknown outcome.
+        cluster.wait_other_leader(2, first);
         let service = json!({"name": "a", "host": "a.test"});
         cluster.node(2).admin().post("/services", &service).expecting(201);
         run(&["token", "create"]).expecting(0);
@@ -61,6 +65,10 @@ fn nodes_can_be_named_by_name() {
         let moved = run_when_nodes_respond(cluster.node(1), &["node", "transfer-leader", &name]);
         assert_eq!(moved.expecting(0).stdout, format!("node {id} leads\n"));
         let edge = cluster.join("edge");
+        let edge_id = cluster.node(edge).id();
+        eventually(DEADLINE, "the edge is listed", || {
+            cluster.node(next).member(edge_id)
+        });
         let name = format!("node-{edge}");
         cluster
             .node(next)
