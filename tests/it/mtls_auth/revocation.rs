@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 use troop_tests::{
+    deadline::{DEADLINE, eventually},
     http_server::{HttpServer, response},
     listener::Listener,
     ports,
@@ -146,7 +147,11 @@ fn a_silent_responder_delays_one_request_until_the_timeout() {
     );
     gateway.protect("r", json!({"http_timeout": 2000, "cert_cache_ttl": 3_600_000}));
     assert_eq!(["ann"; 3].map(|client| gateway.status("r", client)), GOOD);
-    assert_eq!(silent.connections(), 1);
+    // A busy responder may accept the connection after it was given up.
+    eventually(DEADLINE, "one connection", || match silent.connections() {
+        1 => Ok(()),
+        count => Err(count),
+    });
     wait_logged(&gateway.node, "no response within");
 }
 
