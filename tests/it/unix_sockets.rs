@@ -6,7 +6,11 @@ use std::{
     os::unix::{fs::PermissionsExt, net::UnixStream},
     path::{Path, PathBuf},
 };
-use troop_tests::{node::Node, program};
+use troop_tests::{
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    program,
+};
 
 /// Sends a GET and returns the raw response.
 fn get(path: &Path, target: &str) -> String {
@@ -26,6 +30,10 @@ fn mode(path: &Path) -> u32 {
 fn node(home: &Path) -> (Node, [PathBuf; 3]) {
     let paths = ["proxy", "admin", "status"].map(|name| home.join(format!("{name}.sock")));
     drop(std::os::unix::net::UnixListener::bind(&paths[0]).expect("a socket"));
+    // A process that another test starts has the socket, too, until it runs its program.
+    eventually(DEADLINE, "nobody listens", || {
+        UnixStream::connect(&paths[0]).err().ok_or("a connection")
+    });
     let at = |path: &PathBuf| format!("unix:{}", path.display());
     let mut node = Node::new("alone", &[]);
     let addresses = node.addresses();

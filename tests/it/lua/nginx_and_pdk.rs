@@ -2,12 +2,13 @@
 
 use super::add_plugin;
 use serde_json::{Value, json};
-use std::{fs, net::TcpListener};
+use std::fs;
 use tempfile::TempDir;
 use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::{Origin, echoed},
+    ports,
     wire::Request,
 };
 
@@ -200,7 +201,7 @@ fn the_regular_expressions_and_shell_patterns_of_casbin_are_there() {
 
 #[test]
 fn the_error_log_tells_why_a_service_failed() {
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = ports::free();
     let access = format!(
         "require('ngx.errlog').set_filter_level(ngx.ERR) kong.service.set_target('127.0.0.1', {})",
         closed.port()
