@@ -218,7 +218,10 @@ fn a_replacement_waits_for_a_node_that_is_down_and_continues_under_another_leade
                 .contains(&format!("node {id} (node-{down}) does not respond")),
             "{late:?}"
         );
-        let again = cluster.node(leader).run_command(&rotate).expecting(1);
+        let again = cluster
+            .node(leader)
+            .run_command(&["cert", "rotate-authority"])
+            .expecting(1);
         assert!(again.stderr.contains("being replaced already"), "{again:?}");
         run_when_nodes_respond(cluster.node(leader), &["node", "transfer-leader"]).expecting(0);
         check_writes_at(cluster.node(here));

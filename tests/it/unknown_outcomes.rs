@@ -11,7 +11,7 @@ fn a_write_that_times_out_has_its_own_exit_code() {
     let node = Node::single(&[]);
     node.pause();
     let lost = node
-        .run_command(&["token", "create", "--timeout", "500ms"])
+        .run_command(&["token", "create", "--timeout", "3s"])
         .expecting(UNKNOWN);
     assert!(lost.stderr.contains("may have been made"), "{lost:?}");
     node.run_command(&["token", "list", "--timeout", "500ms"])

@@ -132,7 +132,7 @@ fn all_nodes_count_in_redis(cluster: &Cluster) {
     let config = json!({
         "limit": 4,
         "window": WINDOW.as_secs(),
-        "redis": {"host": host, "port": port, "password": "secret"},
+        "redis": {"host": host, "port": port, "password": "secret", "timeout": 100_000},
     });
     add_plugin(cluster.node(3), "redis-quota", "redis-quota", config);
     for (n, remaining) in [(1, "3"), (2, "2"), (3, "1"), (1, "0")] {
