@@ -26,7 +26,7 @@ fn split(cluster: &mut Cluster) {
 
 fn check_that_the_old_side_stops(has_moved: bool) {
     let origin = Origin::start("origin");
-    with_cluster_and(3, &[], |cluster| {
+    with_cluster_and(3, &[("drain_notice", "0s")], |cluster| {
         split(cluster);
         cluster.node(2).admin().publish("old", origin.address(), "/old");
         if has_moved {

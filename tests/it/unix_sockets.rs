@@ -35,7 +35,7 @@ fn node(home: &Path) -> (Node, [PathBuf; 3]) {
         UnixStream::connect(&paths[0]).err().ok_or("a connection")
     });
     let at = |path: &PathBuf| format!("unix:{}", path.display());
-    let mut node = Node::new("alone", &[]);
+    let mut node = Node::new("alone", &[("drain_notice", "0s")]);
     let addresses = node.addresses();
     node.set("proxy_listen", &format!("{}, {}", addresses.proxy, at(&paths[0])));
     node.set("admin_listen", &format!("{}, {}", addresses.admin, at(&paths[1])));
