@@ -1,5 +1,6 @@
 //! Load balancing over targets, retries, timeouts and manual health changes.
 
+use crate::name_servers::name_server;
 use serde_json::json;
 use std::{collections::BTreeMap, net::SocketAddr};
 use troop_tests::{
@@ -163,15 +164,13 @@ fn a_read_timeout_is_a_504() {
 
 #[test]
 fn an_unresolvable_host_is_a_503() {
-    let node = Node::single(&[]);
+    let node = Node::single(&[("dns_resolver", &name_server())]);
     let service = json!({"name": "n", "host": "no-such-host.invalid"});
     node.admin().post("/services", &service).expecting(201);
     node.admin()
         .post("/services/n/routes", &json!({"paths": ["/n"]}))
         .expecting(201);
-    let response = node.fetch("/n");
-    // 500 if the machine has no reachable name server.
-    assert!(matches!(response.status, 503 | 500), "{response:?}");
+    let response = node.fetch("/n").expecting(503);
     assert!(response.json()["message"].is_string());
 }
 

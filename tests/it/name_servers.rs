@@ -22,7 +22,7 @@ use troop_tests::{
 const NAME: &str = "only.test";
 
 /// Its address. It says that [`NAME`] is 127.0.0.1, and that nothing else exists.
-fn name_server() -> String {
+pub fn name_server() -> String {
     // RFC 1035 §4.1. The question for the `A` record, and an answer that points back at its name.
     const QUESTION: &[u8] = b"\x04only\x04test\0\0\x01\0\x01";
     const ANSWER: &[u8] = b"\xc0\x0c\0\x01\0\x01\0\0\0\x3c\0\x04\x7f\0\0\x01";
