@@ -14,12 +14,13 @@ use troop_tests::{
 /// Runs `script` in `access` of a route while requests to another route go on.
 #[track_caller]
 fn check(script: &str, request: &Request, status: u16, logged: &str) {
-    let (node, origin) = (Node::single(&[]), Origin::start("origin"));
+    // With one worker, the second request meets the VM that the first one has left.
+    let (node, origin) = (Node::single(&[("workers", "1")]), Origin::start("origin"));
     node.admin().publish("good", origin.address(), "/good");
     node.admin().publish("bad", origin.address(), "/bad");
     add_plugin(&node, "bad", "pre-function", json!({"access": [script]}));
     let load = LoadGenerator::start(&[node.addresses().proxy], "/good", Duration::from_millis(20));
-    for _ in 0..3 {
+    for _ in 0..2 {
         let response = node.proxy(request);
         assert_eq!(response.status, status, "{script}: {}", response.text());
     }
