@@ -2,7 +2,11 @@
 
 use rustix::process::Signal;
 use serde_json::json;
-use std::{fs, os::unix::fs::symlink, path::PathBuf};
+use std::{
+    fs,
+    os::unix::fs::{FileExt, symlink},
+    path::PathBuf,
+};
 use tempfile::TempDir;
 use troop_tests::{
     deadline::{DEADLINE, eventually},
@@ -145,11 +149,11 @@ fn an_entry_that_cannot_be_read_is_an_error() {
 fn a_file_over_the_limit_is_refused_also_if_its_variables_make_it_shorter() {
     let files = Files::with(&[]);
     let start = "_format_version: '3.0'\n_comment: a${{ env \"DECK_EMPTY\" }}\n";
-    let padding = format!("#{}\n", "x".repeat(1 << 20)).repeat(257);
-    files.write(
-        "a.yml",
-        &format!("{start}{padding}services: [{{host: a.test}}]\n"),
-    );
+    files.write("a.yml", &format!("{start}#"));
+    // The comment is a hole in the file, so it is not written to the disk.
+    let file = fs::File::options().write(true).open(files.path("a.yml")).unwrap();
+    file.write_all_at(b"\nservices: [{host: a.test}]\n", 257 << 20)
+        .unwrap();
     let mut validate = program::command();
     validate
         .args(["config", "validate", &files.path("a.yml")])
