@@ -1,7 +1,7 @@
 //! A vault that fails or hangs, played by a server of the test.
 
 use super::shop::{Shop, add_vault, key, wait_for_key, wait_for_text};
-use crate::encryption::rows_of;
+use crate::{encryption::rows_of, one_route::wait_logged};
 use serde_json::json;
 use std::sync::{
     Arc, RwLock,
@@ -72,11 +72,7 @@ fn the_last_value_serves_until_a_restart_and_then_only_what_needs_it_fails() {
     assert_eq!(key(&node, "shop"), Err(500));
     wait_for_text(&node, "/troop/status", "responds with status 503");
     wait_for_text(&node, "/metrics", "troop_vault_secrets{state=\"missing\"} 1");
-    assert!(
-        node.log().contains("secret cannot be read and has no value"),
-        "{}",
-        node.log()
-    );
+    wait_logged(&node, "secret cannot be read and has no value");
     vault.is_down.store(false, SeqCst);
     wait_for_key(&node, "shop", Ok(SECRET));
 
