@@ -194,9 +194,15 @@ impl TestGateway {
             .expect("a gateway");
     }
 
-    /// Stops the gateway. Returns the number of connections that were cut off.
-    pub async fn close(self) -> u64 {
-        self.gateway.join(Duration::from_secs(5)).await.connections_cut
+    /// Stops the gateway at once. Draining takes a second or more if the test still has a connection.
+    pub async fn close(self) {
+        self.gateway.join(Duration::ZERO).await;
+    }
+
+    /// Stops the gateway when its connections have ended. Returns the number of those that were cut off.
+    pub async fn drain_and_close(self) -> u64 {
+        // Less than the 30 s after which a silent connection ends by itself.
+        self.gateway.join(Duration::from_secs(20)).await.connections_cut
     }
 }
 

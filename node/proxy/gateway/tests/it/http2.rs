@@ -247,7 +247,7 @@ async fn the_access_log_has_the_host_of_an_http2_request() {
     let client = Http2Client::connect(harness.address()).await;
     assert_eq!(client.get("/x").await.status, 404);
     drop(client);
-    harness.close().await;
+    harness.drain_and_close().await;
     assert_eq!(std::fs::read_to_string(&path).expect("a log"), "gw.test\n");
 }
 
@@ -314,7 +314,7 @@ async fn draining_lets_http2_streams_finish_and_closes_the_connection() {
     let (response, ()) = tokio::join!(client.get("/hang"), draining);
     assert_eq!(response.status, 504);
     client.ended().await;
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

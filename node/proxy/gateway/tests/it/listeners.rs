@@ -212,7 +212,7 @@ async fn a_closed_port_finishes_its_requests_and_ends_idle_connections() {
     assert_eq!(response.echoed("body ").as_deref(), Some("abcd"));
     assert_eq!(response.header("connection"), Some("close"));
     drop((idle, busy));
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

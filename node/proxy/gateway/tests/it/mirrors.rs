@@ -143,5 +143,5 @@ async fn a_mirror_that_reads_nothing_holds_up_no_request() {
         assert_eq!(client.read_response().await.status, 200);
     }
     drop(client);
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }

@@ -384,7 +384,7 @@ async fn a_plugin_starts_before_the_first_request_and_ends_after_the_last_on_eac
     let (harness, _) = plugin.serve(options).await;
     assert_eq!(plugin.started.load(SeqCst), 3);
     assert_eq!(plugin.stopped.load(SeqCst), 0);
-    harness.close().await;
+    harness.drain_and_close().await;
     assert_eq!(plugin.stopped.load(SeqCst), 3);
 }
 

@@ -355,7 +355,7 @@ async fn the_access_log_has_one_line_per_request() {
     harness.route_to("/x", &origin, json!({})).await;
     get(harness.address(), "/x/y?q", "User-Agent: me\r\n").await;
     get(harness.address(), "/none", "").await;
-    harness.close().await;
+    harness.drain_and_close().await;
     let log = std::fs::read_to_string(&path).expect("a log");
     let lines: Vec<&str> = log.lines().collect();
     assert_eq!(lines.len(), 2, "{log}");

@@ -60,7 +60,7 @@ async fn check(lines: &[(&str, Expected)]) {
             }
         }
     }
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

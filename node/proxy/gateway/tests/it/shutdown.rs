@@ -42,7 +42,7 @@ async fn draining_closes_idle_connections_and_lets_requests_finish() {
         TcpStream::connect(harness.address()).await.is_err()
     })
     .await;
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 /// Most clients do not repeat a `POST` that finds its connection closed.
@@ -173,7 +173,9 @@ async fn a_silent_tls_session_does_not_delay_shutdown() {
         harness.gateway.status().counters().connections_active == 1
     })
     .await;
-    assert_eq!(harness.close().await, 0, "no connection was cut");
+    // Half the time after which the handshake would end by itself.
+    let drained = harness.gateway.join(Limits::default().head_timeout / 2).await;
+    assert_eq!(drained.connections_cut, 0, "no connection was cut");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,7 +221,7 @@ async fn an_access_log_that_hangs_does_not_prevent_shutdown() {
     for _ in 0..10 {
         assert_eq!(get(harness.address(), &path, "").await.status, 404);
     }
-    let stopped = tokio::time::timeout(TIMEOUT, harness.close()).await;
+    let stopped = tokio::time::timeout(TIMEOUT, harness.drain_and_close()).await;
     assert_eq!(stopped.ok(), Some(0));
 }
 
@@ -236,5 +238,5 @@ async fn a_recent_udp_session_does_not_delay_shutdown() {
     client.send_to(b"x", address).await.expect("sent");
     let response = tokio::time::timeout(TIMEOUT, client.recv(&mut [0; 64])).await;
     response.expect("in time").expect("a response");
-    assert_eq!(harness.close().await, 0, "no connection was cut");
+    assert_eq!(harness.drain_and_close().await, 0, "no connection was cut");
 }

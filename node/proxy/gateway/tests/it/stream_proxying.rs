@@ -142,7 +142,7 @@ async fn a_tcp_connection_is_routed_by_its_addresses() {
     assert_eq!(reply_to(harness.address(), b"x").await.as_deref(), Some("far:x"));
     harness.delete("routes", exact).await;
     assert_eq!(reply_to(harness.address(), b"x").await.as_deref(), Some("near:x"));
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,7 +164,7 @@ async fn half_close_is_forwarded_and_idle_connections_time_out() {
         .await;
     let mut quiet = RawClient::connect(harness.address()).await;
     assert!(quiet.is_ended().await);
-    assert_eq!(harness.close().await, 0);
+    assert_eq!(harness.drain_and_close().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
