@@ -2,8 +2,9 @@
 
 use crate::{
     harness::{TestGateway, any_port, options},
+    http1::{accept_request, with_listener},
     origin::Origin,
-    raw_client::{RawClient, fetch, get, until},
+    raw_client::{RawClient, TIMEOUT, fetch, get, until},
 };
 use serde_json::json;
 use std::{
@@ -94,16 +95,39 @@ async fn a_pooled_connection_that_was_closed_does_not_use_up_a_retry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_non_idempotent_request_never_uses_a_connection_that_is_being_closed() {
-    let harness = TestGateway::plain().await;
-    let origin = Origin::start("a");
-    harness.route_to("/", &origin, json!({"retries": 0})).await;
+    /// A connection that stays open for this long after its first response is not being closed.
+    const QUIET: Duration = Duration::from_millis(200);
+    let started = Instant::now();
+    let (harness, listener) = with_listener().await;
     let mut client = RawClient::connect(harness.address()).await;
-    for at in 0..300 {
-        client
-            .send(b"POST /stale HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}")
-            .await;
-        assert_eq!(client.read_response().await.status, 200, "{at}");
+    let request = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n";
+    let silent = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+    let last = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+    let mut reused = 0_u32;
+    for _ in 0..20 {
+        client.send(request).await;
+        let (mut closing, _) = accept_request(&listener).await;
+        closing.write_all(silent).await.expect("a gateway");
+        assert_eq!(client.read_response().await.status, 200);
+        // The origin closes the connection only when the next request is under way.
+        client.send(request).await;
+        let mut head = [0; 4096];
+        let other = tokio::select! {
+            (other, _) = accept_request(&listener) => Some(other),
+            Ok(1..) = closing.read(&mut head) => None,
+            () = tokio::time::sleep(TIMEOUT) => panic!("the request was not forwarded"),
+        };
+        if let Some(mut other) = other {
+            other.write_all(last).await.expect("a gateway");
+            closing.shutdown().await.expect("a gateway");
+        } else {
+            reused += 1;
+            closing.write_all(last).await.expect("a gateway");
+        }
+        assert_eq!(client.read_response().await.status, 200);
     }
+    // Only a stall lets a connection be quiet for long enough.
+    assert!(QUIET * reused <= started.elapsed(), "{reused} were used again");
     harness.close().await;
 }
 
