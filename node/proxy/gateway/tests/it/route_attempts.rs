@@ -125,6 +125,8 @@ async fn a_timeout_of_the_route_ends_an_attempt_or_the_request() {
     .await;
     assert_eq!(get(harness.address(), "/each/hang", "").await.status, 504);
     assert_eq!(harness.gateway.status().counters().retries_total - before, 2);
+    // The other one may not have counted the connections of the attempts above yet.
+    let origin = Origin::start("b");
     route(
         &harness,
         "/long",
@@ -133,14 +135,13 @@ async fn a_timeout_of_the_route_ends_an_attempt_or_the_request() {
     )
     .await;
     let mut client = RawClient::connect(harness.address()).await;
-    let before = origin.connections();
     for end in ["big", "chunks", "empty", "plain"] {
         client
             .send(format!("GET /long/{end} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
             .await;
         assert_eq!(client.read_response().await.status, 200, "{end}");
     }
-    assert!(origin.connections() <= before + 1, "the connection is used again");
+    assert_eq!(origin.connections(), 1, "the connection is used again");
     harness.close().await;
 }
 
