@@ -21,9 +21,13 @@ async fn harness() -> (TestGateway, Origin) {
 
 /// A gateway in front of a listener that the test reads and answers itself.
 pub async fn with_listener() -> (TestGateway, TcpListener) {
+    with_listener_and(options()).await
+}
+
+pub async fn with_listener_and(options: GatewayOptions) -> (TestGateway, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
-    let harness = TestGateway::plain().await;
+    let harness = TestGateway::build(options, Vec::new()).await;
     let service = harness
         .insert("services", json!({"host": "127.0.0.1", "port": port}))
         .await;

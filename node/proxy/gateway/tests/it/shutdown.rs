@@ -16,10 +16,16 @@ use tokio::{
 use troop_gateway::{AccessLog, Gateway, GatewayOptions, Limits, ListenOptions, Plugins, StartError};
 use troop_schema::Registry;
 use troop_store::{MemoryStore, Store};
+use troop_test_kit::ports;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn draining_closes_idle_connections_and_lets_requests_finish() {
-    let (harness, listener) = http1::with_listener().await;
+    // Another test could get an ephemeral port as soon as it is closed.
+    let options = GatewayOptions {
+        listeners: vec![ListenOptions::plain(ports::free())],
+        ..options()
+    };
+    let (harness, listener) = http1::with_listener_and(options).await;
     let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     let response = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let mut idle = RawClient::connect(harness.address()).await;
