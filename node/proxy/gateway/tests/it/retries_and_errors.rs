@@ -338,8 +338,6 @@ async fn an_error_response_keeps_the_order_of_pipelined_requests() {
 async fn slow_clients_time_out() {
     let limits = Limits {
         head_timeout: Duration::from_millis(200),
-        // The others have sent something within this time, also on a busy machine.
-        first_byte_timeout: Duration::from_secs(5),
         body_pause_timeout: Duration::from_millis(200),
         ..Limits::default()
     };
@@ -347,16 +345,24 @@ async fn slow_clients_time_out() {
     let harness = TestGateway::build(hasty, Vec::new()).await;
     let origin = Origin::start("a");
     harness.route_to("/", &origin, json!({})).await;
-    let mut silent = RawClient::connect(harness.address()).await;
     let mut slow_head = RawClient::connect(harness.address()).await;
     let mut slow_body = RawClient::connect(harness.address()).await;
     slow_head.send(b"GET / HTTP/1.1\r\nHo").await;
     slow_body
         .send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nfirst")
         .await;
-    assert!(silent.is_ended().await);
     assert_eq!(slow_head.read_response().await.status, 408);
     assert_eq!(slow_body.read_response().await.status, 408);
+    harness.close().await;
+
+    // On a gateway of its own, because the clients above would have to beat this timeout.
+    let limits = Limits {
+        first_byte_timeout: Duration::from_millis(200),
+        ..Limits::default()
+    };
+    let harness = TestGateway::build(GatewayOptions { limits, ..options() }, Vec::new()).await;
+    let mut silent = RawClient::connect(harness.address()).await;
+    assert!(silent.is_ended().await);
     harness.close().await;
 }
 

@@ -100,12 +100,12 @@ async fn an_idle_grpc_stream_stays_open_while_its_client_answers_pings() {
         .await
         .expect("a head in time");
     let mut stream = response.expect("a head").into_body();
-    for word in ["one", "two"] {
+    for (pause, word) in [(Duration::ZERO, "one"), (PAUSE, "two")] {
+        tokio::time::sleep(pause).await;
         upload.send_data(word.into(), false).expect("sent");
         let response = tokio::time::timeout(TIMEOUT, stream.data()).await;
         let response = response.expect("an echo in time").expect("an echo");
         assert_eq!(response.expect("bytes"), word);
-        tokio::time::sleep(PAUSE).await;
     }
     drop((upload, stream));
     harness.close().await;

@@ -160,7 +160,7 @@ async fn half_close_is_forwarded_and_idle_connections_time_out() {
     read.expect("a response in time").expect("a clean end");
     assert_eq!(received, "p:bye");
     harness
-        .update("services", service, json!({"read_timeout": 2000}))
+        .update("services", service, json!({"read_timeout": 100}))
         .await;
     let mut quiet = RawClient::connect(harness.address()).await;
     assert!(quiet.is_ended().await);
@@ -326,7 +326,7 @@ async fn expressions_route_tcp_tls_and_udp() {
 async fn each_udp_client_has_its_own_session() {
     let harness = stream_gateway(Vec::new()).await;
     let backend = udp_echo("udp").await;
-    let service = service(&harness, "udp", backend, json!({"read_timeout": 3000})).await;
+    let service = service(&harness, "udp", backend, json!({})).await;
     let address = harness.gateway.datagram_addresses()[0];
     route(
         &harness,
@@ -353,7 +353,16 @@ async fn each_udp_client_has_its_own_session() {
     }
     let counters = || harness.gateway.status().counters();
     assert_eq!(counters().connections_accepted, 3);
-    until("idle sessions end", async || counters().connections_active == 0).await;
+    // Only a new session gets this timeout, and it need not live to see its response.
+    harness
+        .update("services", service, json!({"read_timeout": 100}))
+        .await;
+    let idle = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+    idle.send_to(b"x", address).await.expect("sent");
+    until("the idle session ends", async || {
+        counters().connections_accepted == 4 && counters().connections_active == 3
+    })
+    .await;
     harness.close().await;
 }
 
@@ -394,15 +403,18 @@ async fn every_session_is_logged_also_without_a_route() {
         Some("p:hello")
     );
     assert_eq!(lines(&path, 3).await[2], format!("TCP 200 7 5 {tcp} {backend}"));
-    let post = service(&harness, "udp", udp_backend, json!({"read_timeout": 2000})).await;
+    let post = service(&harness, "udp", udp_backend, json!({})).await;
     route(&harness, &["udp"], post, fields(udp.port())).await;
     let client = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     client.send_to(b"data", udp).await.expect("sent");
+    let response = tokio::time::timeout(TIMEOUT, client.recv(&mut [0; 64])).await;
+    response.expect("in time").expect("a response");
+    // Draining shortens the idle timeout of the session.
+    harness.drain_and_close().await;
     assert_eq!(
         lines(&path, 4).await[3],
         format!("UDP 200 6 4 {} {udp_backend}", udp.port())
     );
-    harness.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
