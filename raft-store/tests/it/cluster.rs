@@ -193,6 +193,11 @@ impl Cluster {
         };
         cluster.start(1).await;
         cluster.store(1).bootstrap("node-1").await.unwrap();
+        // `bootstrap` returns before the election has ended.
+        until("the first node leads and has applied its log", async || {
+            cluster.store(1).linearize(DEADLINE).await.ok()
+        })
+        .await;
         for id in 2..=size {
             cluster.start(id).await;
             cluster.admit(id).await;
