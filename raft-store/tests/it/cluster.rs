@@ -337,15 +337,19 @@ impl Cluster {
 
     /// Waits until the running nodes have applied the same entries, and checks that their states are equal.
     pub async fn wait_converged(&self) -> StateSummary {
-        let leader = self.leader().await;
-        let upto = self.store(leader).status().last_log_index;
         let summary = async || {
+            // Asked each time: a leader that is replaced may lose the end of its log.
+            let leader = self.leader().await;
+            let upto = self.store(leader).status().last_log_index;
             let at = |node: &Node| node.store.status().applied_index;
-            let all_there = self.nodes.values().all(|node| at(node) >= upto);
+            // A summary reads the whole state.
+            if self.nodes.values().any(|node| at(node) < upto) {
+                return None;
+            }
             let summary = self.nodes.values().map(|node| node.store.summary().unwrap());
             let summary: Vec<StateSummary> = summary.collect();
             let same_revision = summary.iter().all(|n| n.revision == summary[0].revision);
-            (all_there && same_revision).then_some(summary)
+            same_revision.then_some(summary)
         };
         let summary = until("all nodes applied the same", summary).await;
         for other in &summary {
