@@ -358,6 +358,29 @@ impl Cluster {
         summary[0]
     }
 
+    /// The index of the last entry that any running node has.
+    pub fn log_end(&self) -> u64 {
+        let ends = self
+            .nodes
+            .values()
+            .filter_map(|node| node.store.last_entry().unwrap());
+        ends.map(|last| last.index).max().unwrap()
+    }
+
+    /// Waits until no running node has the entry after `index`, so that a node whose log ends there needs a snapshot.
+    pub async fn purge_beyond(&self, index: u64) {
+        for node in self.nodes.values() {
+            until("the log is purged", async || {
+                if node.store.purged_index() > index {
+                    return Some(());
+                }
+                node.store.purge_log(index + 1).await;
+                None
+            })
+            .await;
+        }
+    }
+
     /// A client that claims to be node `from` of `cluster`.
     pub fn client(
         &self,

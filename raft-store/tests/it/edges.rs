@@ -168,6 +168,7 @@ async fn an_edge_gets_no_uncommitted_entry_from_a_node_that_received_a_snapshot(
         write(cluster.store(others[0]), sequence, "a", "1").await;
     }
 
+    cluster.purge_beyond(status.last_log_index).await;
     let purge = Failpoint::Purge.name(Timing::Before, &cluster.dir(former));
     fail::cfg(&*purge, "pause").unwrap();
     cluster.start(former).await;

@@ -284,10 +284,12 @@ impl FailpointRun {
     /// Stops a follower and writes until it needs a snapshot. Returns it and the node that gets the fault.
     async fn stop_until_snapshot_is_needed(&mut self, role: Role) -> (u64, u64) {
         let away = self.cluster.follower().await;
+        let log_end = self.cluster.log_end();
         self.cluster.kill(away).await;
         for _ in 0..MANY {
             self.write().await;
         }
+        self.cluster.purge_beyond(log_end).await;
         let victim = match role {
             Role::Leader => self.cluster.leader().await,
             Role::Follower | Role::Either => away,

@@ -88,11 +88,13 @@ async fn nothing_that_the_lost_members_knew_is_taken_for_current() {
 async fn a_node_whose_state_is_ahead_of_its_log_continues_the_cluster() {
     let mut cluster = Cluster::with(3, with_short_log).await;
     let last = cluster.follower().await;
+    let log_end = cluster.log_end();
     cluster.stop(last).await;
     let here = cluster.ids()[0];
     for sequence in 1..100 {
         write(cluster.store(here), sequence, "kept", "1").await;
     }
+    cluster.purge_beyond(log_end).await;
     let purge = Failpoint::Purge.error_name(Timing::Before, &cluster.dir(last));
     fail::cfg(&*purge, "return").unwrap();
     cluster.start(last).await;

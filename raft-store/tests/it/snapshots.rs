@@ -34,8 +34,10 @@ async fn away_while(change: impl AsyncFnOnce(&Cluster)) -> (Cluster, u64, Revisi
     let first = cluster.ids()[0];
     write(cluster.store(first), 1, "before", "1").await;
     let seen = cluster.wait_converged().await.revision;
+    let log_end = cluster.log_end();
     cluster.stop(away).await;
     change(&cluster).await;
+    cluster.purge_beyond(log_end).await;
     cluster.start(away).await;
     cluster.wait_converged().await;
     assert_eq!(
@@ -79,8 +81,10 @@ async fn a_node_behind_the_log_gets_a_snapshot_and_ends_with_equal_state() {
 async fn a_node_needs_one_snapshot_however_much_is_written_meanwhile() {
     let mut cluster = Cluster::with(3, with_short_log).await;
     let (leader, away) = (cluster.leader().await, cluster.follower().await);
+    let log_end = cluster.log_end();
     cluster.stop(away).await;
     write_many(&cluster).await;
+    cluster.purge_beyond(log_end).await;
     // Another node may lead by then.
     let senders = cluster.ids();
     let sending: Vec<String> = senders
