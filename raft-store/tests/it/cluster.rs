@@ -401,6 +401,11 @@ impl Cluster {
     }
 }
 
+/// The leader keeps its lease through a stall of six seconds. Only for tests that need no election.
+pub fn with_steady_leader(options: &mut Options) {
+    options.pinned_timing.election_timeout = Some(Duration::from_secs(10));
+}
+
 pub fn key(id: &str) -> Key {
     Key::record("services", id.as_bytes())
 }

@@ -1,7 +1,7 @@
 //! Edges: nodes that follow the log without being members.
 
 use crate::{
-    cluster::{CLUSTER, Cluster, FIRST_EDGE, SHORT_DEADLINE, put, txn, value_of, write},
+    cluster::{CLUSTER, Cluster, FIRST_EDGE, SHORT_DEADLINE, put, txn, value_of, with_steady_leader, write},
     until::{DEADLINE, until},
 };
 use futures_util::StreamExt;
@@ -134,7 +134,11 @@ async fn an_edge_learns_that_a_source_lacks_or_lost_its_last_entry() {
 /// A former leader has its own last entries until the log is purged up to the snapshot that it received.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_gets_no_uncommitted_entry_from_a_node_that_received_a_snapshot() {
-    let mut cluster = Cluster::with(3, with_short_log).await;
+    let mut cluster = Cluster::with(3, |options| {
+        with_short_log(options);
+        with_steady_leader(options);
+    })
+    .await;
     // Few, because the edge needs the log from its beginning.
     write_some(&cluster, 1..4).await;
     let edge = cluster.open_edge(FIRST_EDGE).await;
@@ -151,17 +155,19 @@ async fn an_edge_gets_no_uncommitted_entry_from_a_node_that_received_a_snapshot(
         fail::cfg(point, "return").unwrap();
     }
     let lost = txn(1_000, Vec::new(), vec![put("lost", "1")]);
-    cluster
-        .store(former)
-        .propose(lost, SHORT_DEADLINE)
-        .await
-        .unwrap_err();
-    let status = cluster.store(former).status();
-    assert!(status.last_log_index > status.applied_index, "it is in the log");
+    let status = until("it is in the log", async || {
+        let store = cluster.store(former);
+        store.propose(lost.clone(), SHORT_DEADLINE).await.unwrap_err();
+        let status = store.status();
+        (status.last_log_index > status.applied_index).then_some(status)
+    })
+    .await;
     cluster.kill_all().await;
     appends.iter().for_each(fail::remove);
     for id in &others {
-        cluster.start(*id).await;
+        cluster
+            .start_with(*id, |options| options.pinned_timing.election_timeout = None)
+            .await;
     }
     cluster.leader().await;
     for sequence in 100..200 {

@@ -1,7 +1,7 @@
 //! Snapshots for nodes that are behind the start of the log.
 
 use crate::{
-    cluster::{CLUSTER, Cluster, FIRST_EDGE, put, txn, value_of, write},
+    cluster::{CLUSTER, Cluster, FIRST_EDGE, put, txn, value_of, with_steady_leader, write},
     until::{DEADLINE, until},
 };
 use bytes::Bytes;
@@ -29,7 +29,11 @@ fn with_short_log(options: &mut Options) {
 /// Stops a node, runs `change` and restarts the node, which then needs a snapshot. Returns the cluster, the
 /// node, and its revision before.
 async fn away_while(change: impl AsyncFnOnce(&Cluster)) -> (Cluster, u64, Revision) {
-    let mut cluster = Cluster::with(3, with_short_log).await;
+    let mut cluster = Cluster::with(3, |options| {
+        with_short_log(options);
+        with_steady_leader(options);
+    })
+    .await;
     let away = cluster.follower().await;
     let first = cluster.ids()[0];
     write(cluster.store(first), 1, "before", "1").await;
@@ -79,7 +83,11 @@ async fn a_node_behind_the_log_gets_a_snapshot_and_ends_with_equal_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_needs_one_snapshot_however_much_is_written_meanwhile() {
-    let mut cluster = Cluster::with(3, with_short_log).await;
+    let mut cluster = Cluster::with(3, |options| {
+        with_short_log(options);
+        with_steady_leader(options);
+    })
+    .await;
     let (leader, away) = (cluster.leader().await, cluster.follower().await);
     let log_end = cluster.log_end();
     cluster.stop(away).await;
