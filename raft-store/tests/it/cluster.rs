@@ -445,5 +445,8 @@ pub fn value_of(store: &RaftStore, id: &str) -> Option<Bytes> {
     row.map(|row| row.value)
 }
 
+/// Deadline for one transfer of leadership. If the old leader wins the election, no other node ever takes over.
+pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(5);
+
 /// Deadline for writes without a quorum.
 pub const SHORT_DEADLINE: Duration = Duration::from_millis(400);

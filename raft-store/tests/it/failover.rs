@@ -1,8 +1,8 @@
 //! Loss and transfer of leadership, and loss of the quorum.
 
 use crate::{
-    cluster::{Cluster, SHORT_DEADLINE, put, txn, value_of, write},
-    until::{DEADLINE, until},
+    cluster::{Cluster, SHORT_DEADLINE, TRANSFER_DEADLINE, put, txn, value_of, write},
+    until::until,
 };
 use std::time::{Duration, Instant};
 use troop_store::{ProposeError, ReadError, Store};
@@ -33,7 +33,10 @@ async fn after_a_leadership_transfer_the_old_leader_forwards_writes() {
     let cluster = Cluster::of(3).await;
     let old = until("another node takes over", async || {
         let (old, chosen) = (cluster.leader().await, cluster.follower().await);
-        let transferred = cluster.store(old).transfer_leader(chosen, DEADLINE).await;
+        let transferred = cluster
+            .store(old)
+            .transfer_leader(chosen, TRANSFER_DEADLINE)
+            .await;
         transferred.is_ok().then_some(old)
     })
     .await;

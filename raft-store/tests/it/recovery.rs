@@ -1,7 +1,7 @@
 //! A cluster that is continued by its last node.
 
 use crate::{
-    cluster::{Cluster, FIRST_EDGE, put, txn, value_of, write},
+    cluster::{Cluster, FIRST_EDGE, TRANSFER_DEADLINE, put, txn, value_of, write},
     until::{DEADLINE, until},
 };
 use futures_util::StreamExt;
@@ -29,7 +29,11 @@ async fn nothing_that_the_lost_members_knew_is_taken_for_current() {
     for _ in 0..3 {
         until("the other one leads", async || {
             let (leader, next) = (cluster.leader().await, cluster.follower().await);
-            cluster.store(leader).transfer_leader(next, DEADLINE).await.ok()
+            cluster
+                .store(leader)
+                .transfer_leader(next, TRANSFER_DEADLINE)
+                .await
+                .ok()
         })
         .await;
     }
