@@ -69,10 +69,12 @@ impl Visit for Captured {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::line_limit::lock_logging;
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[test]
     fn a_thread_keeps_its_latest_events_of_the_level_that_it_asked_for() {
+        let _logging = lock_logging();
         tracing::subscriber::with_default(tracing_subscriber::registry().with(Capture), || {
             tracing::error!("before");
             capture(Level::WARN);

@@ -108,6 +108,14 @@ impl<S: Subscriber> Layer<S> for LineLimit {
     }
 }
 
+/// Lets one test log at a time. While any thread has a subscriber of its own, `tracing` drops the events that a
+/// subscriber causes, such as the warning of [`LineLimit`].
+#[cfg(test)]
+pub(crate) fn lock_logging() -> std::sync::MutexGuard<'static, ()> {
+    static LOGGING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    LOGGING.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -132,7 +140,7 @@ mod tests {
     }
 
     /// What all tests log. The subscriber is global, because one of a single thread does not see the events that it
-    /// causes itself; and while any thread has such a one, the global subscriber does not see them either.
+    /// causes itself.
     fn log() -> Log {
         static LOG: OnceLock<Log> = OnceLock::new();
         let install = || {
@@ -161,6 +169,7 @@ mod tests {
 
     #[test]
     fn a_flood_from_one_place_is_limited_and_other_places_are_not() {
+        let _logging = lock_logging();
         let log = log();
         let line = line!() + 2;
         for _ in 0..1_000 {
@@ -178,6 +187,7 @@ mod tests {
 
     #[test]
     fn a_flood_from_one_script_does_not_hide_others() {
+        let _logging = lock_logging();
         let log = log();
         let message = |plugin: &str, place: &str| tracing::error!(plugin, place, "by a script");
         (0..1_000).for_each(|_| message("noisy", "a.lua:1"));
