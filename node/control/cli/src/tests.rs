@@ -56,8 +56,15 @@ fn node(responses: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>
     let thread = std::thread::spawn(move || {
         let mut sent = Vec::new();
         for (status, body) in responses {
-            let (mut connection, _) = listener.accept().unwrap();
-            sent.push(request(&mut connection));
+            let mut connection = loop {
+                let (mut connection, _) = listener.accept().unwrap();
+                let line = request(&mut connection);
+                // A command polls its change set if the commit takes a second. It goes on without a response.
+                if !line.starts_with("GET /troop/changes/") {
+                    sent.push(line);
+                    break connection;
+                }
+            };
             write!(
                 connection,
                 "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
