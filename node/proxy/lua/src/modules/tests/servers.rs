@@ -5,7 +5,6 @@ use std::{
     collections::HashMap,
     io::{self, Error, Read, Write},
     sync::{Arc, LazyLock},
-    time::Duration,
 };
 use tokio::net::{TcpSocket, UdpSocket};
 use troop_test_kit::{
@@ -86,10 +85,7 @@ fn respond(request: &Received, connection: usize) -> Vec<u8> {
             format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n").into()
         }
         "/garbage" => "this is not HTTP\r\n\r\n".into(),
-        "/slow" => {
-            std::thread::sleep(Duration::from_millis(500));
-            "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nslow".into()
-        }
+        "/silent" => Vec::new(),
         _ => {
             let body = serde_json::json!({
                 "line": format!("{} {} {}", request.method, request.target, request.version),
