@@ -5,6 +5,7 @@ mod servers;
 
 use super::{base, define_dictionary, install, ngx, threads};
 use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
+use rustix::time::{ClockId, clock_gettime};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{runtime::Builder, task::LocalSet, time::timeout};
 
@@ -20,6 +21,14 @@ fn vm() -> Lua {
     let table = lua.create_table().expect("a table");
     ngx::add_to(&lua, &table).expect("ngx");
     lua.globals().set("ngx", table).expect("a global");
+    // `os.clock` also counts the threads of other tests.
+    let thread_clock = lua.create_function(|_, ()| {
+        let now = clock_gettime(ClockId::ThreadCPUTime);
+        Ok(now.tv_sec as f64 + now.tv_nsec as f64 / 1e9)
+    });
+    lua.globals()
+        .set("thread_clock", thread_clock.expect("a function"))
+        .expect("a global");
     // What the tests need of the parts of `ngx` that belong to a request.
     let request = "
         logged = {}

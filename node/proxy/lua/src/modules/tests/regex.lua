@@ -55,10 +55,10 @@ tests["a broken pattern is an error"] = function()
 end
 
 tests["a pattern that takes for ever is ended"] = function()
-  local started = os.clock()
+  local started = thread_clock()
   local m, err = re.match(("a"):rep(40) .. "b", "^(a+)+(\\1)*$", "")
   check({ m, err and err:match("^pcre2_match%(%) failed") }, { nil, "pcre2_match() failed" })
-  check(os.clock() - started < 2, true)
+  check(thread_clock() - started < 2, true)
 end
 
 tests["texts are split"] = function()
