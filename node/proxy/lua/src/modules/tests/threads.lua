@@ -1,18 +1,19 @@
 local tests = {}
 
 tests["light threads wait at the same time"] = function()
-  local running = {}
-  local function meet(name, other, seconds)
+  local running, may_end = {}, { b = true }
+  local function meet(name, other, number)
     running[name] = true
     eventually(function()
-      return running[other]
+      return running[other] and may_end[name]
     end)
-    ngx.sleep(seconds)
-    return name, seconds
+    ngx.sleep(0)
+    return name, number
   end
   local a = ngx.thread.spawn(meet, "a", "b", 1)
   local b = ngx.thread.spawn(meet, "b", "a", 0)
   check({ ngx.thread.wait(a, b) }, { true, "b", 0 })
+  may_end.a = true
   check({ ngx.thread.wait(a) }, { true, "a", 1 })
   check({ ngx.thread.wait(a) }, { nil, "already waited or killed" })
 end
