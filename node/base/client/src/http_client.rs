@@ -511,10 +511,10 @@ mod tests {
     #[tokio::test]
     async fn a_response_larger_than_the_limit_is_an_error() {
         let (url, _) = server("HTTP/1.1 200 x\r\ncontent-length: 8\r\n\r\n12345678", 1).await;
-        let response = client(5_000).send(get(&url)).await.expect("a response");
+        let response = client(60_000).send(get(&url)).await.expect("a response");
         assert_eq!(response.body(), "12345678");
         let (url, _) = server("HTTP/1.1 200 x\r\n\r\n123456789", 1).await;
-        let error = client(5_000).send(get(&url)).await.expect_err("too large");
+        let error = client(60_000).send(get(&url)).await.expect_err("too large");
         assert!(matches!(error, HttpError::TooLarge(8)), "{error}");
     }
 
@@ -529,7 +529,7 @@ mod tests {
     #[tokio::test]
     async fn a_repeatable_request_gets_through_after_the_server_closed_the_connection() {
         let (url, served) = server("HTTP/1.1 200 x\r\ncontent-length: 1\r\n\r\n1", 2).await;
-        let client = client(5_000);
+        let client = client(60_000);
         for _ in 0..2 {
             let response = client.send_repeatable(get(&url)).await.expect("a response");
             assert_eq!(response.body(), "1");

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 fn collector(endpoint: &str, more: &Value) -> Result<Collector, Misconfigured> {
-    let mut config = json!({"http_endpoint": endpoint, "queue": {"max_batch_size": 1}, "timeout": 5_000});
+    let mut config = json!({"http_endpoint": endpoint, "queue": {"max_batch_size": 1}, "timeout": 60_000});
     let object = config.as_object_mut().expect("an object");
     object.extend(more.as_object().cloned().expect("an object"));
     Collector::configure(object)

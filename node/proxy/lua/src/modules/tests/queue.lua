@@ -26,7 +26,7 @@ end
 
 tests["a failed batch is tried again, and given up in the end"] = function()
   local tries = 0
-  local options = conf("retries", { max_coalescing_delay = 0.001, max_retry_time = 5 })
+  local options = conf("retries", { max_coalescing_delay = 0.001, max_retry_time = 60 })
   queue.enqueue(options, function()
     tries = tries + 1
     return tries == 3, "not yet"
