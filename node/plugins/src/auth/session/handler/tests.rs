@@ -7,6 +7,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Identity, Records as _};
+use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
 fn handler(changes: Value, tasks: &TestTasks) -> Arc<dyn Handler> {
@@ -187,7 +188,9 @@ async fn a_remembered_client_gets_a_new_session() {
         panic!("{first:?}")
     };
     assert!(remember.ends_with("; Max-Age=604800"), "{remember}");
+    let before_s = now_s();
     let again = run(&*handler, ("GET", "/x"), content(remember), None, &tasks).await;
+    let took_s = now_s() - before_s;
     assert_eq!(again.edit("x-consumer-username"), Some(Some("anna")));
     assert_eq!(set(&again).len(), 2);
     let about = |name| {
@@ -197,7 +200,12 @@ async fn a_remembered_client_gets_a_new_session() {
             .find(|(own, _)| own == name)
             .map(|(_, value)| value.as_str())
     };
-    assert_eq!(about("session-timeout"), Some("900"));
+    // The session begins with the request, and the header has the time that is left at the response.
+    let left_s: u64 = about("session-timeout")
+        .expect("a header")
+        .parse()
+        .expect("seconds");
+    assert!((900 - took_s..=900).contains(&left_s), "{left_s}");
     assert!(about("session-id").is_some_and(|id| id.parse::<Uuid>().is_ok()));
 }
 
