@@ -74,7 +74,6 @@ mod tests {
     use super::{super::metric_store::Entities, *};
     use crate::test_exchange::TestTasks;
     use serde_json::json;
-    use tokio::time::timeout;
     use troop_telemetry::Exposition;
     use uuid::Uuid;
 
@@ -93,7 +92,7 @@ mod tests {
         metric_store.count_request(entities, ["s", name, "200", "service", ""]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_new_route_is_counted_after_the_rows_of_deleted_ones_are_removed() {
         let tasks = TestTasks::default();
         tasks.put("services", 1, json!({"name": "s"}));
@@ -105,19 +104,14 @@ mod tests {
         }
         count(&metric_store, 7, "new");
         assert!(!text(&metric_store).contains("route=\"new\""));
-        let pause = Duration::from_millis(1);
-        let cleaning = run_cleanup(Arc::downgrade(&metric_store), Arc::new(tasks.clone()), pause);
+        let cleaning = run_cleanup(Arc::downgrade(&metric_store), Arc::new(tasks.clone()), PAUSE);
         tasks.spawn("clean", Box::pin(cleaning));
-        let counted = async {
-            while !text(&metric_store).contains("route=\"new\"") {
-                sleep(pause).await;
-                count(&metric_store, 7, "new");
-            }
-        };
-        timeout(Duration::from_secs(60), counted)
-            .await
-            .expect("room again");
-        assert!(!text(&metric_store).contains("route=\"old-"));
+        // The paused clock advances only when the cleanup waits again.
+        sleep(PAUSE * 2).await;
+        count(&metric_store, 7, "new");
+        let report = text(&metric_store);
+        assert!(report.contains("route=\"new\""));
+        assert!(!report.contains("route=\"old-"));
         tasks.close();
         tasks.finish().await;
     }
