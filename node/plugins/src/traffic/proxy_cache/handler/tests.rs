@@ -215,13 +215,13 @@ fn cache_control_decides_if_that_is_configured() {
 
 #[test]
 fn a_response_expires() {
-    let cache = cache(&ProxyCache::default(), json!({"cache_ttl": 3}));
+    let cache = cache(&ProxyCache::default(), json!({"cache_ttl": 1}));
     check(&cache, &exchange("/x", vec![], vec![]), "Miss");
     // On a busy machine, it can expire before the next request, which stores it again.
     let is_hit = |_| status(&exchange("/x", vec![], vec![]).run(&*cache)) == "Hit";
     assert!((0..10).any(is_hit));
     // The cache reads the clock of the system, which may go a little slower while it is corrected.
-    std::thread::sleep(Duration::from_millis(3_100));
+    std::thread::sleep(Duration::from_millis(1_100));
     check(&cache, &exchange("/x", vec![], vec![]), "Miss");
 }
 
