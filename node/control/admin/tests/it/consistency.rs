@@ -129,7 +129,7 @@ async fn a_batch_or_document_that_is_not_served_in_time_has_the_same_header() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_needs_newer_plugins_waits_for_a_lagging_node_once() {
     const SERVE_TIMEOUT: Duration = Duration::from_secs(3);
     let store = Arc::new(MemoryStore::new());
@@ -154,11 +154,13 @@ async fn a_request_that_needs_newer_plugins_waits_for_a_lagging_node_once() {
         actor: "test".to_owned(),
     };
     store.apply(&code_changed).unwrap();
-    let started = Instant::now();
+    let (started, started_paused) = (Instant::now(), tokio::time::Instant::now());
     let refused = test_admin.post("/plugins", json!({"name": "cors"})).await;
     assert_eq!((refused.status, &refused.body["code"]), (503, &json!(20)));
-    let took = started.elapsed();
-    assert!((SERVE_TIMEOUT..SERVE_TIMEOUT * 2).contains(&took), "{took:?}");
+    // The real time that the request has taken is deducted from its wait.
+    let (worked, waited) = (started.elapsed(), started_paused.elapsed());
+    assert!(worked + waited >= SERVE_TIMEOUT, "{worked:?} + {waited:?}");
+    assert!(waited < SERVE_TIMEOUT * 2, "{waited:?}");
 }
 
 #[tokio::test]
