@@ -154,15 +154,13 @@ async fn slow_heads_slow_bodies_and_idle_connections_time_out() {
         ..Options::default()
     };
     let (server, _desk) = TestServer::admin(options).await;
-    let body = server
-        .exchange("POST /services HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n{")
-        .await;
+    let (body, head, idle) = tokio::join!(
+        server.exchange("POST /services HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n{"),
+        server.exchange("GET /services HTTP/1.1\r\nHos"),
+        server.exchange("GET /services HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+    );
     assert!(body.starts_with("HTTP/1.1 408 "), "{body}");
-    let head = server.exchange("GET /services HTTP/1.1\r\nHos").await;
     assert!(!head.contains(" 200 "), "{head}");
-    let idle = server
-        .exchange("GET /services HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        .await;
     assert!(idle.ends_with("\"next\":null}"), "{idle}");
 }
 
