@@ -243,7 +243,7 @@ mod tests {
         let (directory, tasks, shutdown) = (tempfile::tempdir().unwrap(), TaskSet::new(), Shutdown::new());
         let command = format!(
             "cd {}; if [ ! -e first ]; then touch first; exit 1; fi
-             sh -c 'trap \"touch stopped; exit\" TERM; touch second; while :; do sleep 1; done'",
+             sh -c 'trap \": > stopped; exit\" TERM; touch second; while :; do sleep 0.05; done'",
             directory.path().display()
         );
         Supervisor::start([&server(directory.path(), Some(command))], (&tasks, &shutdown));
