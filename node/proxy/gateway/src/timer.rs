@@ -1,5 +1,5 @@
 //! Coarse timers, one per client connection, checked every 100 ms ([`TICK`]). A timeout fires up to 100 ms
-//! late, never early.
+//! late, or as long as its worker was held up, and never early.
 //!
 //! Extending a deadline is one store; only overdue connections are woken. (A timer of tokio's per request
 //! measured 5 % of a proxied request.)
@@ -35,6 +35,8 @@ pub(crate) struct ConnectionTimer {
     deadline: Cell<u64>,
     /// By when the client must have read some of the response, independent of the current state.
     write_deadline: Cell<u64>,
+    /// Both deadlines as they were after the last tick.
+    at_last_tick: [Cell<u64>; 2],
     /// In a bidirectional stream: the client has not ended its side and sends nothing now.
     client_quiet: Cell<bool>,
     waker: RefCell<Option<Waker>>,
@@ -166,6 +168,19 @@ impl ConnectionTimer {
         .await
     }
 
+    /// A deadline that was set since the last tick counts from that tick, and allows for only one [`TICK`] in between.
+    fn postpone_new_deadlines(&self, late_ms: u64) {
+        for (deadline, earlier) in [&self.deadline, &self.write_deadline]
+            .into_iter()
+            .zip(&self.at_last_tick)
+        {
+            if deadline.get() != earlier.get() {
+                deadline.set(deadline.get().saturating_add(late_ms));
+                earlier.set(deadline.get());
+            }
+        }
+    }
+
     fn wake(&self) {
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
@@ -193,6 +208,7 @@ impl Timers {
             state: Cell::new(ConnectionState::Idle),
             deadline: Cell::new(NEVER),
             write_deadline: Cell::new(NEVER),
+            at_last_tick: [Cell::new(NEVER), Cell::new(NEVER)],
             client_quiet: Cell::new(false),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
@@ -206,11 +222,17 @@ impl Timers {
     }
 
     pub fn tick(&self) {
-        let now = u64::try_from(self.clock.started.elapsed().as_millis()).unwrap_or(NEVER);
-        self.clock.now.set(now);
-        self.timers
-            .borrow_mut()
-            .retain(|timer| Rc::strong_count(timer) > 1);
+        self.tick_at(u64::try_from(self.clock.started.elapsed().as_millis()).unwrap_or(NEVER));
+    }
+
+    fn tick_at(&self, now: u64) {
+        let late_ms = now
+            .saturating_sub(self.clock.now.replace(now))
+            .saturating_sub(TICK_MS);
+        self.timers.borrow_mut().retain(|timer| {
+            timer.postpone_new_deadlines(late_ms);
+            Rc::strong_count(timer) > 1
+        });
         self.wake_where(|timer| timer.is_overdue() || timer.is_stalled());
     }
 
@@ -267,6 +289,25 @@ mod tests {
         }
         timer.wait_without_timeout(ConnectionState::Exchange);
         assert!(!timer.is_overdue());
+    }
+
+    #[test]
+    fn a_late_tick_does_not_shorten_timeouts_that_began_just_before_it() {
+        let timers = Timers::new();
+        let start = || {
+            let timer = timers.register();
+            timer.wait(ConnectionState::Exchange, Duration::from_millis(300));
+            timer.set_write_deadline(Duration::from_millis(300));
+            timer
+        };
+        let old = start();
+        timers.tick_at(100);
+        let new = start();
+        for (now, expired) in [(2_000, false), (2_299, false), (2_300, true)] {
+            timers.tick_at(now);
+            assert!(old.is_overdue() && old.is_stalled(), "{now}");
+            assert_eq!([new.is_overdue(), new.is_stalled()], [expired; 2], "{now}");
+        }
     }
 
     #[test]
