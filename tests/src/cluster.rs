@@ -91,14 +91,12 @@ impl Cluster {
     /// Waits until node `n` no longer lists the member `id`.
     #[track_caller]
     pub fn wait_removed(&self, n: usize, id: u64) {
-        eventually(
-            DEADLINE,
-            &format!("node {n} knows no member {id}"),
-            || match self.node(n).member(id) {
-                Err(_) => Ok(()),
-                Ok(member) => Err(member.to_string()),
-            },
-        );
+        eventually(DEADLINE, &format!("node {n} knows no member {id}"), || {
+            let status = self.node(n).admin().status()?;
+            let members = status["members"].as_array().expect("a list of members");
+            let is_gone = members.iter().all(|member| member["id"] != id);
+            is_gone.then_some(()).ok_or(status.to_string())
+        });
     }
 
     /// Lets a node that lost its data directory join again with the same addresses and name.
@@ -200,24 +198,21 @@ impl Cluster {
         nodes.filter_map(|(at, node)| (is_member[at] && node.is_running()).then_some(&*node))
     }
 
-    /// Waits until all running nodes report the same leader, and returns its number.
+    /// Waits until all running nodes report the same one of them as the leader, and returns its number.
     #[track_caller]
     pub fn leader(&mut self) -> usize {
-        let id = eventually(DEADLINE, "all nodes report the same leader", || {
-            let leaders: Vec<Value> = self
-                .running()
-                .map(|node| node.admin().status().unwrap_or_default()["leader"].clone())
-                .collect();
-            match leaders.first().and_then(Value::as_u64) {
-                Some(id) if leaders.iter().all(|leader| *leader == id) => Ok(id),
-                _ => Err(format!("{leaders:?}")),
+        eventually(DEADLINE, "all nodes report the same running leader", || {
+            let mut seen = Vec::new();
+            for n in self.numbers() {
+                if self.node_mut(n).is_running() {
+                    let status = self.node(n).admin().status()?;
+                    seen.push((n, status["id"].clone(), status["leader"].clone()));
+                }
             }
-        });
-        let number = self
-            .numbers()
-            .into_iter()
-            .find(|n| self.nodes[n - 1].is_running() && self.node(*n).id() == id);
-        number.unwrap_or_else(|| panic!("the leader {id} is not a node of this test"))
+            let leads = |id: &Value| seen.iter().all(|(_, _, leader)| leader == id);
+            let leader = seen.iter().find(|(_, id, _)| leads(id));
+            leader.map(|(n, ..)| *n).ok_or(format!("{seen:?}"))
+        })
     }
 
     /// Makes node `n` the leader.

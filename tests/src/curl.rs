@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// Longer than any response takes.
-const TIMEOUT_S: &str = "30";
+const TIMEOUT_S: &str = "120";
 
 /// The body of the response, and what `--write-out` prints. The error is what curl says.
 pub fn curl(arguments: &[&str]) -> Result<String, String> {

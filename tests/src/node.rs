@@ -356,9 +356,15 @@ impl Node {
         self.wait_exit()
     }
 
-    /// Sends `SIGSTOP`: the process exists but does nothing.
+    /// Sends `SIGSTOP`, and waits until the process does nothing. Its other threads go on until one has taken the signal.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
+        eventually(DEADLINE, "all threads have stopped", || {
+            let threads = fs::read_dir(format!("/proc/{}/task", self.pid())).expect("a process has threads");
+            let mut states =
+                threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("stat")).ok());
+            states.find(|state| !state.contains(") T ")).map_or(Ok(()), Err)
+        });
     }
 
     /// Sends `SIGCONT`.
