@@ -31,7 +31,8 @@ impl<S: AsyncRead + Unpin> Input<'_, S> {
         while self.buffer.len() < count {
             self.fill().await?;
         }
-        Ok(self.buffer.drain(..count).collect())
+        // `collect` would copy byte by byte in a debug build.
+        Ok(self.buffer.drain(..count).as_slice().to_vec())
     }
 
     /// The text before `end`. Nothing is taken from the buffer until all of it is there.
