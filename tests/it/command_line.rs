@@ -8,28 +8,6 @@ use troop_tests::{
     ports, program,
 };
 
-/// How a node says that it did nothing, because a member did not reply within half a second.
-const LATE_MEMBER: [&str; 4] = [
-    "do not respond",
-    "does not respond",
-    "no other voter responds",
-    "voters would respond",
-];
-
-/// Runs a command that needs a timely reply of other members, and again if a busy one was late.
-#[track_caller]
-pub fn run_with_all(node: &Node, arguments: &[&str]) -> program::Finished {
-    eventually(DEADLINE, "all members respond in time", || {
-        let finished = node.run_command(arguments);
-        let was_late = LATE_MEMBER.iter().any(|words| finished.stderr.contains(words));
-        if was_late && finished.code != Some(0) {
-            Err(finished.stderr)
-        } else {
-            Ok(finished)
-        }
-    })
-}
-
 /// Whether both commands name the same leader, and all members report that they serve this revision.
 fn status_and_list_agree(node: &Node, revision: u64) -> Result<(), String> {
     let show = |command: &[&str]| {
@@ -195,7 +173,10 @@ fn a_node_is_removed_by_its_id() {
         };
         let here = cluster.others(gone)[0];
         let id = cluster.node(gone).id().to_string();
-        let removed = run_with_all(cluster.node(here), &["node", "remove", &id]).expecting(0);
+        let removed = cluster
+            .node(here)
+            .run_when_members_respond(&["node", "remove", &id])
+            .expecting(0);
         assert_eq!(removed.stdout, format!("removed {id}\n"));
         cluster.exclude(gone);
         cluster.wait_voters(here, 2);

@@ -1,6 +1,5 @@
 //! Members that are far apart, and learners that are too far away for a vote.
 
-use crate::command_line::run_with_all;
 use serde_json::json;
 use troop_tests::{
     cluster::{Cluster, with_cluster, with_cluster_and},
@@ -69,7 +68,9 @@ fn a_node_that_cannot_answer_in_time_is_not_promoted_and_is_told_why() {
             status.contains(reason).then_some(()).ok_or(status)
         });
         let ids = [near, far].map(|n| cluster.node(n).id().to_string());
-        let refused = run_with_all(cluster.node(1), &["node", "promote", &ids[0], &ids[1]]);
+        let refused = cluster
+            .node(1)
+            .run_when_members_respond(&["node", "promote", &ids[0], &ids[1]]);
         assert!(
             refused.code != Some(0) && refused.stderr.contains(reason),
             "{refused:?}"
@@ -102,7 +103,9 @@ fn a_node_that_cannot_call_a_voter_is_not_promoted() {
         let other = cluster.join("voter");
         cluster.node_mut(other).wait_healthy();
         let ids = [cut, other].map(|n| cluster.node(n).id().to_string());
-        let refused = run_with_all(cluster.node(1), &["node", "promote", &ids[0], &ids[1]]);
+        let refused = cluster
+            .node(1)
+            .run_when_members_respond(&["node", "promote", &ids[0], &ids[1]]);
         assert!(refused.stderr.contains("cannot call node"), "{refused:?}");
         cluster.wait_voters(1, 3);
 

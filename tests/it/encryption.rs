@@ -1,6 +1,5 @@
 //! Encryption at rest: what lies on the disks of nodes, in backups and at edges, and who can use it.
 
-use crate::command_line::run_with_all;
 use flate2::read::DeflateDecoder;
 use serde_json::{Value, json};
 use std::{
@@ -338,10 +337,11 @@ fn a_cluster_in_use_is_encrypted_gets_new_keys_and_is_decrypted() {
         };
         let node = cluster.node(1);
         while_repeating([write], || {
-            let done = run_with_all(node, &["encryption", "on"]).expecting(0);
+            let done = node.run_when_members_respond(&["encryption", "on"]).expecting(0);
             assert!(done.stdout.contains("encryption on"), "{done:?}");
             assert!(done.stdout.contains("values in plain text"), "{done:?}");
-            run_with_all(node, &["encryption", "new-data-key"]).expecting(0);
+            node.run_when_members_respond(&["encryption", "new-data-key"])
+                .expecting(0);
         });
         let written = written.into_inner();
         let page = node.admin().get("/consumers?size=1000").expecting(200).json();

@@ -1,7 +1,7 @@
 //! A node whose disk is nearly full gives up leadership and reports a warning. Without another node, records can only
 //! be deleted.
 
-use crate::{command_line::run_with_all, one_route::wait_logged};
+use crate::one_route::wait_logged;
 use serde_json::json;
 use troop_tests::{
     admin::Admin,
@@ -42,7 +42,9 @@ fn a_leader_with_a_nearly_full_disk_transfers_leadership() {
             }
         });
         for _ in 0..2 {
-            let moved = run_with_all(cluster.node(full), &["node", "transfer-leader"]);
+            let moved = cluster
+                .node(full)
+                .run_when_members_respond(&["node", "transfer-leader"]);
             let to_full = format!("node {id} leads\n");
             assert_ne!(moved.expecting(0).stdout, to_full, "its disk is full");
         }

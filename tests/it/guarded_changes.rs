@@ -1,6 +1,5 @@
 //! Guarded changes on three nodes under traffic.
 
-use crate::command_line::run_with_all;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -70,7 +69,7 @@ fn under_traffic<T>(cluster: &mut Cluster, paths: &[String], test: impl FnOnce(&
 /// Raises the feature level with a role. Otherwise the first guard does, and is refused if a member replies late.
 fn raise_feature_level(cluster: &Cluster) {
     let role = ["admin-role", "set", "a", "--tag", "a", "--host", "unused.test"];
-    run_with_all(cluster.node(1), &role).expecting(0);
+    cluster.node(1).run_when_members_respond(&role).expecting(0);
     cluster.wait_same_state();
 }
 

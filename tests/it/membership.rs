@@ -6,49 +6,8 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::{Node, inventory},
     origin::Origin,
-    program::Finished,
     relay,
 };
-
-/// Removes a member, once the voters that stay respond in time.
-#[track_caller]
-pub fn remove_member(here: &Node, id: u64) {
-    let response = eventually(DEADLINE, "the voters respond in time", || {
-        let response = here.admin().delete(&format!("/troop/nodes/{id}"));
-        if names_a_late_node(&response.text()) {
-            Err(response.text())
-        } else {
-            Ok(response)
-        }
-    });
-    response.expecting(204);
-}
-
-/// Runs a command that needs other nodes, once they respond in time. Any other refusal is returned.
-#[track_caller]
-pub fn run_when_nodes_respond(here: &Node, arguments: &[&str]) -> Finished {
-    eventually(DEADLINE, "the nodes respond in time", || {
-        let finished = here.run_command(arguments);
-        if finished.code == Some(1) && names_a_late_node(&finished.stderr) {
-            Err(finished.stderr)
-        } else {
-            Ok(finished)
-        }
-    })
-}
-
-/// Before a change, the nodes that it needs have half a second to respond. If one is late, the change is refused.
-fn names_a_late_node(error: &str) -> bool {
-    let reasons = [
-        "start the others first",
-        "does not respond: start it first",
-        "is not connected: start it",
-        "does not answer the leader in time",
-        "but a voter must answer within",
-        "leadership was not transferred",
-    ];
-    reasons.iter().any(|reason| error.contains(reason))
-}
 
 #[test]
 fn a_follower_can_be_removed() {
@@ -59,7 +18,7 @@ fn a_follower_can_be_removed() {
         let here = cluster.others(leader)[1];
         let id = cluster.node(removed_node).id();
         // The request goes to a node that is neither the leader nor the removed one.
-        remove_member(cluster.node(here), id);
+        cluster.node(here).admin().remove_member(id);
         check_removed(cluster, removed_node);
         cluster.wait_voters(here, 2);
         cluster
@@ -76,7 +35,7 @@ fn the_leader_can_be_removed() {
         let removed_node = cluster.leader();
         let here = cluster.others(removed_node)[0];
         let id = cluster.node(removed_node).id();
-        remove_member(cluster.node(here), id);
+        cluster.node(here).admin().remove_member(id);
         check_removed(cluster, removed_node);
         cluster.wait_voters(here, 2);
         let successor = cluster.leader();
@@ -102,10 +61,13 @@ fn a_node_can_remove_itself() {
             };
             let here = cluster.others(removed_node)[0];
             let id = cluster.node(removed_node).id();
-            let removed = run_when_nodes_respond(
-                cluster.node(removed_node),
-                &["node", "remove", &id.to_string(), "--output", "json"],
-            );
+            let removed = cluster.node(removed_node).run_when_members_respond(&[
+                "node",
+                "remove",
+                &id.to_string(),
+                "--output",
+                "json",
+            ]);
             assert_eq!(removed.expecting(0).json(), json!({"removed": id.to_string()}));
             check_removed(cluster, removed_node);
             cluster.wait_voters(here, 2);
@@ -121,7 +83,7 @@ fn a_removed_node_joins_again_with_a_new_id() {
         let leader = cluster.leader();
         let removed_node = cluster.others(leader)[0];
         let old = cluster.node(removed_node).id();
-        remove_member(cluster.node(leader), old);
+        cluster.node(leader).admin().remove_member(old);
         check_removed(cluster, removed_node);
         let again = cluster.join("voter");
         for n in cluster.numbers() {
@@ -146,7 +108,7 @@ fn a_node_removed_while_it_was_down_exits_after_its_start() {
         let removed_node = cluster.others(leader)[0];
         let id = cluster.node(removed_node).id();
         cluster.node_mut(removed_node).kill();
-        remove_member(cluster.node(leader), id);
+        cluster.node(leader).admin().remove_member(id);
         cluster.wait_voters(leader, 2);
         cluster.node_mut(removed_node).start();
         check_removed(cluster, removed_node);
@@ -194,7 +156,7 @@ fn a_cluster_can_shrink_to_one_node_and_grow_again() {
     with_cluster(3, |cluster| {
         for removed_node in [2, 3] {
             let id = cluster.node(removed_node).id();
-            remove_member(cluster.node(1), id);
+            cluster.node(1).admin().remove_member(id);
             check_removed(cluster, removed_node);
         }
         cluster.wait_voters(1, 1);

@@ -1,6 +1,5 @@
 //! Certificates of the nodes are renewed, and their authority is replaced, while the cluster works.
 
-use crate::membership::run_when_nodes_respond;
 use serde_json::{Value, json};
 use std::{fs, time::Duration};
 use troop_tests::{
@@ -91,7 +90,10 @@ fn certificates_are_renewed_without_an_election() {
         // At a member and at the edge itself.
         for here in [leader, edge] {
             let before = identity(cluster.node(edge))["certificate"].clone();
-            run_when_nodes_respond(cluster.node(here), &["cert", "renew", &id]).expecting(0);
+            cluster
+                .node(here)
+                .run_when_members_respond(&["cert", "renew", &id])
+                .expecting(0);
             assert_ne!(identity(cluster.node(edge))["certificate"], before);
         }
         assert_ne!(identity(cluster.node(edge))["certificate"], first);
@@ -223,7 +225,10 @@ fn a_replacement_waits_for_a_node_that_is_down_and_continues_under_another_leade
             .run_command(&["cert", "rotate-authority"])
             .expecting(1);
         assert!(again.stderr.contains("being replaced already"), "{again:?}");
-        run_when_nodes_respond(cluster.node(leader), &["node", "transfer-leader"]).expecting(0);
+        cluster
+            .node(leader)
+            .run_when_members_respond(&["node", "transfer-leader"])
+            .expecting(0);
         check_writes_at(cluster.node(here));
         cluster.node_mut(down).start();
         cluster.node_mut(down).wait_healthy();

@@ -1,6 +1,5 @@
 //! A permanently lost majority: reading without a quorum, and `troop recover`.
 
-use crate::membership::remove_member;
 use serde_json::json;
 use std::fs;
 use troop_tests::{cluster::with_cluster, node::Node, origin::Origin};
@@ -68,7 +67,7 @@ fn recover_is_refused_on_a_node_that_was_removed_while_it_was_down() {
         let removed = cluster.others(leader)[0];
         let id = cluster.node(removed).id();
         cluster.node_mut(removed).kill();
-        remove_member(cluster.node(leader), id);
+        cluster.node(leader).admin().remove_member(id);
         cluster.exclude(removed);
         for n in cluster.numbers() {
             cluster.wait_voters(n, 2);
@@ -174,7 +173,7 @@ fn a_second_node_does_not_vote_until_there_is_a_third() {
         cluster.join("voter");
         cluster.wait_voters(1, 3);
         let gone = cluster.node(2).id();
-        remove_member(cluster.node(1), gone);
+        cluster.node(1).admin().remove_member(gone);
         cluster.exclude(2);
         cluster.wait_voters(1, 2);
         let status = cluster.node(1).run_command(&["status"]).expecting(0);

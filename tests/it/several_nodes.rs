@@ -1,6 +1,5 @@
 //! Commands that are given several nodes, or the name of one.
 
-use crate::membership::run_when_nodes_respond;
 use serde_json::{Value, json};
 use std::fs;
 use tempfile::TempDir;
@@ -62,7 +61,9 @@ fn nodes_can_be_named_by_name() {
         let leader = cluster.leader();
         let next = cluster.others(leader)[0];
         let (name, id) = (format!("node-{next}"), cluster.node(next).id());
-        let moved = run_when_nodes_respond(cluster.node(1), &["node", "transfer-leader", &name]);
+        let moved = cluster
+            .node(1)
+            .run_when_members_respond(&["node", "transfer-leader", &name]);
         assert_eq!(moved.expecting(0).stdout, format!("node {id} leads\n"));
         let edge = cluster.join("edge");
         let edge_id = cluster.node(edge).id();

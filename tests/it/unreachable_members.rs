@@ -1,6 +1,5 @@
 //! Connections to a dead member are retried with backoff, and it is reconnected soon after its restart.
 
-use crate::membership::remove_member;
 use std::{
     net::TcpListener,
     sync::{
@@ -67,7 +66,7 @@ fn reconnecting_to_a_dead_member_backs_off() {
                 Err(log)
             }
         });
-        remove_member(cluster.node(leader), id);
+        cluster.node(leader).admin().remove_member(id);
         cluster.exclude(down);
     });
 }

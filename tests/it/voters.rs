@@ -1,6 +1,5 @@
 //! Promoting, demoting and replacing members.
 
-use crate::membership::run_when_nodes_respond;
 use serde_json::json;
 use troop_tests::{
     cluster::with_cluster,
@@ -13,7 +12,7 @@ fn node_command(here: &Node, verb: &str, ids: &[u64]) -> Finished {
     let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
     let mut arguments = vec!["node", verb];
     arguments.extend(ids.iter().map(String::as_str));
-    run_when_nodes_respond(here, &arguments)
+    here.run_when_members_respond(&arguments)
 }
 
 #[track_caller]

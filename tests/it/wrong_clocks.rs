@@ -1,6 +1,6 @@
 //! A node whose clock is wrong destroys nothing, and uses the time of the others.
 
-use crate::{membership::remove_member, verdict::wait_named};
+use crate::verdict::wait_named;
 use serde_json::json;
 use std::{
     fs,
@@ -193,7 +193,7 @@ fn a_correction_ends_when_all_clocks_agree_also_with_two_voters() {
         for n in [1, edge] {
             wait_logged(cluster.node(n), CORRECTED, 1);
         }
-        remove_member(cluster.node(1), cluster.node(3).id());
+        cluster.node(1).admin().remove_member(cluster.node(3).id());
         cluster.wait_left(3);
         clocks[0].set_right();
         for n in [1, edge] {

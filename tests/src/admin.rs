@@ -1,7 +1,7 @@
 //! A client of one node's Admin API.
 
 use crate::{
-    deadline::{DEADLINE, LOOK_INTERVAL},
+    deadline::{DEADLINE, LOOK_INTERVAL, eventually},
     response::Response,
     wire::{self, Request},
 };
@@ -10,6 +10,18 @@ use std::{io, net::SocketAddr, thread, time::Instant};
 
 /// How the messages begin by which a node says that nothing happened, because it found no leader for some seconds.
 const NO_QUORUM: [&str; 2] = ["the change was not made: no quorum", "this read needs a quorum"];
+/// Parts of the messages by which a node refuses to begin a change, because a member that it needs took more than half
+/// a second to respond.
+const LATE_MEMBER: [&str; 8] = [
+    "do not respond",
+    "does not respond",
+    "no other voter responds",
+    "voters would respond",
+    "start the others first",
+    "is not connected: start it",
+    "does not answer the leader in time",
+    "leadership was not transferred",
+];
 /// The longest that a node allows. It waits 5 s if a request does not say how long, which is little on a busy machine.
 const WAIT_TIMEOUT: &str = "60s";
 
@@ -98,6 +110,17 @@ impl Admin {
         response.revision()
     }
 
+    /// Removes a member, once the others respond in time.
+    #[track_caller]
+    pub fn remove_member(&self, id: u64) {
+        let response = eventually(DEADLINE, "the voters respond in time", || {
+            let response = self.delete(&format!("/troop/nodes/{id}"));
+            let text = response.text();
+            (!names_a_late_member(&text)).then_some(response).ok_or(text)
+        });
+        response.expecting(204);
+    }
+
     pub fn status(&self) -> Result<Value, String> {
         self.document("/troop/status")
     }
@@ -116,6 +139,10 @@ impl Admin {
             status => Err(format!("{status} for {path}: {}", response.text())),
         }
     }
+}
+
+pub(crate) fn names_a_late_member(error: &str) -> bool {
+    LATE_MEMBER.iter().any(|words| error.contains(words))
 }
 
 fn lacks_quorum(response: &Response) -> bool {

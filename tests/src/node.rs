@@ -5,7 +5,7 @@
 //! the process is kept in files and printed when the test fails.
 
 use crate::{
-    admin::Admin,
+    admin::{Admin, names_a_late_member},
     deadline::{DEADLINE, eventually},
     permits::ProcessPermits,
     ports::Addresses,
@@ -157,6 +157,18 @@ impl Node {
     pub fn run_command(&self, arguments: &[&str]) -> Finished {
         let admin = self.addresses.admin.to_string();
         program::run(&[arguments, &["--admin", &admin]].concat())
+    }
+
+    /// Runs a command that needs other members, once they respond in time. Any other refusal is returned.
+    #[track_caller]
+    pub fn run_when_members_respond(&self, arguments: &[&str]) -> Finished {
+        eventually(DEADLINE, "the members respond in time", || {
+            let finished = self.run_command(arguments);
+            if finished.code != Some(0) && names_a_late_member(&finished.stderr) {
+                return Err(finished.stderr);
+            }
+            Ok(finished)
+        })
     }
 
     /// Its member id.
