@@ -20,6 +20,7 @@ use crate::{
     state_machine::{Progress, StateMachine},
     types::{Types, Vote},
 };
+use futures_util::future::BoxFuture;
 use openraft::{
     Config, Instant as _, RaftMetrics, SnapshotPolicy, async_runtime::WatchReceiver, error::Fatal,
 };
@@ -119,7 +120,17 @@ struct ReadIndexRounds {
 impl RaftStore {
     /// Opens the data directory and starts Raft on the current tokio runtime. It must be a separate runtime,
     /// so that proxying cannot starve Raft.
-    pub async fn open(
+    // An `async fn` is compiled in each crate that awaits it, and this one would bring all of openraft along.
+    #[inline(never)]
+    pub fn open(
+        options: Options,
+        cluster: String,
+        connector: Arc<dyn Connector>,
+    ) -> BoxFuture<'static, Result<Arc<Self>, OpenError>> {
+        Box::pin(RaftStore::start(options, cluster, connector))
+    }
+
+    async fn start(
         options: Options,
         cluster: String,
         connector: Arc<dyn Connector>,
