@@ -4,6 +4,7 @@
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -43,6 +44,16 @@ impl TaskSet {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_boxed(name, runtime, Box::pin(task));
+    }
+
+    /// Not generic: tokio's code for a task would be compiled anew for each type of future.
+    fn spawn_boxed(
+        &self,
+        name: &'static str,
+        runtime: &Handle,
+        task: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ) {
         let shared = Arc::clone(&self.shared);
         let watched = async move {
             if let Err(panic) = catch_panic(task).await {
