@@ -28,7 +28,7 @@ impl Pattern {
     /// test.
     pub fn new(pattern: &str) -> Self {
         debug_assert!(
-            Regex::new(pattern).is_ok(),
+            regex_syntax::parse(pattern).is_ok(),
             "{pattern} is not a regular expression"
         );
         Pattern {
