@@ -121,6 +121,8 @@ configure_cargo() {
         printf 'ROCKSDB_LIB_DIR = "%s"\n' "$(rocksdb_dir --debug)"
         echo 'ROCKSDB_STATIC = "1"'
         echo 'PCRE2_SYS_STATIC = "1"'
+        # Seeds come from the kernel. Gathering them from CPU jitter takes a tenth of a second in every process.
+        echo 'AWS_LC_SYS_NO_JITTER_ENTROPY = "1"'
         [ ! -f "$jemalloc" ] || printf 'JEMALLOC_OVERRIDE = "%s"\n' "$jemalloc"
     } >.cargo/config.new
     mv .cargo/config.new .cargo/config.toml
