@@ -8,7 +8,7 @@ conformance() { # [TEST...] [-- FLAG OF THE SUITE...]
     provide Kubernetes
     if [ -z "${TROOP_BIN:-}" ]; then
         setup --debug
-        build_programs
+        build_troop
     fi
     export TROOP_BIN=${TROOP_BIN:-$target/debug/troop} ECHO_BASIC_BIN=$cache/go/echo-basic
     say "building the suite: the first time takes some minutes"

@@ -85,7 +85,7 @@ configure() { # PATH JSON
 
 demo() {
     setup --debug
-    build_programs
+    build_troop
     troop=$target/debug/troop
     demo_dir=$(mktemp -d)
     deadline=$((SECONDS + 120))

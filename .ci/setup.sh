@@ -137,13 +137,10 @@ setup() { # [--debug]
     configure_cargo
 }
 
-# Cargo compiles a crate anew for each set of features that it is asked for. With an example among the targets it takes
-# the set of `cargo test --workspace`, so the demonstration and the tests share every crate.
-with_features_of_tests=(--workspace --example admin_memory)
-
-build_programs() {
-    [ -x "$target/debug/troop" ] || say "building troop"
-    cargo build --locked --bin troop --bin troop-jepsen "${with_features_of_tests[@]}"
+# Cargo compiles a crate anew for each set of features that it is asked for. The package troop has no examples, but asking
+# for them adds the features of its dev-dependencies. So this build and the tests share every crate.
+build_troop() { # [ARGUMENTS OF CARGO BUILD]
+    cargo build --locked --package troop --bin troop --examples "$@"
 }
 
 install_venv() { # DIRECTORY ARGUMENTS OF PIP INSTALL...

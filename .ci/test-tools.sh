@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The servers, clients and container tools that tests need.
 # Sourced by ./ci.
-: "${cache:?}" "${target:?}" "${with_features_of_tests:?}"
+: "${cache:?}" "${target:?}"
 
 cargo_deb_version=3.8.0
 kubernetes_version=1.34.3
@@ -47,7 +47,8 @@ provide() { # NAME
         'oidc-provider and Chromium') provide oidc-provider && provide Chromium ;;
         podman) prepare_containers ;;
         'podman and cargo-deb') provide podman && install_cargo_deb ;;
-        'the earlier releases') build_releases ;;
+        'the latest release') build_releases "$(cat tests/released/latest)" ;;
+        'the older releases') build_releases tests/released/*/ ;;
         *) missing "$1" "\`provide\` in .ci/test-tools.sh does not know it" ;;
     esac
 }
@@ -211,38 +212,4 @@ make_image_base() {
     podman image exists localhost/troop-base && return
     say "making a minimal Debian for containers: about 2 minutes"
     CONTAINERS_CONF=$PWD/tests/compose/containers.conf timeout 600 node/package/base.sh >"$cache/containers.log" 2>&1
-}
-
-# The binary of every release in tests/released/, for the upgrade tests. Each is built once, from the history of this
-# clone, and kept.
-build_releases() {
-    local release
-    export TROOP_RELEASES=${TROOP_RELEASES:-$cache/releases}
-    for release in tests/released/*/; do
-        release=$(basename "$release")
-        [ -x "$TROOP_RELEASES/troop-$release" ] || build_release "$release" || return
-    done
-}
-
-dev_profile() { sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml | sed '$d'; }
-
-# In the same target directory and with this tree's profile, so that dependencies are not compiled again. Without debug
-# information, cargo keeps the release's own crates apart from those of this tree.
-build_release() { # COMMIT
-    local source status=0
-    git cat-file -e "$1^{commit}" 2>/dev/null || missing "the commit $1" "run git fetch --unshallow" || return
-    say "building the release $1 once: some minutes"
-    source=$(mktemp -d)
-    mkdir -p "$source/.cargo" "$TROOP_RELEASES"
-    # The releases call jemalloc by names with a prefix, which the archive of this tree lacks. So cargo compiles theirs.
-    { grep -v '^JEMALLOC_OVERRIDE ' .cargo/config.toml && dev_profile; } >"$source/.cargo/config.toml"
-    git archive "$1" | tar --extract --touch --directory "$source" &&
-        (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
-            cargo build --quiet --locked --bin troop "${with_features_of_tests[@]}") &&
-        cp "$target/debug/troop" "$TROOP_RELEASES/new" &&
-        mv "$TROOP_RELEASES/new" "$TROOP_RELEASES/troop-$1" || status=1
-    rm -rf "$source"
-    # It was linked to the same place.
-    build_programs || status=1
-    return "$status"
 }

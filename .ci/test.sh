@@ -1,99 +1,86 @@
 # shellcheck shell=bash
-# Runs the tests, and ends with one line: how many passed, failed and did not run.
+# The tiers of tests. A run ends with one line: how many passed, failed and did not run.
 # Sourced by ./ci.
 #
-# A test that needs another program is marked #[ignore = "needs NAME"], so that cargo never calls it "ok" unless it
-# ran. `provide` installs NAME, and then such tests run too. With CI=true, a test that did not run fails the run.
-: "${cache:?}" "${target:?}"
+# The quick tier needs no other program. A test that does is marked #[ignore = "needs NAME"], so that cargo never calls
+# it "ok" unless it ran, and belongs to the rest: `provide` installs NAME. With CI=true, it is a failure if it cannot.
+: "${target:?}"
 
-run_tests() { # [ARGUMENTS OF CARGO TEST]
-    local passed=0 failed=0 ignored=0 skipped log notes=() runnable=() cargo_arguments=() argument
+# Building every release takes longer than all tests, so the tests with this need are a tier of their own.
+old_releases='the older releases'
+
+run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
+    local tier=quick logs=$target/test-logs notes=() unprovided=0 programs began=$SECONDS
+    case ${1:-} in --all | --rest | --old-releases) tier=${1#--} && shift ;; esac
     install_test_tools
     setup --debug
-    # The integration tests start the real program, which `cargo test` alone does not build for them.
-    build_programs
-    log=$(mktemp)
+    programs=$(list_test_programs "$@") || die "FAILED: the tests do not compile"
+    # A test program keeps the listeners of its finished tests, which can be more than the usual 1,024 files.
+    [ "$(ulimit -Sn)" -ge 8192 ] || ulimit -Sn 8192 2>/dev/null || ulimit -Sn hard
+    rm -rf "$logs"
+    mkdir -p "$logs"
+    say "built in $((SECONDS - began)) s; the output of the tests is kept in $logs"
 
-    run_part "$log" cargo test --locked --workspace --no-fail-fast "$@"
-    skipped=$ignored
-    provide_for_ignored_tests "$log"
-    if [ ${#runnable[@]} -gt 0 ]; then
-        for argument in "$@"; do
-            [ "$argument" != -- ] || break
-            cargo_arguments+=("$argument")
-        done
-        [ ${#cargo_arguments[@]} -gt 0 ] || cargo_arguments=(--tests)
-        run_part "$log" run_ignored_tests "${cargo_arguments[@]}" -- "${runnable[@]}"
-        skipped=$((skipped - $(total passed "$log") - $(total failed "$log")))
+    # Whoever asks for certain tests does not wait for a fault test.
+    if [ "$tier" = quick ] || [ "$tier" = all ]; then
+        run_test_programs "$logs" 4 <<<"$programs"
+        [ $# -gt 0 ] || count_as_test 'the short fault test' short_fault_test
     fi
-    rm -f "$log"
-    # Whoever asks for certain tests does not wait for the rest.
-    [ $# -gt 0 ] || run_fault_test
-
-    for argument in "${notes[@]}"; do say "$argument"; done
-    if [ "${CI:-}" = true ] && [ "$skipped" -gt 0 ]; then
-        say "FAILED: with CI=true every test must run"
+    if [ "$tier" != quick ]; then
+        run_ignored_tests
+        [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the fault test' fault_test
     fi
-    echo "$passed passed, $failed failed, $skipped skipped"
-    [ "$failed" -eq 0 ] && { [ "${CI:-}" != true ] || [ "$skipped" -eq 0 ]; }
+    report_tests
 }
 
-# Adds the results of a cargo command to the totals. Its failure does not end the run.
-run_part() { # LOG COMMAND...
-    local log=$1 status=0 failures name
-    shift
-    "$@" | tee "$log" || status=$?
-    failures=$(total failed "$log")
-    while read -r name; do
-        notes+=("FAILED: $name")
-    done < <(sed -n 's/^test \(.*\) \.\.\. FAILED$/\1/p' "$log")
-    if [ "$status" -ne 0 ] && [ "$failures" -eq 0 ]; then
-        notes+=("FAILED: the tests did not compile, or a test program crashed (exit code $status)")
-        failures=1
-    fi
-    passed=$((passed + $(total passed "$log")))
-    ignored=$((ignored + $(total ignored "$log")))
-    failed=$((failed + failures))
-}
-
-total() { # passed|failed|ignored LOG
-    awk -v word="$1;" '/^test result: / { for (i = 2; i <= NF; i++) if ($i == word) sum += $(i - 1) }
-        END { print sum + 0 }' "$2"
-}
-
-# Fills `runnable` with the ignored tests whose programs are here or could be installed.
-provide_for_ignored_tests() { # LOG
-    local wanted needs need names
-    wanted=$(sed -n 's/^test \([^ ]*\) .*\.\.\. ignored, needs \(.*\)$/\2\t\1/p' "$1")
-    [ -n "$wanted" ] || return 0
-    mapfile -t needs < <(cut -f 1 <<<"$wanted" | sort -u)
+run_ignored_tests() {
+    local ignored needs need tests count runnable=
+    ignored=$(list_ignored_tests <<<"$programs")
+    mapfile -t needs < <(printf '%s' "$ignored" | cut -f 2 | sort -u)
     for need in "${needs[@]}"; do
-        mapfile -t names < <(awk -F '\t' -v need="$need" '$1 == need { print $2 }' <<<"$wanted")
-        if provide "$need"; then
-            runnable+=("${names[@]}")
+        tests=$(grep -F $'\t'"$need"$'\t' <<<"$ignored")
+        count=$(wc -l <<<"$tests")
+        if [ "$tier" = old-releases ] && [ "$need" != "$old_releases" ]; then
+            continue
+        elif [ "$tier" != old-releases ] && [ "$need" = "$old_releases" ]; then
+            notes+=("$count more tests need $need: ./ci test --old-releases")
+        elif provide "$need"; then
+            runnable+=$tests$'\n'
         else
-            notes+=("NOT RUN: ${#names[@]} tests that need $need")
+            notes+=("NOT RUN: $count tests that need $need")
+            unprovided=$((unprovided + count))
         fi
     done
+    # Browsers, containers and control planes are heavier than nodes, and take no permits.
+    awk -F '\t' 'NF { names[$1] = names[$1] " " $3 } END { for (key in names) print key "--ignored --exact" names[key] }' \
+        <<<"$runnable" | run_test_programs "$logs" 1
 }
 
-# Most test programs have none of these tests, and are left out of the output.
-run_ignored_tests() { # ARGUMENTS OF CARGO TEST -- NAME...
-    cargo test --quiet --locked --workspace --no-fail-fast "$@" --ignored --exact --format pretty |
-        sed -u -e '/^$/d' -e '/^running 0 tests$/d' -e '/^test result: ok. 0 passed; 0 failed/d'
-}
-
-# Each kind of fault once, on a real cluster; root can inject more kinds. The seed is fixed, so that two commits get the
-# same faults; long runs try new ones.
-run_fault_test() {
-    local network=auto
-    [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.xfs xfsprogs; } || true
-    # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
-    [ "${CI:-}" != true ] || network=on
-    if "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --seed 27 --network "$network"; then
-        passed=$((passed + 1))
+count_as_test() { # NAME COMMAND
+    if "$2"; then
+        echo 'test result: ok. 1 passed;' >"$logs/$2.log"
     else
-        failed=$((failed + 1))
-        notes+=("FAILED: the fault test")
+        printf 'test %s ... FAILED\ntest result: FAILED. 1 failed;\n' "$1" >"$logs/$2.log"
     fi
+}
+
+report_tests() {
+    local passed failed note
+    passed=$(total passed) failed=$(total failed)
+    if [ "$tier" = quick ] && [ "$(total ignored)" -gt 0 ]; then
+        notes+=("$(total ignored) more tests need other programs: ./ci test --all")
+    fi
+    mapfile -t -O ${#notes[@]} notes < <(all_logs | sed -n 's/^test \(.*\) \.\.\. FAILED$/FAILED: \1/p')
+    for note in "${notes[@]}"; do say "$note"; done
+    echo "$passed passed, $failed failed, $unprovided skipped, in $((SECONDS - began)) s"
+    [ "$failed" -eq 0 ] || exit 1
+    [ "$passed" -gt 0 ] || die "FAILED: no test ran"
+    [ "${CI:-}" != true ] || [ "$unprovided" -eq 0 ] || die "FAILED: with CI=true every test must run"
+}
+
+all_logs() { find "$logs" -name '*.log' -exec cat {} +; }
+
+total() { # passed|failed|ignored
+    all_logs | awk -v word="$1;" '/^test result: / { for (i = 2; i <= NF; i++) if ($i == word) sum += $(i - 1) }
+        END { print sum + 0 }'
 }

@@ -49,7 +49,7 @@ fn start(program: &str, arguments: &[&str], log: PathBuf) -> Child {
         .stdout(fs::File::create(log).expect("a file"))
         .stderr(Stdio::null());
     let started = command.spawn();
-    started.unwrap_or_else(|error| panic!("{program}: {error}; `./ci test` installs it"))
+    started.unwrap_or_else(|error| panic!("{program}: {error}; `./ci test --all` installs it"))
 }
 
 impl Authority {

@@ -122,7 +122,7 @@ impl Minio {
             .stdout(Stdio::null())
             .spawn();
         let minio = Minio {
-            process: process.expect("MinIO; `./ci test` installs it"),
+            process: process.expect("MinIO; `./ci test --all` installs it"),
             url: format!("https://{address}"),
             authority: files.path("authorities.pem").display().to_string(),
             _files: files,

@@ -1,7 +1,7 @@
 //! Real client programs against a node: decK, aio-kong, schemathesis, grpcio, sslyze, Chromium and Kong's plugin servers.
 //!
 //! Admin API clients talk to a follower, so their writes are forwarded to the leader. The tests are ignored
-//! by default because the programs may be missing. `./ci test` installs them and runs these tests.
+//! by default because the programs may be missing. `./ci test --all` installs them and runs these tests.
 
 mod aio_kong;
 mod deck;
@@ -59,7 +59,7 @@ fn python_of(variable: &str, venv: &str) -> Command {
     let path = env::var_os(variable).map_or_else(usual, PathBuf::from);
     assert!(
         path.exists(),
-        "there is no {}; `./ci test` installs it",
+        "there is no {}; `./ci test --all` installs it",
         path.display()
     );
     Command::new(path)

@@ -1,6 +1,6 @@
 //! The Debian package, installed in containers with systemd as their first process.
 //!
-//! The tests are ignored by default because they need root, podman and cargo-deb. `./ci test` installs these and runs
+//! The tests are ignored by default because they need root, podman and cargo-deb. `./ci test --all` installs these and runs
 //! the tests, or reports that they were not run.
 
 use std::{

@@ -1,6 +1,6 @@
 //! Kong's Postgres database is imported with `troop import`, and by the first start of a node.
 //!
-//! The tests are ignored by default because they need Postgres. `./ci test` installs it and runs them, or reports that
+//! The tests are ignored by default because they need Postgres. `./ci test --all` installs it and runs them, or reports that
 //! they were not run.
 
 use crate::import::{COLLECTIONS, configure, contents, counts, read};

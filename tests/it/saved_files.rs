@@ -253,7 +253,7 @@ fn an_encryption_key_is_the_same_in_every_form() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn what_a_release_encrypted_with_a_byte_order_mark_opens() {
     let folder = Folder::new();
     let (with_mark, clean) = (folder.save("marked", marked(KEY)), folder.save("clean", KEY));

@@ -3,8 +3,10 @@
 //! Files are read as plain text. The root manifest lists the members, each below the comment with the number
 //! of its layer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use troop_tests::program;
 
 /// A longer function usually has several jobs.
 const FUNCTION_MAX_LINES: usize = 100;
@@ -158,6 +160,41 @@ fn every_dependency_is_named_once_in_the_root_manifest() {
                 let shared = line.contains(".workspace = true") || line.contains("workspace = true,");
                 assert!(shared, "{} [{section}]: {line}", member.name);
             }
+        }
+    }
+}
+
+#[test]
+fn dependencies_have_the_same_features_for_the_binary_and_for_all_tests() {
+    let crates = |selection: &str| {
+        let mut tree = Command::new(env!("CARGO"));
+        tree.args(["tree", "--locked", "--prefix=none", "--format={p} {f}", selection])
+            .current_dir(root());
+        program::finish(tree).expecting(0).stdout.replace(" (*)", "")
+    };
+    let (of_binary, of_all) = (crates("--package=troop"), crates("--workspace"));
+    assert!(of_binary.contains("\ntokio v"), "{of_binary}");
+    let of_all: BTreeSet<_> = of_all.lines().collect();
+    let twice: BTreeSet<_> = of_binary.lines().filter(|line| !of_all.contains(line)).collect();
+    assert!(
+        twice.is_empty(),
+        "add their other features to the dev-dependencies in node/Cargo.toml: {twice:#?}"
+    );
+}
+
+#[test]
+fn no_comment_has_a_doctest() {
+    for (path, text) in sources() {
+        let comments = text
+            .lines()
+            .map(str::trim)
+            .filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+        let fences = comments.filter_map(|comment| comment.trim().strip_prefix("```"));
+        for language in fences.step_by(2) {
+            assert_eq!(
+                language, "text",
+                "{path}: `./ci test` runs no doctests; write a test"
+            );
         }
     }
 }

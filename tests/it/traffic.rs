@@ -377,7 +377,7 @@ fn that_an_identity_provider_is_down_is_told_to_operators_and_a_team_sees_only_i
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn a_member_of_an_earlier_release_is_named_as_not_counted() {
     let origin = Origin::start("origin");
     with_cluster_of(release::binary("176282f"), 3, |cluster| {

@@ -70,8 +70,9 @@ fn is_old(path: &Path) -> bool {
 fn build(profile: &Path) {
     let target = profile.parent().expect("a profile lies in the target directory");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // As `build_troop` in .ci/setup.sh, so that nothing is compiled a second time.
     cargo
-        .args(["build", "-p", "troop"])
+        .args(["build", "-p", "troop", "--bin", "troop", "--examples"])
         .arg("--target-dir")
         .arg(target);
     if profile.file_name() == Some(OsStr::new("release")) {
@@ -99,7 +100,7 @@ pub fn command_of(program: &Path) -> Command {
     command
 }
 
-/// A program that `./ci test` builds from `tests/clients/go`.
+/// A program that `./ci test --all` builds from `tests/clients/go`.
 pub fn of_go(name: &str) -> PathBuf {
     let usual = || Path::new(&env::var_os("HOME").unwrap_or_default()).join(".cache/troop/go");
     env::var_os("TROOP_GO_PROGRAMS")

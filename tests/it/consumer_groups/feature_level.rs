@@ -74,7 +74,7 @@ fn a_file_that_is_written_in_chunks_raises_and_lowers_the_level() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn groups_wait_for_the_last_node_of_the_earlier_release() {
     with_cluster_of(release::binary("176282f"), 3, |cluster| {
         let (plugin, group) = (json!({"name": "request-termination"}), json!({"name": "gold"}));

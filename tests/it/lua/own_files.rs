@@ -148,7 +148,7 @@ fn own_plugins_with_the_names_of_newer_bundled_ones_run_after_a_restart() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn own_plugins_with_the_names_of_newer_bundled_ones_run_after_an_upgrade() {
     keep_running_after(Some(release::binary("176282f")));
 }

@@ -44,7 +44,7 @@ impl Vault {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let _process = Process(process.expect("Vault; `./ci test` installs it"));
+        let _process = Process(process.expect("Vault; `./ci test --all` installs it"));
         let vault = Vault {
             address,
             secure,

@@ -6,7 +6,7 @@
 //! * [`deadline`], [`ports`], [`tls_files`]: waiting, free ports, certificates
 //!
 //! Servers run on threads of their own, so blocking and async tests use the same. A test that needs another program
-//! is marked `#[ignore = "needs NAME"]`; `./ci test` provides the program and runs it.
+//! is marked `#[ignore = "needs NAME"]`; `./ci test --all` provides the program and runs it.
 
 pub mod deadline;
 pub mod http_server;

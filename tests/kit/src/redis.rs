@@ -1,4 +1,4 @@
-//! A real Redis server for tests, which are marked `#[ignore = "needs Redis"]` or `"needs Valkey"`. `./ci test` runs
+//! A real Redis server for tests, which are marked `#[ignore = "needs Redis"]` or `"needs Valkey"`. `./ci test --all` runs
 //! them.
 
 use std::{

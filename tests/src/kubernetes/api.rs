@@ -211,7 +211,7 @@ impl Kubernetes {
 
     #[track_caller]
     fn run_tool(&self, name: &str, arguments: &[&str]) -> Finished {
-        let tools = env::var_os("KUBERNETES_BIN").expect("KUBERNETES_BIN is set, as by `./ci test`");
+        let tools = env::var_os("KUBERNETES_BIN").expect("KUBERNETES_BIN is set, as by `./ci test --all`");
         let mut command = Command::new(Path::new(&tools).join(name));
         // Both keep caches in the home directory, which must not outlive the CRDs of this test.
         command

@@ -93,7 +93,7 @@ struct TestCluster {
 impl TestCluster {
     #[allow(clippy::zombie_processes, reason = "dropping the cluster waits for it")]
     fn start() -> Self {
-        let program = env::var_os("TEST_CLUSTER").expect("TEST_CLUSTER is set, as by `./ci test`");
+        let program = env::var_os("TEST_CLUSTER").expect("TEST_CLUSTER is set, as by `./ci test --all`");
         let mut process = Command::new(program)
             .arg("serve")
             .env("TROOP_BIN", crate::program::program())

@@ -1,0 +1,32 @@
+# shellcheck shell=bash
+# Fault tests on a real cluster. Those of the test tiers have a fixed seed, so that two commits get the same faults.
+# Sourced by ./ci.
+: "${target:?}"
+
+# Needs no privileges. It leaves out the workloads that judge times, since a short run on a busy machine cannot.
+short_fault_test() {
+    "$target/debug/troop-jepsen" run --nodes 3 --minutes 0.25 --seed 27 --network off --lasting 0 --at-once 1 \
+        --faults kill-leader,kill-all,stop-one --workloads register,set,names,family,order,served --pace-ms 100 \
+        --out "$target/faults/short"
+}
+
+# Each kind of fault once; root can inject more kinds.
+fault_test() {
+    local network=auto
+    install_fault_tools
+    # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
+    [ "${CI:-}" != true ] || network=on
+    "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --seed 27 --network "$network"
+}
+
+long_fault_run() { # [ARGUMENTS OF TROOP-JEPSEN RUN]
+    setup --debug
+    install_fault_tools
+    build_troop --package troop-jepsen --bin troop-jepsen
+    [ $# -gt 0 ] || set -- --nodes 5 --minutes 30
+    "$target/debug/troop-jepsen" run "$@"
+}
+
+install_fault_tools() {
+    [ "$(id -u)" -ne 0 ] || { need_command ip iproute2 && need_command mkfs.xfs xfsprogs; } || true
+}
