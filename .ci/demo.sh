@@ -145,6 +145,6 @@ Try next, in another terminal:
   $troop status --admin $admin_2
 
 Logs and data are in $demo_dir until Ctrl-C ends the demonstration.
-This is a debug build: cargo build --release -p troop makes the fast one.
+This is a debug build: ./ci install makes the fast one.
 TXT
 }

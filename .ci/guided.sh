@@ -18,7 +18,7 @@ training=(
 )
 
 about_rustc() { rustc -vV | sed -n "s/^$1: //p"; }
-guided_program() { printf '%s/%s/release/troop' "$guided" "$(about_rustc host)"; }
+guided_program() { printf '%s/%s/dist/troop' "$guided" "$(about_rustc host)"; }
 
 # The format of the counts changes with LLVM, so the tool must have the compiler's version.
 install_llvm_profdata() {
@@ -39,7 +39,7 @@ install_llvm_profdata() {
 # With --target, build scripts and macros are compiled once and without the flag. Both builds must have the same cargo
 # profile: it is hashed into the names of functions, by which the counts are found.
 build_with_flag() { # FLAG [ARGUMENTS OF RUSTC FOR THE LINK...]
-    CARGO_TARGET_DIR=$guided cargo rustc --locked --release -p troop --bin troop --target "$(about_rustc host)" \
+    CARGO_TARGET_DIR=$guided cargo rustc --locked --profile dist -p troop --bin troop --target "$(about_rustc host)" \
         --config "build.rustflags = ['$1']" -- "${@:2}"
 }
 
@@ -70,10 +70,10 @@ build_guided() {
     PATH=$PATH:/usr/sbin
     need_command nginx nginx || die "the training needs nginx"
     install_llvm_profdata
-    cargo build --locked --release -p troop-benches --bin rig
+    cargo build --locked --profile dist -p troop-benches --bin rig
     say "building a program that counts its branches"
     build_counting
-    counts=$(train "$target/release/rig" "$(guided_program)")
+    counts=$(train "$target/dist/rig" "$(guided_program)")
     say "building the release with the counts"
     build_from_counts "$counts"
 }

@@ -84,7 +84,7 @@ fn main() -> Result<ExitCode> {
     }
     let troop = match cli.troop {
         Some(path) => path,
-        None => release_build()?,
+        None => dist_build()?,
     };
     let mut report = Report::new(Ceilings::read()?, &troop)?;
     compare::measure(&troop, &cli.subject, &mut report);
@@ -100,10 +100,10 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-fn release_build() -> Result<PathBuf> {
+fn dist_build() -> Result<PathBuf> {
     let target = match env::var_os("CARGO_TARGET_DIR") {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(env::var_os("HOME").context("HOME is not set")?).join(".cache/troop/target"),
     };
-    Ok(target.join("release/troop"))
+    Ok(target.join("dist/troop"))
 }
