@@ -85,6 +85,8 @@ configure() { # PATH JSON
 
 demo() {
     setup --debug
+    # The commands that it suggests use curl.
+    [ "$(id -u)" -ne 0 ] || install_test_tools
     build_troop
     troop=$target/debug/troop
     demo_dir=$(mktemp -d)

@@ -2,8 +2,9 @@
 # Runs the README's two commands on a newly installed machine: fresh-machine.sh DIRECTORY (as root, with mmdebstrap)
 #
 # The machine is a new root file system in DIRECTORY: Debian 12's minimal base, this machine's Rust toolchain and
-# cargo's downloads, and a clean clone of the last commit. It shares this machine's kernel and network. What the
-# commands print is kept in DIRECTORY.log; the file system is deleted at the end.
+# cargo's downloads, and a source archive of the last commit. It shares this machine's kernel and network. The demo runs
+# as root, since it installs packages, and the tests as another user. What the commands print is kept in DIRECTORY.log;
+# the file system is deleted at the end.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -12,7 +13,7 @@ root=$directory/root
 log=$directory.log
 rustup=${RUSTUP_HOME:-$HOME/.rustup}
 cargo=${CARGO_HOME:-$HOME/.cargo}
-# Limit for ./ci demo. The goal is 900 s on two cores.
+# Limit for ./ci demo.
 demo_seconds=3600
 # In the new machine.
 authorities=/etc/ssl/installed-authorities.crt
@@ -48,13 +49,13 @@ make_root() {
     for part in index cache; do
         [ ! -d "$cargo/registry/$part" ] || cp -a "$cargo/registry/$part" "$root/root/.cargo/registry/"
     done
-    git clone --quiet --no-hardlinks . "$root/root/troop"
-    commit=$(git -C "$root/root/troop" rev-parse --short HEAD)
+    git archive --prefix troop/ HEAD | tar --extract --directory "$root/root"
+    commit=$(git rev-parse --short HEAD)
     [ -z "$(git status --porcelain)" ] || say "uncommitted changes are not part of it"
 }
 
 # Becomes the command, so that its process id is that of the caller's subshell. The mounts end with it.
-in_root() {
+in_root() { # COMMAND USER
     local kept=(HOME=/root PATH=/root/.cargo/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin) name
     # This machine's access to the package registries.
     for name in http_proxy https_proxy no_proxy PIP_INDEX_URL RUSTUP_AUTO_INSTALL; do
@@ -70,13 +71,13 @@ in_root() {
         mount --rbind /dev "$root/dev"
         mount --bind -o ro "$rustup" "$root/root/.rustup"
         exec env -i "$@"' -- "$root" "$rustup" "${kept[@]}" \
-        chroot "$root" bash -c 'cd /root/troop && exec ./ci "$0"' "$1"
+        chroot --userspec "$2:$2" "$root" bash -c 'cd /root/troop && exec ./ci "$0"' "$1"
 }
 
 run_demo() {
     local began=$SECONDS answer
     say "./ci demo"
-    in_root demo >"$log" 2>&1 &
+    in_root demo root >"$log" 2>&1 &
     command=$!
     until grep -q '^Three nodes are up' "$log"; do
         kill -0 "$command" 2>/dev/null || { tail -n 30 "$log" >&2; die "./ci demo ended; see $log"; }
@@ -100,10 +101,12 @@ run_tests() {
     local began=$SECONDS
     tests_began=
     say "./ci test"
-    in_root test >>"$log" 2>&1 &
+    chroot "$root" useradd --home-dir /root --user-group user
+    chroot "$root" chown -R user: /root
+    in_root test user >>"$log" 2>&1 &
     command=$!
     while kill -0 "$command" 2>/dev/null; do
-        if [ -z "$tests_began" ] && grep -q '^running [0-9]* test' "$log"; then
+        if [ -z "$tests_began" ] && grep -q '^ci: built in' "$log"; then
             tests_began=$((SECONDS - began))
             say "its first test began after $tests_began s"
         fi
