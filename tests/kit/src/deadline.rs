@@ -12,15 +12,17 @@ use std::{
 pub const DEADLINE: Duration = Duration::from_secs(120);
 /// A check is often a request, and the node needs the processor too.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause grows to this, by a tenth of the time that has passed.
+const LOOK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// Repeats `look` until it succeeds. After the deadline, returns the last error.
 pub fn try_within<T, E>(within: Duration, mut look: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-    let until = Instant::now() + within;
+    let began = Instant::now();
     loop {
         match look() {
             Ok(seen) => return Ok(seen),
-            Err(seen) if Instant::now() >= until => return Err(seen),
-            Err(_) => thread::sleep(LOOK_INTERVAL),
+            Err(seen) if began.elapsed() >= within => return Err(seen),
+            Err(_) => thread::sleep((began.elapsed() / 10).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX)),
         }
     }
 }
