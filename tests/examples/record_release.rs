@@ -3,7 +3,7 @@
 //! `cargo run -p troop-tests --example record_release -- COMMIT BINARY SOURCE_TREE`
 
 use std::{env, fs};
-use troop_tests::release::{self, data, interface};
+use troop_tests::release::{self, data, interface, level_4};
 
 fn main() {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -19,7 +19,7 @@ fn main() {
     fs::write(folder.join("interface.txt"), text).expect("a file");
 
     data::record(&binary, &[], &folder, "plain");
-    if interface.contains("setting encryption_key") {
-        data::record(&binary, &[data::ENCRYPTION_KEY], &folder, "encrypted");
-    }
+    data::record(&binary, &[data::ENCRYPTION_KEY], &folder, "encrypted");
+    data::record(&binary, &[], &folder, level_4::NAME);
+    fs::write(release::latest_file(), format!("{commit}\n")).expect("a file");
 }

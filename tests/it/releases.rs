@@ -50,7 +50,7 @@ fn the_data_directory_of_every_release_opens_whole() {
             node.start();
             node.wait_healthy();
         }
-        data::check(&node, &contents);
+        data::check(&node, &contents, false);
     }
 }
 
@@ -63,7 +63,7 @@ fn the_snapshot_of_every_release_is_restored_whole() {
         node.run_with_settings("snapshot restore", &[path]).expecting(0);
         node.start();
         node.wait_healthy();
-        data::check(&node, &contents);
+        data::check(&node, &contents, true);
     }
 }
 

@@ -7,6 +7,7 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::{Node, inventory},
     origin::Origin,
+    permits::ProcessPermits,
     release,
 };
 
@@ -50,8 +51,79 @@ fn order(cluster: &mut Cluster) -> Vec<usize> {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the latest release"]
 fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
+    let origin = Origin::start("origin");
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        let admin = cluster.node(1).admin();
+        admin.publish("echo", origin.address(), "/echo");
+        let role = ["admin-role", "set", "a", "--tag", "a", "--host", "unused.test"];
+        cluster.node(1).run_when_members_respond(&role).expecting(0);
+        admin
+            .post("/consumer_groups", &json!({"name": "gold"}))
+            .expecting(201);
+        for release in [None, Some(release::latest_binary())] {
+            for n in order(cluster) {
+                restart_with(cluster, n, release.clone());
+                assert_eq!(level(cluster.node(n)), 4);
+            }
+        }
+        // One for each restart and node, and the first.
+        let services = admin.get("/services").expecting(200).json();
+        assert_eq!(services["data"].as_array().map(Vec::len), Some(6 * 3 + 1));
+        admin.get("/consumer_groups/gold").expecting(200);
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn the_latest_release_takes_over_an_encrypted_cluster_with_an_edge() {
+    let origin = Origin::start("origin");
+    with_cluster_and(1, &[release::data::ENCRYPTION_KEY], |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
+        // So each version is once the edge of the other.
+        for (step, (n, is_latest)) in [(edge, true), (1, true), (edge, false)].into_iter().enumerate() {
+            assert_eq!(cluster.node_mut(n).stop(), Some(0));
+            cluster
+                .node_mut(n)
+                .set_program(is_latest.then(release::latest_binary));
+            cluster.start_stopped();
+            let consumer = json!({"username": format!("step-{step}")});
+            cluster
+                .node(1)
+                .admin()
+                .post("/consumers", &consumer)
+                .expecting(201);
+            cluster.wait_same_state();
+            cluster.node(edge).fetch("/echo").expecting(200);
+        }
+    });
+}
+
+#[test]
+fn the_data_of_the_first_release_gets_the_new_formats_and_goes_back_with_a_downgrade() {
+    let _permits = ProcessPermits::take(1);
+    let mut node = Node::new("released", &[]);
+    release::data::unpack(&release::folder("4d2ff84").join("plain.tar.gz"), &node);
+    node.start();
+    node.wait_healthy();
+    let wait_for = |wanted: Value| {
+        eventually(DEADLINE, "the level and the identity file change", || {
+            let file = std::fs::read(node.data_dir().join("identity/node.json")).expect("an identity");
+            let identity: Value = serde_json::from_slice(&file).expect("JSON");
+            let found = json!({"level": level(&node), "format": identity["format"]});
+            (found == wanted).then_some(()).ok_or(found)
+        });
+    };
+    wait_for(json!({"level": 3, "format": 2}));
+    node.run_command(&["downgrade"]).expecting(0);
+    wait_for(json!({"level": 1, "format": 1}));
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn the_first_release_is_upgraded_and_goes_back_after_a_downgrade() {
     let origin = Origin::start("origin");
     with_cluster_of(first_release(), 3, |cluster| {
         cluster.node(1).admin().publish("echo", origin.address(), "/echo");
@@ -103,13 +175,13 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
-fn nodes_of_the_last_release_are_upgraded_and_go_back_one_at_a_time() {
-    let last_release = release::binary("176282f");
+#[ignore = "needs the older releases"]
+fn nodes_of_the_second_release_are_upgraded_and_go_back_one_at_a_time() {
+    let second_release = release::binary("176282f");
     let origin = Origin::start("origin");
-    with_cluster_of(last_release.clone(), 3, |cluster| {
+    with_cluster_of(second_release.clone(), 3, |cluster| {
         cluster.node(1).admin().publish("echo", origin.address(), "/echo");
-        for release in [None, Some(last_release)] {
+        for release in [None, Some(second_release)] {
             for n in order(cluster) {
                 restart_with(cluster, n, release.clone());
             }
@@ -118,7 +190,7 @@ fn nodes_of_the_last_release_are_upgraded_and_go_back_one_at_a_time() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn a_plugin_with_entities_is_not_uploaded_while_an_older_node_runs() {
     with_cluster_of(release::binary("176282f"), 2, |cluster| {
         let upgrade = |cluster: &mut Cluster, n: usize| {
@@ -151,7 +223,7 @@ fn a_plugin_with_entities_is_not_uploaded_while_an_older_node_runs() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn a_cluster_that_was_encrypted_can_go_back() {
     let key = ("encryption_key", "b2xk/5T5HqVnQ0yC8mZ1pXk7sQe9wRtLcD5nVaHoIuY=");
     let origin = Origin::start("origin");
@@ -180,7 +252,7 @@ fn a_cluster_that_was_encrypted_can_go_back() {
 }
 
 #[test]
-#[ignore = "needs the earlier releases"]
+#[ignore = "needs the older releases"]
 fn a_node_of_an_older_version_does_not_join_a_newer_cluster() {
     with_cluster(1, |cluster| {
         let host = cluster.node(1);

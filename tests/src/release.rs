@@ -2,10 +2,11 @@
 //!
 //! `interface.txt` has one line for each thing that programs may rely on ([`interface`]). Each `NAME.tar.gz` is a data
 //! directory that the release wrote, `NAME.snapshot` its snapshot, and `NAME.json` what both hold ([`data`]). These
-//! files never change; `examples/record_release.rs` writes those of a new release.
+//! files never change; `examples/record_release.rs` writes those of a new release, and its commit into `latest`.
 
 pub mod data;
 pub mod interface;
+pub mod level_4;
 
 use std::{
     env, fs,
@@ -24,7 +25,8 @@ pub fn folder(commit: &str) -> PathBuf {
 
 /// The folders of all releases.
 pub fn folders() -> Vec<PathBuf> {
-    let folders = files_in(&folder(""));
+    let mut folders = files_in(&folder(""));
+    folders.retain(|path| path.is_dir());
     assert!(!folders.is_empty(), "no release is recorded");
     folders
 }
@@ -37,13 +39,27 @@ pub fn files_in(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The binary of a release, in the directory that `TROOP_RELEASES` names. `./ci test` builds them.
+/// The file with the commit of the latest release.
+pub fn latest_file() -> PathBuf {
+    folder("").join("latest")
+}
+
+/// For tests that are marked "needs the latest release".
+pub fn latest_binary() -> PathBuf {
+    binary(read(&latest_file()).trim())
+}
+
+/// The binary of a release, in the directory that `TROOP_RELEASES` names.
 pub fn binary(commit: &str) -> PathBuf {
     let usual = || Path::new(&env::var_os("HOME").unwrap_or_default()).join(".cache/troop/releases");
     let directory = env::var_os("TROOP_RELEASES").map_or_else(usual, PathBuf::from);
     let path = directory.join(format!("troop-{commit}"));
-    fs::canonicalize(&path)
-        .unwrap_or_else(|error| panic!("{}: {error}; `./ci test` builds it", path.display()))
+    fs::canonicalize(&path).unwrap_or_else(|error| {
+        panic!(
+            "{}: {error}; `./ci test --all` or `--old-releases` builds it",
+            path.display()
+        )
+    })
 }
 
 pub(crate) fn read(path: &Path) -> String {

@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::read;
+use super::{level_4, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::{fs, path::Path, process::Command};
 
 /// Lists whose content is compared. Those that a release does not have are not recorded.
-const LISTS: [&str; 24] = [
+const LISTS: [&str; 28] = [
     "/services",
     "/routes",
     "/consumers",
@@ -38,6 +38,10 @@ const LISTS: [&str; 24] = [
     "/troop/admin-roles",
     "/troop/plugins/stamp",
     "/troop/history",
+    "/consumer_groups",
+    "/consumer_group_consumers",
+    "/mtls-auths",
+    "/tenants",
 ];
 
 /// The key of the recorded directories whose name starts with `encrypted`.
@@ -61,6 +65,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     node.start();
     node.wait_healthy();
     let token = fill_further(&node);
+    let guard = (name == level_4::NAME).then(|| level_4::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -68,7 +73,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let lists: Map<_, _> = responses
         .map(|(path, response)| ((*path).to_owned(), response.json()))
         .collect();
-    let contents = json!({"lists": lists, "admin_token": token});
+    let contents = json!({"lists": lists, "admin_token": token, "guard": guard});
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
     let snapshot = admin.get("/troop/snapshot");
@@ -206,7 +211,7 @@ fn fill_further(node: &Node) -> Value {
 
 /// Panics unless the node has everything that the file `NAME.json` lists, serves it, and accepts changes.
 #[track_caller]
-pub fn check(node: &Node, contents: &Path) {
+pub fn check(node: &Node, contents: &Path, is_restored: bool) {
     let context = contents.display();
     let contents: Value = serde_json::from_str(&read(contents)).expect("JSON");
     let lists = contents["lists"].as_object().expect("lists");
@@ -239,9 +244,16 @@ pub fn check(node: &Node, contents: &Path) {
         get("/upstreams/pool").expecting(404);
     }
 
+    if let Some(guard) = contents["guard"].as_str() {
+        level_4::check(node, guard, is_restored);
+    }
+
     // The indexes of unique names and of references are whole, too.
     node.admin()
         .post("/consumers", &json!({"username": "jörg"}))
+        .expecting(409);
+    node.admin()
+        .post("/routes/key/plugins", &json!({"name": "key-auth"}))
         .expecting(409);
     node.admin().delete("/services/shop").expecting(400);
     node.admin().delete("/consumers/j%C3%B6rg").expecting(204);
