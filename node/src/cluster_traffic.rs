@@ -87,3 +87,35 @@ pub async fn deliver(cluster: Arc<Cluster>, collector: Arc<TrafficCollector>) {
         sleep(DELIVERY_PAUSE).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_does_not_know_the_question_is_told_from_a_silent_one() {
+        let replies = [(1, true), (2, false)].map(|(node, is_refused)| NodeReply {
+            node,
+            payload: None,
+            is_refused,
+        });
+        let nodes = [1, 2].map(|id| MemberStatus {
+            id,
+            ..MemberStatus::default()
+        });
+        let report = add_up(
+            &Question::new(TrafficQuery::default(), now_s()),
+            &replies,
+            None,
+            nodes.into(),
+        );
+        let reasons: Vec<_> = report.missing.iter().map(|node| &node.reason).collect();
+        assert_eq!(
+            reasons,
+            [
+                "runs a release that does not count traffic, or is starting",
+                "does not respond"
+            ]
+        );
+    }
+}

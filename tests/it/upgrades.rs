@@ -11,6 +11,9 @@ use troop_tests::{
     release,
 };
 
+/// A plugin with entities.
+const TENANTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/lua/kong/plugins/tenants");
+
 /// It has feature level 1.
 fn first_release() -> PathBuf {
     release::binary("4d2ff84")
@@ -200,11 +203,7 @@ fn a_plugin_with_entities_is_not_uploaded_while_an_older_node_runs() {
             node.start();
             node.wait_healthy();
         };
-        let add = [
-            "plugin",
-            "add",
-            concat!(env!("CARGO_MANIFEST_DIR"), "/lua/kong/plugins/tenants"),
-        ];
+        let add = ["plugin", "add", TENANTS];
         upgrade(cluster, 1);
         let refused = cluster.node(1).run_command(&add).expecting(1);
         assert!(
@@ -214,20 +213,24 @@ fn a_plugin_with_entities_is_not_uploaded_while_an_older_node_runs() {
         upgrade(cluster, 2);
         cluster.node(2).run_command(&add).expecting(0);
         assert_eq!(level(cluster.node(2)), 4);
-        let refused = cluster.node(1).run_command(&["downgrade"]).expecting(1);
-        assert!(
-            refused.stderr.contains("uploaded plugins need this version"),
-            "{refused:?}"
-        );
     });
 }
 
 #[test]
 #[ignore = "needs the older releases"]
 fn a_cluster_that_was_encrypted_can_go_back() {
+    decrypt_and_downgrade(true);
+}
+
+#[test]
+fn a_cluster_that_was_encrypted_is_downgraded_once_its_history_is_purged() {
+    decrypt_and_downgrade(false);
+}
+
+fn decrypt_and_downgrade(to_first_release: bool) {
     let key = ("encryption_key", "b2xk/5T5HqVnQ0yC8mZ1pXk7sQe9wRtLcD5nVaHoIuY=");
     let origin = Origin::start("origin");
-    with_cluster_and(3, &[key], |cluster| {
+    with_cluster_and(if to_first_release { 3 } else { 1 }, &[key], |cluster| {
         cluster.node(1).admin().publish("echo", origin.address(), "/echo");
         let node = cluster.node(1);
         node.run_command(&["encryption", "off"]).expecting(0);
@@ -246,7 +249,7 @@ fn a_cluster_that_was_encrypted_can_go_back() {
         node.run_command(&["downgrade"]).expecting(0);
         for n in order(cluster) {
             cluster.node_mut(n).unset(key.0);
-            restart(cluster, n, true);
+            restart(cluster, n, to_first_release);
         }
     });
 }
@@ -266,4 +269,16 @@ fn a_node_of_an_older_version_does_not_join_a_newer_cluster() {
         );
         assert!(inventory(&old.data_dir()).is_empty());
     });
+}
+
+#[test]
+fn an_uploaded_plugin_with_entities_prevents_a_downgrade() {
+    let node = Node::single(&[]);
+    node.run_command(&["plugin", "add", TENANTS]).expecting(0);
+    assert_eq!(level(&node), 4);
+    let refused = node.run_command(&["downgrade"]).expecting(1);
+    assert!(
+        refused.stderr.contains("uploaded plugins need this version"),
+        "{refused:?}"
+    );
 }

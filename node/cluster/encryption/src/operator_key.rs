@@ -73,6 +73,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_key_that_a_release_read_with_a_byte_order_mark_is_found() {
+        let released = OperatorKey::of_exactly("\u{feff}key");
+        for text in ["key", "\u{feff}key"] {
+            assert!(
+                OperatorKey::new(text).spelling(released.fingerprint()).is_some(),
+                "{text:?}"
+            );
+        }
+        assert!(
+            OperatorKey::new("other")
+                .spelling(released.fingerprint())
+                .is_none()
+        );
+    }
+
+    #[test]
     fn a_data_key_is_read_with_the_same_operator_key_only() {
         let key = OperatorKey::new("Yf3l2hTzZbqUJvyG4mZ1B0pXk7sQe9wRtLcD5nVaHoI=");
         let wrapped = key.wrap(7, &[9; 32]);

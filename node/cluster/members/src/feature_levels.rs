@@ -66,13 +66,7 @@ impl Cluster {
     /// Refuses a node that joins and does not know the cluster's level.
     pub(crate) fn check_feature_level(&self, known: u32) -> Result<(), String> {
         let level = self.feature_level().map_err(|error| error.to_string())?.level;
-        let known = known.max(FIRST_LEVEL);
-        if known < level {
-            return Err(format!(
-                "the cluster uses feature level {level}, and the joining node knows up to {known}: install the version of the other nodes on it"
-            ));
-        }
-        Ok(())
+        check_joining(known, level)
     }
 
     /// Refuses encryption while there are nodes that cannot read encrypted values. The guard as in `require_level`.
@@ -244,6 +238,17 @@ impl Cluster {
     }
 }
 
+/// The first release sends no level, which is read as 0.
+fn check_joining(known: u32, level: u32) -> Result<(), String> {
+    let known = known.max(FIRST_LEVEL);
+    if known < level {
+        return Err(format!(
+            "the cluster uses feature level {level}, and the joining node knows up to {known}: install the version of the other nodes on it"
+        ));
+    }
+    Ok(())
+}
+
 /// The highest level that all members know. One that does not respond may be of any version.
 fn known_by_all(members: &[MemberStatus]) -> u32 {
     let known = members.iter().map(|member| {
@@ -257,6 +262,19 @@ fn known_by_all(members: &[MemberStatus]) -> u32 {
 mod tests {
     use super::*;
     use troop_store::{MemoryStore, Op, RequestId, Txn};
+
+    #[test]
+    fn a_node_joins_only_if_it_knows_the_level_of_the_cluster() {
+        for (known, level, joins) in [
+            (0, 1, true),
+            (0, 3, false),
+            (3, 3, true),
+            (3, 4, false),
+            (4, 3, true),
+        ] {
+            assert_eq!(check_joining(known, level).is_ok(), joins, "{known} {level}");
+        }
+    }
 
     #[test]
     fn a_write_that_relies_on_a_level_is_refused_after_the_level_changed() {
