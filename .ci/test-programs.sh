@@ -86,15 +86,17 @@ run_test_program() { # LOGS summary|progress PROGRAM
 
 # Prints "PROGRAM<tab>NEED<tab>TEST" for each ignored test that the programs on standard input select.
 list_ignored_tests() {
-    local line words=() names program
+    local line words=() names program tests
     while read -r line; do
         eval "words=($line)"
         names=$("${words[@]:2}" --list --ignored </dev/null | sed -n 's/: test$//p') || return
         [ -n "$names" ] || continue
         printf -v program '%q ' "${words[@]:0:3}"
         # Only a run prints the reasons.
-        xargs "${words[2]}" --exact <<<"$names" |
-            sed -n 's/^test \([^ ]*\) .*\.\.\. ignored\(, needs \)\?\(.*\)$/\3\t\1/p' |
-            while IFS= read -r line; do printf '%s\t%s\n' "$program" "$line"; done
+        tests=$(xargs "${words[2]}" --exact <<<"$names" |
+            sed -n 's/^test \([^ ]*\) .*\.\.\. ignored, needs \(.*\)$/\2\t\1/p')
+        [ "$(grep -c . <<<"$tests")" -eq "$(wc -l <<<"$names")" ] ||
+            die "FAILED: an ignored test of ${words[0]} does not say what it needs"
+        while IFS= read -r line; do printf '%s\t%s\n' "$program" "$line"; done <<<"$tests"
     done
 }

@@ -57,6 +57,7 @@ run_ignored_tests() {
 }
 
 count_as_test() { # NAME COMMAND
+    [ $(($(total passed) + $(total failed))) -gt 0 ] || die "FAILED: no test ran before $1"
     if "$2"; then
         echo 'test result: ok. 1 passed;' >"$logs/$2.log"
     else
