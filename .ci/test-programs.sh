@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Builds and runs the test programs. Cargo would run them one after the other, each with one thread for a core; most
-# tests wait more than they compute. nextest would do this too, but a new machine would first have to compile it.
+# Builds and runs the test programs. Cargo would run them one after the other, each with one thread for a core, which
+# idles while its test waits. nextest would do this too, but a new machine would first have to compile it.
 # Sourced by ./ci.
 #
 # A program is a line of shell words: its package, its directory, its path and its arguments.

@@ -6,7 +6,7 @@
 # it "ok" unless it ran, and belongs to the rest: `provide` installs NAME. With CI=true, it is a failure if it cannot.
 : "${target:?}"
 
-# Building every release takes longer than all tests, so the tests with this need are a tier of their own.
+# Each release takes minutes to build, so the tests with this need are a tier of their own.
 old_releases='the older releases'
 
 run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
