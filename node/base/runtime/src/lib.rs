@@ -7,6 +7,7 @@
 //! * [`bind_port`] binds a TCP or UDP port.
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
+//! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
 //! * [`is_http_2`] detects HTTP/2 on a connection without TLS.
 //! * [`hostname()`] is the name of this machine.
 
@@ -15,6 +16,7 @@ mod disk_space;
 mod hostname;
 mod listener;
 mod log_file;
+mod memory;
 mod port;
 mod preface;
 mod shutdown;
@@ -28,6 +30,7 @@ pub use disk_space::free_disk_bytes;
 pub use hostname::hostname;
 pub use listener::{BoundListener, Listener};
 pub use log_file::open_log_file;
+pub use memory::{available_memory_bytes, used_memory_bytes};
 pub use port::{PortOptions, bind_port, bind_udp};
 pub use preface::is_http_2;
 pub use shutdown::Shutdown;
