@@ -28,6 +28,7 @@ mod expiry;
 mod flavor_check;
 mod full_disk;
 mod guard_duty;
+mod incidents;
 mod ipv6;
 mod kong_configuration;
 mod kong_database;

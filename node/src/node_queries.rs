@@ -101,6 +101,7 @@ impl QueryHandler for NodeQueries {
             .chain(self.node_info.config_warnings())
             .chain(self.encryption.warning());
         ProgramState {
+            incidents: crate::incidents::current(),
             is_draining: self.shutdown.is_draining(),
             router_flavor: Some(self.flavor.as_str().to_owned()),
             backup_failure: self.backups.last_failure(),

@@ -4,8 +4,8 @@
 //! Names are defined here once and imported everywhere else. Above `debug` nothing is logged per request
 //! except failures and the access log, whose line a pure function ([`LineFormat`]) writes into the caller's buffer.
 //!
-//! No clock and no files: time is an argument. Only logging reads the clock and writes to standard error
-//! ([`init_logging`]).
+//! No clock and no files: time is an argument. Only [`incident`] and logging read the clock, and only logging
+//! writes to standard error ([`init_logging`]).
 
 mod access;
 mod audit;
@@ -14,6 +14,7 @@ pub mod captured;
 mod exposition;
 pub mod field;
 mod histogram;
+pub mod incident;
 mod line_limit;
 mod logging;
 pub mod metric;

@@ -6,6 +6,7 @@
 mod agreement;
 pub mod clocks;
 mod endpoints;
+mod incidents;
 mod kubernetes;
 mod network;
 mod observations;

@@ -223,6 +223,8 @@ pub struct ProgramState {
     /// Of a member with `kubernetes = on`.
     pub kubernetes: Option<KubernetesState>,
     pub plugin_servers_down: Vec<PluginServerDown>,
+    /// What is short or stuck, with a clause that names the cause.
+    pub incidents: Vec<(ReasonCode, String)>,
     /// Other problems, as sentences that say what to do.
     pub warnings: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! The reasons that a node finds in its own state. Their messages say "this node"; others put its name before them.
 
 use crate::{
-    clocks, endpoints, kubernetes,
+    clocks, endpoints, incidents, kubernetes,
     observations::{Exclusion, Freshness, OtherCluster, OwnState, PluginServerDown, ProgramState},
     reason::{Details, reason},
 };
@@ -204,6 +204,7 @@ fn program(program: &ProgramState) -> Vec<Reason> {
     reasons.extend(program.expiring_files.as_deref().map(expiring));
     reasons.extend(program.kubernetes.iter().flat_map(kubernetes::problems));
     reasons.extend(program.plugin_servers_down.iter().map(plugin_server_down));
+    reasons.extend(program.incidents.iter().map(incidents::problem));
     let others = program.warnings.iter();
     reasons.extend(others.map(|warning| reason(Code::NodeWarning, warning, "")));
     reasons

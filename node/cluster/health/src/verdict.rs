@@ -1,7 +1,7 @@
 //! Joins all reasons into the verdict, and says of each node how it stands.
 
 use crate::{
-    agreement, clocks, network,
+    agreement, clocks, incidents, network,
     observations::{Node, Observations},
     own,
     reason::Details,
@@ -90,7 +90,9 @@ pub fn warnings(verdict: &Verdict, me: NodeId) -> Vec<String> {
         let has_failed = reason.severity == Severity::Error && !is_left_out;
         reason.node == Some(me) || has_failed
     };
-    let told: Vec<Reason> = verdict.reasons.iter().filter(is_told).cloned().collect();
+    let told = verdict.reasons.iter().filter(is_told);
+    let mut told: Vec<Reason> = told.map(incidents::without_detail).collect();
+    told.dedup();
     sentences(&told)
 }
 

@@ -1,0 +1,94 @@
+//! The reasons for what is short or stuck on a node.
+//!
+//! Only a node that serves nobody stops being ready. What one service causes, it causes on all nodes, and taking them
+//! out of service would end the other services too.
+
+use crate::reason::{Details, reason};
+use troop_api_types::cluster::{Check::Ready, Reason, ReasonCode as Code};
+
+/// The code, what has happened, and what to do.
+const TEXTS: &[(Code, &str, &str)] = &[
+    (
+        Code::ConfigNotLoaded,
+        "this node does not serve the current configuration",
+        "Undo the change with `troop config rollback`, or give the node more memory",
+    ),
+    (
+        Code::ProxyStuck,
+        "no worker of the proxy makes progress",
+        "Disable the plugin that holds them, and restart the node",
+    ),
+    (
+        Code::WorkerStuck,
+        "a worker of the proxy makes no progress",
+        "Correct or disable the plugin that holds it",
+    ),
+    (
+        Code::RouteShed,
+        "requests are refused because a plugin takes too much time",
+        "Correct or disable the plugin",
+    ),
+    (
+        Code::ConnectionsShort,
+        "connections are short",
+        "If that load is normal, raise the limit on open files and connections_per_worker, or add nodes",
+    ),
+    (
+        Code::MemoryShort,
+        "memory is short",
+        "If that load is normal, give the node more memory (memory_limit), or add nodes",
+    ),
+    (
+        Code::ServiceStuck,
+        "requests pile up for a service that answers none",
+        "Check its targets, or limit it with max_concurrent_requests",
+    ),
+    (
+        Code::CountersFull,
+        "counters for clients are used up",
+        "Limit by something that clients cannot choose freely, such as the consumer",
+    ),
+    (
+        Code::LogBlocked,
+        "a log takes no lines",
+        "Check its disk, or the program that reads it",
+    ),
+    (
+        Code::RestartNeeded,
+        "changed settings are not in effect",
+        "Check them with `troop settings`, and restart the node",
+    ),
+];
+
+pub(crate) fn problem((code, detail): &(Code, String)) -> Reason {
+    let Some((_, what, fix)) = TEXTS.iter().find(|(known, ..)| known == code) else {
+        return reason(*code, detail, "");
+    };
+    let found = reason(*code, format!("{what}: {detail}"), *fix);
+    let serves_nobody = matches!(code, Code::ConfigNotLoaded | Code::ProxyStuck);
+    found.failing(if serves_nobody { &[Ready] } else { &[] })
+}
+
+/// For probes: a detail has names of services and routes, which not everybody may know who may ask for a check.
+pub(crate) fn without_detail(reason: &Reason) -> Reason {
+    let mut reason = reason.clone();
+    if let Some((_, what, _)) = TEXTS.iter().find(|(code, ..)| *code == reason.code) {
+        let node = reason.message.split_once(what).map_or("", |(node, _)| node);
+        reason.message = format!("{node}{what}; `troop status` names the cause");
+    }
+    reason
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_fails_no_check_and_probes_do_not_name_its_service() {
+        let found = problem(&(Code::ConnectionsShort, "service shop has 900".into()));
+        assert_eq!(found.message, "connections are short: service shop has 900");
+        assert!(found.fails.is_empty());
+        assert!(!without_detail(&found).sentence().contains("shop"));
+        assert_eq!(problem(&(Code::ProxyStuck, String::new())).fails, [Ready]);
+    }
+}

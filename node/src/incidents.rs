@@ -1,0 +1,24 @@
+//! Gives the verdict what the parts of this process have reported as short or stuck.
+
+use troop_api_types::cluster::ReasonCode;
+use troop_telemetry::incident::{self, IncidentKind};
+
+pub fn current() -> Vec<(ReasonCode, String)> {
+    let incidents = incident::current().into_iter();
+    incidents.map(|found| (code(found.kind), found.detail)).collect()
+}
+
+fn code(kind: IncidentKind) -> ReasonCode {
+    match kind {
+        IncidentKind::ConfigNotLoaded => ReasonCode::ConfigNotLoaded,
+        IncidentKind::ProxyStuck => ReasonCode::ProxyStuck,
+        IncidentKind::WorkerStuck => ReasonCode::WorkerStuck,
+        IncidentKind::RouteShed => ReasonCode::RouteShed,
+        IncidentKind::ConnectionsShort => ReasonCode::ConnectionsShort,
+        IncidentKind::MemoryShort => ReasonCode::MemoryShort,
+        IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
+        IncidentKind::CountersFull => ReasonCode::CountersFull,
+        IncidentKind::LogBlocked => ReasonCode::LogBlocked,
+        IncidentKind::RestartNeeded => ReasonCode::RestartNeeded,
+    }
+}
