@@ -53,6 +53,11 @@ causes! {
     NoTarget = "no_target": Upstream, false, "the upstream has no healthy target",
     NoService = "no_service": Troop, false, "the route has no service",
     Overloaded = "overloaded": Troop, false, "the node is overloaded",
+    ConnectionsShort = "connections_short": Troop, false, "the node is short of connections",
+    MemoryShort = "memory_short": Troop, false, "the node is short of memory",
+    RouteShed = "route_shed": Troop, false, "a plugin of the route takes too much time",
+    ServiceLimit = "service_limit": Troop, false, "the service has as many requests as it allows",
+    RetryBudget = "retry_budget": Troop, false, "attempts fail, and the service has too many retries",
     BodyLost = "body_lost": Troop, false, "a buffered request body cannot be read from disk",
     NoClientCertificate = "no_client_certificate": Troop, false, "the client certificate for the service cannot be used",
 }

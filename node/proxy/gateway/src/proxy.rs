@@ -60,8 +60,12 @@ pub(crate) mod worker;
 use crate::{
     config::compile::{Route, Service},
     http::{
-        client_request::ClientRequest, error::ProxyError, header_overlay::HeaderOverlay,
-        header_scan::HeaderScan, header_table::HeaderTable, optional_body::OptionalBody,
+        client_request::ClientRequest,
+        error::{ProxyError, Refusal},
+        header_overlay::HeaderOverlay,
+        header_scan::HeaderScan,
+        header_table::HeaderTable,
+        optional_body::OptionalBody,
         request_id::RequestId,
     },
     in_place::boxed,
@@ -218,7 +222,7 @@ impl<'c> RequestState<'c> {
         self.client.worker.metrics.shed.increment();
         self.keep_alive =
             HeaderScan::scan(HeaderOverlay::unedited(&request.headers)).wants_keep_alive(request.version);
-        Err(ProxyError::Overloaded.into())
+        Err(ProxyError::Refused(Refusal::Overloaded).into())
     }
 
     /// The phases up to the head of the response; [`respond`](Self::respond) runs the others.

@@ -53,7 +53,8 @@ pub(crate) enum ProxyError {
     },
     /// The upstream has no target that may be picked.
     NoBackend,
-    Overloaded,
+    /// To protect the node or a service.
+    Refused(Refusal),
     /// The upstream refused or broke the connection, or its response was invalid.
     UpstreamFailed,
     UpstreamTimeout,
@@ -64,6 +65,17 @@ pub(crate) enum ProxyError {
     },
     /// The client certificate for the service cannot be used on this node.
     NoClientCertificate,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    Overloaded,
+    ConnectionsShort,
+    MemoryShort,
+    /// A plugin of the route holds up the workers.
+    RouteShed,
+    /// The service has `max_concurrent_requests`, and the request cannot wait.
+    ServiceLimit,
 }
 
 /// Seconds until an overloaded worker may be asked again. It measures its load ten times a second, and
@@ -117,7 +129,7 @@ impl ProxyError {
                 .headers
                 .push((GRPC_STATUS, HeaderValue::from_static("1")));
         }
-        if let ProxyError::Overloaded = self {
+        if let ProxyError::Refused(_) = self {
             response.headers.push((header::RETRY_AFTER, RETRY_AFTER));
         }
         response
@@ -158,7 +170,8 @@ impl ProxyError {
             ProxyError::Redirect(status, _) => (status.as_u16(), Kong, ""),
             ProxyError::NameResolution => (503, Kong, "name resolution failed"),
             ProxyError::NoBackend => (503, Kong, "failure to get a peer from the ring-balancer"),
-            ProxyError::Overloaded => (503, Nginx, "The gateway is overloaded"),
+            ProxyError::Refused(Refusal::ServiceLimit) => (503, Nginx, "The service has too many requests"),
+            ProxyError::Refused(_) => (503, Nginx, "The gateway is overloaded"),
             ProxyError::PluginFailed { .. } | ProxyError::NoClientCertificate => {
                 (500, Kong, "An unexpected error occurred")
             }

@@ -2,7 +2,7 @@
 //! 4xx or 5xx is. A request without an error costs a search in the worker's table and one addition.
 
 use crate::{
-    http::error::ProxyError,
+    http::error::{ProxyError, Refusal},
     proxy::{ProxyOutcome, RequestState},
 };
 use http::StatusCode;
@@ -123,7 +123,11 @@ impl RequestState<'_> {
             ProxyError::NameResolution | ProxyError::NameServer { .. } => Cause::NoAddress,
             ProxyError::NoBackend => Cause::NoTarget,
             ProxyError::NoService | ProxyError::NoBackendService(_) => Cause::NoService,
-            ProxyError::Overloaded => Cause::Overloaded,
+            ProxyError::Refused(Refusal::Overloaded) => Cause::Overloaded,
+            ProxyError::Refused(Refusal::ConnectionsShort) => Cause::ConnectionsShort,
+            ProxyError::Refused(Refusal::MemoryShort) => Cause::MemoryShort,
+            ProxyError::Refused(Refusal::RouteShed) => Cause::RouteShed,
+            ProxyError::Refused(Refusal::ServiceLimit) => Cause::ServiceLimit,
             ProxyError::BodyLost => Cause::BodyLost,
             ProxyError::NoClientCertificate => Cause::NoClientCertificate,
         };
