@@ -40,6 +40,7 @@ mod listener_bounds;
 mod listeners;
 mod log_level;
 mod lua_plugins;
+mod memory_limit;
 mod metrics;
 mod node_queries;
 mod node_versions;

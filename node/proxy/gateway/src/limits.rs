@@ -7,6 +7,8 @@ use std::time::Duration;
 
 #[derive(Clone, Debug)]
 pub struct Limits {
+    /// Of the whole process.
+    pub memory_max_bytes: u64,
     /// Largest head of a request, start line included. nginx takes four lines of 8 KiB; browsers with large
     /// cookies stay below.
     pub head_max_bytes: usize,
@@ -94,6 +96,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits {
+            memory_max_bytes: u64::MAX,
             head_max_bytes: 32 * 1024,
             head_timeout: Duration::from_secs(10),
             first_byte_timeout: Duration::from_secs(30),
