@@ -174,6 +174,12 @@ metrics! {
     /// Background tasks that panicked.
     TASK_PANICS_TOTAL: Counter = "troop_task_panics_total";
 
+    /// Rate limit counters whose windows have not ended. The policy `cluster` has one table, with the plugin `all`.
+    RATE_LIMIT_COUNTERS: Gauge = "troop_rate_limit_counters"
+        ["plugin": "a rate limiting plugin, `all`", "policy": "`local`, `cluster`, `redis`"];
+    /// Rate limit counters that were lost before the end of their windows because the table was full.
+    RATE_LIMIT_COUNTERS_EVICTED_TOTAL: Counter = "troop_rate_limit_counters_evicted_total"
+        ["plugin": "a rate limiting plugin, `all`", "policy": "`local`, `cluster`, `redis`"];
     /// Rate limit counters sent to other nodes.
     RATE_LIMIT_COUNTS_SENT_TOTAL: Counter = "troop_rate_limit_counts_sent_total";
     /// Messages with rate limit counters that another node did not acknowledge. The counters are sent again.
@@ -216,7 +222,7 @@ Label values are fixed words or names of entities, never something that a client
 
 ## Metrics of troop
 
-`troop_rate_limit_*` appear once a rate-limiting plugin with the policy `cluster` is configured, `troop_spans_*` if
+`troop_rate_limit_*` appear once a rate-limiting plugin is configured (those about other nodes, with the policy `cluster`), `troop_spans_*` if
 tracing is on.
 
 | metric | type | labels | meaning |

@@ -10,8 +10,9 @@ use crate::{
 };
 use serde_json::Value;
 use std::sync::Arc;
-use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
 use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_telemetry::Exposition;
 use uuid::Uuid;
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
@@ -68,6 +69,10 @@ impl Plugin for AiRateLimitingAdvanced {
             .leaving_out("request_prompt_count_function", Some(Value::Null))
             .leaving_out("custom_cost_count_function", Some(Value::Null));
         window_fields::schema(handler::PLUGIN, shape).config_rule(has_limits)
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

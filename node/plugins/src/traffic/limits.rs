@@ -5,6 +5,7 @@ pub(crate) mod admission;
 pub(crate) mod cluster_counters;
 pub(crate) mod counters;
 mod dirty_rows;
+mod eviction;
 pub(crate) mod identifiers;
 pub(crate) mod pending_counts;
 pub(crate) mod period;
@@ -16,6 +17,7 @@ pub(crate) mod window_fields;
 
 use crate::shared::config::{Config, flag, wrong};
 use counters::{Counters, Key};
+use eviction::Tag;
 use http::{HeaderName, HeaderValue};
 use period::Period;
 use serde_json::Value;
@@ -146,6 +148,8 @@ pub(crate) struct Allowance {
     pub limit_value: HeaderValue,
     /// Hash state of the counter name. Only the identifier is missing.
     name: SipHasher13,
+    unit: u8,
+    tag: Tag,
 }
 
 impl Quota {
@@ -153,11 +157,14 @@ impl Quota {
     pub fn read(config: &Record, counters: &Counters, owner: &Owner<'_>) -> Self {
         let allowance = |period: Period| {
             let limit = config.get(period.name())?.as_f64()?;
+            let unit = counters::unit(limit);
             Some(Allowance {
                 period,
                 limit,
                 limit_value: to_header_value(limit),
                 name: counters.begin_name(|name| owner.write(period, name)),
+                unit,
+                tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
         };
         Quota(Period::ALL.into_iter().filter_map(allowance).collect())
@@ -178,6 +185,8 @@ impl Quota {
 /// What a counter belongs to. Part of its name.
 pub(crate) struct Owner<'a> {
     pub plugin: &'static str,
+    /// Not in the name: an instance that replaces another continues its counts.
+    pub instance: Uuid,
     /// Kong: of the instance, not of the request.
     pub scope: Scope,
     /// The name of the limit, for plugins with several.
@@ -215,7 +224,8 @@ impl<'a> Count<'a> {
                 name: Key::named(&name),
                 window: period.start_s(now_s),
                 ends_s: period.end_s(now_s),
-                unit: counters::unit(allowance.limit),
+                unit: allowance.unit,
+                tag: allowance.tag,
             },
         }
     }

@@ -48,7 +48,10 @@ impl Plugin for RateLimiting {
             ("shared_dict", "kong_rate_limiting_counters"),
             ("kong_subsystem", "http"),
         ];
-        let (used, total) = self.counter_sets.memory_bytes();
+        let mut tables = self.counter_sets.report(handler::PLUGIN, out);
+        tables.extend(self.counter_sets.cluster_counters().report(out));
+        let used: u64 = tables.iter().sum();
+        let total = tables.len().max(1) as u64 * limits::counters::TOTAL_BYTES;
         for (name, help, bytes) in [
             (
                 "kong_memory_lua_shared_dict_bytes",
@@ -64,7 +67,6 @@ impl Plugin for RateLimiting {
             out.family(name, Kind::Gauge, help);
             out.sample(&labels, bytes);
         }
-        self.counter_sets.cluster_counters().report(out);
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

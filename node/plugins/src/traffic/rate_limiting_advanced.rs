@@ -9,8 +9,9 @@ use crate::{
 };
 use serde_json::Value;
 use std::sync::Arc;
-use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
 use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_telemetry::Exposition;
 use uuid::Uuid;
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
@@ -47,6 +48,10 @@ impl Plugin for RateLimitingAdvanced {
         let lists = window_fields::lists("Maximum number of requests in each window.");
         let shape = Shape::new(lists.into_iter().chain(fields()).collect());
         window_fields::schema(handler::PLUGIN, shape).config_rule(fits_together)
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -8,8 +8,9 @@ use crate::{
 };
 use serde_json::Value;
 use std::sync::Arc;
-use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
 use troop_schema::{Check, Field, FieldError, PluginSchema, Shape, typedef};
+use troop_telemetry::Exposition;
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -37,6 +38,10 @@ impl Plugin for ResponseRateLimiting {
 
     fn schema(&self) -> PluginSchema {
         schema()
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -1,10 +1,7 @@
 //! The policies: where requests are counted, and whether they are admitted while the counters are unavailable.
 
 use super::{
-    cluster_counters::ClusterCounters,
-    counters::{self, Counters},
-    redis_counts::RedisCounts,
-    redis_totals::ReadTimes,
+    cluster_counters::ClusterCounters, counters::Counters, redis_counts::RedisCounts, redis_totals::ReadTimes,
 };
 use crate::shared::{
     config::Config,
@@ -12,6 +9,7 @@ use crate::shared::{
 };
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Misconfigured, PluginError, Setup};
+use troop_telemetry::Exposition;
 
 /// The counters of a plugin. They are allocated when the first instance needs them, so a process that only
 /// reads schemas has none.
@@ -53,10 +51,12 @@ impl CounterSets {
         &self.cluster_counters
     }
 
-    /// Memory used by the counters of this node, and the memory reserved for them.
-    pub fn memory_bytes(&self) -> (u64, u64) {
-        let used = self.own.get().map_or(0, |counters| counters.used_bytes());
-        (used, counters::TOTAL_BYTES)
+    /// Writes the metrics of the plugin's own tables, and returns the bytes in use of each that is allocated.
+    pub fn report(&self, plugin: &str, out: &mut Exposition) -> Vec<u64> {
+        let tables = [("local", &self.own), ("redis", &self.redis)].into_iter();
+        tables
+            .filter_map(|(policy, table)| table.get().map(|table| table.report(plugin, policy, out)))
+            .collect()
     }
 }
 

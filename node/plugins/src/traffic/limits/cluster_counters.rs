@@ -8,7 +8,7 @@ pub(crate) mod counter_sender;
 mod counter_update;
 mod remote_counters;
 
-use super::counters::{Counted, Counters, Key};
+use super::counters::{Counted, Counters};
 use counter_update::{Ack, CounterUpdate};
 use remote_counters::RemoteCounters;
 use std::{
@@ -107,6 +107,7 @@ impl ClusterCounters {
             .remote_counters
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+        remote_counters.make_room(update.from, now_s, |counted| counters.contains(counted.key()));
         remote_counters.apply(update, now_s, |total| counters.set_remote(total));
         Ack {
             incarnation: self.incarnation,
@@ -126,12 +127,7 @@ impl ClusterCounters {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let of_others = |counted: Counted| {
-            let own = counters.own(Key {
-                name: counted.name,
-                window: 0,
-                ends_s: u64::from(counted.ends_s),
-                unit: 0,
-            });
+            let own = counters.own(counted.key());
             let own = u32::try_from(own).unwrap_or(u32::MAX);
             let remote = remote_counters.sum_without(Some(from), counted.name, counted.ends_s);
             Counted {
@@ -144,11 +140,9 @@ impl ClusterCounters {
         Some(reply)
     }
 
-    /// Writes the metrics, if the counters are in use.
-    pub(crate) fn report(&self, out: &mut Exposition) {
-        if self.counters.get().is_none() {
-            return;
-        }
+    /// Writes the metrics and returns the bytes in use, if the counters are allocated.
+    pub(crate) fn report(&self, out: &mut Exposition) -> Option<u64> {
+        let used_bytes = self.counters.get()?.report("all", "cluster", out);
         let ignored = self
             .remote_counters
             .lock()
@@ -164,6 +158,7 @@ impl ClusterCounters {
         );
         out.number(metric::RATE_LIMIT_COUNTS_IGNORED_TOTAL, ignored);
         out.number(metric::RATE_LIMIT_ISOLATED, u64::from(self.is_cut_off()));
+        Some(used_bytes)
     }
 }
 

@@ -1,18 +1,33 @@
 //! Request counters shared by all workers of a node: lock-free, with a fixed amount of memory.
-//! The hash of a name selects a row of slots. A new counter takes a free slot, or the one whose window ends
-//! first, so expired counters need no cleanup.
-//! If a row is full, a counter may be lost before its window ends, and its limit starts anew. The table is so
-//! large that this takes a quarter of a million clients within one window.
+//! The hash of a name selects a row of slots, and further rows for when that is full. A new counter takes a slot that
+//! is free or whose window has ended, so expired counters need no cleanup.
+//! Beyond [`CAPACITY`] there may be none. Then [`eviction`] chooses a counter, whose limit starts anew.
 
-use super::dirty_rows::{DirtyRows, Rows};
+use super::{
+    dirty_rows::{DirtyRows, Rows},
+    eviction::{self, Candidate, Tag},
+};
 use siphasher::sip::SipHasher13;
 use std::{
     hash::Hasher,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    iter,
+    ops::Range,
+    sync::atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
 };
+use troop_stdx::clock::now_s;
+use troop_telemetry::{Exposition, metric};
 
-/// 24 bytes each.
-const SLOTS: usize = 1 << 18;
+/// The counters that the manual promises.
+const CAPACITY: usize = 1 << 18;
+
+/// 32 bytes each. With [`CAPACITY`] counters, a fifth of the rows is full.
+pub(super) const SLOTS: usize = CAPACITY / 2 * 3;
+
+/// Rows that a counter may be in. At [`CAPACITY`], all are full for one new counter in about 10^11.
+const PROBES: usize = 16;
 
 pub(crate) const TOTAL_BYTES: u64 = (SLOTS * size_of::<Slot>()) as u64;
 
@@ -35,6 +50,7 @@ pub(crate) struct Key {
     pub ends_s: u64,
     /// Counts are in units of so many requests, as a power of two. See [`unit()`].
     pub unit: u8,
+    pub tag: Tag,
 }
 
 /// The unit for a limit. A slot has room for four billion; for larger limits it counts some requests with
@@ -66,15 +82,6 @@ impl Key {
         u64::from(units) << self.unit
     }
 
-    /// What the other nodes have counted, for [`Counters::set_remote`].
-    pub fn counted(&self, requests: u64) -> Counted {
-        Counted {
-            name: self.name,
-            ends_s: u32::try_from(self.ends_s).unwrap_or(u32::MAX),
-            count: u32::try_from(requests >> self.unit).unwrap_or(u32::MAX),
-        }
-    }
-
     /// The hash of a complete name. The values [`FREE`] and [`BUSY`] are reserved.
     pub fn named(name: &SipHasher13) -> u64 {
         Key::of_hash(name.finish())
@@ -87,6 +94,9 @@ impl Key {
 
 pub(crate) struct Counters {
     slots: Box<[Slot]>,
+    /// By row: the last end of a window whose counter found it full. Those of later windows are in no other row.
+    overflow_ends_s: Box<[AtomicU64]>,
+    evicted: AtomicU64,
     /// Rows changed on this node, if other nodes need to know.
     changed: Option<DirtyRows>,
     hasher: SipHasher13,
@@ -100,6 +110,8 @@ struct Slot {
     count: AtomicU64,
     /// Counted on all other nodes.
     others: AtomicU64,
+    /// See [`Tag`].
+    tag: AtomicU64,
 }
 
 /// A count as it is sent to other nodes.
@@ -109,6 +121,18 @@ pub(crate) struct Counted {
     /// End of the window, in seconds since 1970.
     pub ends_s: u32,
     pub count: u32,
+}
+
+impl Counted {
+    pub fn key(&self) -> Key {
+        Key {
+            name: Key::of_hash(self.name),
+            window: 0,
+            ends_s: u64::from(self.ends_s),
+            unit: 0,
+            tag: Tag::REMOTE,
+        }
+    }
 }
 
 impl Default for Counters {
@@ -126,6 +150,29 @@ fn unpacked(value: u64) -> (u64, u32) {
 }
 
 impl Slot {
+    /// The end of its last window, on any node; 0 if it is free.
+    fn ends_s(&self) -> u64 {
+        self.count.load(Relaxed).max(self.others.load(Relaxed)) >> 32
+    }
+
+    /// Takes the slot if its window has ended by this time.
+    fn take_ended(&self, key: Key, time_s: u64) -> bool {
+        let held = self.name.load(Acquire);
+        self.ends_s() <= time_s && self.replace(held, key)
+    }
+
+    /// Assigns the slot to a key, with a count of zero, unless another worker has taken it from `held`.
+    fn replace(&self, held: u64, key: Key) -> bool {
+        let is_taken = held != BUSY && self.name.compare_exchange(held, BUSY, Acquire, Relaxed).is_ok();
+        if is_taken {
+            self.count.store(packed(key.ends_s, 0), Relaxed);
+            self.others.store(0, Relaxed);
+            self.tag.store(key.tag.0, Relaxed);
+            self.name.store(key.name, Release);
+        }
+        is_taken
+    }
+
     /// Both counts together, if they belong to the window that ends at `ends_s`.
     fn total(&self, ends_s: u64) -> u32 {
         let of = |value: u64| match unpacked(value) {
@@ -148,6 +195,8 @@ impl Counters {
     fn with_slots(slots: usize, secret: u128) -> Self {
         Counters {
             slots: (0..slots).map(|_| Slot::default()).collect(),
+            overflow_ends_s: (0..slots / ROW).map(|_| AtomicU64::new(0)).collect(),
+            evicted: AtomicU64::new(0),
             changed: None,
             hasher: SipHasher13::new_with_keys(secret as u64, (secret >> 64) as u64),
         }
@@ -161,23 +210,37 @@ impl Counters {
         hasher
     }
 
-    /// Memory of the slots in use.
-    pub fn used_bytes(&self) -> u64 {
-        let used = self.slots.iter().filter(|slot| slot.name.load(Relaxed) != FREE);
-        (used.count() * size_of::<Slot>()) as u64
+    /// Writes the metrics of the table, and returns the bytes of its counters whose windows have not ended.
+    pub fn report(&self, plugin: &str, policy: &str, out: &mut Exposition) -> u64 {
+        let (labels, now_s) = ([("plugin", plugin), ("policy", policy)], now_s());
+        let is_used = |slot: &&Slot| slot.name.load(Relaxed) != FREE && slot.ends_s() > now_s;
+        let used = self.slots.iter().filter(is_used).count();
+        out.metric(metric::RATE_LIMIT_COUNTERS);
+        out.sample(&labels, used);
+        out.metric(metric::RATE_LIMIT_COUNTERS_EVICTED_TOTAL);
+        out.sample(&labels, self.evicted.load(Relaxed));
+        (used * size_of::<Slot>()) as u64
     }
 
     pub fn rows(&self) -> usize {
-        self.slots.len() / ROW
+        self.overflow_ends_s.len()
     }
 
+    /// By the lower half of the name.
     fn row_of(&self, name: u64) -> usize {
-        name as usize % self.rows()
+        ((u64::from(name as u32) * self.rows() as u64) >> 32) as usize
     }
 
-    fn row(&self, name: u64) -> &[Slot] {
-        let at = self.row_of(name) * ROW;
-        &self.slots[at..at + ROW]
+    /// The positions of all slots that a name may have, beginning with its own row. The highest bit has no effect, so
+    /// the two counters of a sliding window have the same ones.
+    fn positions(&self, name: u64) -> impl Iterator<Item = usize> {
+        /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
+        const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+        let further = iter::successors(Some(name << 1), |hash| Some(hash.wrapping_mul(MIX)));
+        let hashes = iter::once(name).chain(further.map(|hash| hash >> 32));
+        hashes
+            .take(PROBES)
+            .flat_map(move |hash| positions_in(self.row_of(hash)))
     }
 
     /// The rows changed on this node since the last call.
@@ -186,9 +249,9 @@ impl Counters {
         self.changed.as_ref().map_or_else(none, DirtyRows::take)
     }
 
-    fn mark_changed(&self, name: u64) {
+    fn mark_changed(&self, row: usize) {
         if let Some(changed) = &self.changed {
-            changed.put(self.row_of(name));
+            changed.put(row);
         }
     }
 
@@ -205,18 +268,31 @@ impl Counters {
         })
     }
 
-    /// Sets what all other nodes have counted.
-    pub fn set_remote(&self, Counted { name, ends_s, count }: Counted) {
-        let ends_s = u64::from(ends_s);
-        let others = &self.remote_slot(name, ends_s).others;
-        others.store(packed(ends_s, count), Relaxed);
+    /// Sets the requests that all other nodes have counted in Redis.
+    pub fn set_others(&self, key: Key, requests: u64) {
+        let count = u32::try_from(requests >> key.unit).unwrap_or(u32::MAX);
+        if let Some((_, slot)) = self.slot(key, None) {
+            slot.others.store(packed(key.ends_s, count), Relaxed);
+        }
+    }
+
+    /// Sets what all other nodes have counted. Returns whether there is room for it.
+    pub fn set_remote(&self, counted: Counted) -> bool {
+        let key = counted.key();
+        let Some((_, slot)) = self.slot(key, Some(counted.count)) else {
+            return false;
+        };
+        slot.others.store(packed(key.ends_s, counted.count), Relaxed);
+        true
     }
 
     /// Like [`Counters::set_remote`], but never lowers the count within a window: several nodes tell it, and some know
     /// less than others.
-    pub fn raise_remote(&self, Counted { name, ends_s, count }: Counted) {
-        let ends_s = u64::from(ends_s);
-        let others = &self.remote_slot(name, ends_s).others;
+    pub fn raise_remote(&self, counted: Counted) {
+        let (ends_s, count) = (u64::from(counted.ends_s), counted.count);
+        let Some((_, Slot { others, .. })) = self.slot(counted.key(), Some(count)) else {
+            return;
+        };
         // Refused only when the count is as high already.
         let _ = others.fetch_update(Relaxed, Relaxed, |held| {
             let (ends, known) = unpacked(held);
@@ -224,30 +300,18 @@ impl Counters {
         });
     }
 
-    fn remote_slot(&self, name: u64, ends_s: u64) -> &Slot {
-        self.slot(Key {
-            name: name.max(BUSY + 1),
-            window: 0,
-            ends_s,
-            unit: 0,
-        })
+    pub fn contains(&self, key: Key) -> bool {
+        self.find(key).is_some()
     }
 
     pub fn read(&self, key: Key) -> u64 {
-        let slot = self
-            .row(key.name)
-            .iter()
-            .find(|slot| slot.name.load(Relaxed) == key.name);
-        slot.map_or(0, |slot| key.requests(slot.total(key.ends_s)))
+        self.find(key)
+            .map_or(0, |(_, slot)| key.requests(slot.total(key.ends_s)))
     }
 
     /// What this node has counted.
     pub fn own(&self, key: Key) -> u64 {
-        let slot = self
-            .row(key.name)
-            .iter()
-            .find(|slot| slot.name.load(Relaxed) == key.name);
-        match slot.map(|slot| unpacked(slot.count.load(Relaxed))) {
+        match self.find(key).map(|(_, slot)| unpacked(slot.count.load(Relaxed))) {
             Some((ends_s, count)) if ends_s == key.ends_s => key.requests(count),
             _ => 0,
         }
@@ -255,7 +319,12 @@ impl Counters {
 
     /// Adds to a counter and returns the new total.
     pub fn add(&self, key: Key, by: u64) -> u64 {
-        let (slot, by) = (self.slot(key), key.units(by));
+        let Some((row, slot)) = self.slot(key, None) else {
+            return by;
+        };
+        let by = key.units(by);
+        // The limit may have changed, or only other nodes have used the counter until now.
+        slot.tag.store(key.tag.0, Relaxed);
         // The closure always returns a value, so this cannot fail.
         let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
             let (ends_s, count) = unpacked(held);
@@ -266,62 +335,114 @@ impl Counters {
             };
             Some(packed(key.ends_s, after))
         });
-        self.mark_changed(key.name);
+        self.mark_changed(row);
         key.requests(slot.total(key.ends_s))
-    }
-
-    fn slot(&self, key: Key) -> &Slot {
-        let row = self.row(key.name);
-        let found = row.iter().find(|slot| slot.name.load(Relaxed) == key.name);
-        found.unwrap_or_else(|| self.occupy(row, key))
     }
 
     /// Subtracts what was added in this window.
     pub fn take_back(&self, key: Key, by: u64) {
         let by = key.units(by);
-        if let Some(slot) = self
-            .row(key.name)
-            .iter()
-            .find(|slot| slot.name.load(Relaxed) == key.name)
-        {
+        if let Some((row, slot)) = self.find(key) {
             // If the slot belongs to another window by now, there is nothing to subtract.
             let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
                 let (ends_s, count) = unpacked(held);
                 (ends_s == key.ends_s).then(|| packed(ends_s, count.saturating_sub(by)))
             });
-            self.mark_changed(key.name);
+            self.mark_changed(row);
         }
     }
 
-    /// Assigns a slot to this name, with a count of zero.
-    fn occupy<'a>(&self, row: &'a [Slot], key: Key) -> &'a Slot {
+    /// The row and the slot of a counter, which may be new. For `remote_count`, see [`Counters::occupy`].
+    #[inline(always)]
+    fn slot(&self, key: Key, remote_count: Option<u32>) -> Option<(usize, &Slot)> {
+        self.find(key).or_else(|| self.occupy(key, remote_count))
+    }
+
+    #[inline(always)]
+    fn find(&self, key: Key) -> Option<(usize, &Slot)> {
+        let row = self.row_of(key.name);
+        let mut slots = self.slots[positions_in(row)].iter();
+        match slots.find(|slot| slot.name.load(Relaxed) == key.name) {
+            Some(slot) => Some((row, slot)),
+            None if self.overflow_ends_s[row].load(Relaxed) < key.ends_s => None,
+            None => self.find_in_all_rows(key.name),
+        }
+    }
+
+    #[cold]
+    fn find_in_all_rows(&self, name: u64) -> Option<(usize, &Slot)> {
+        let at = self
+            .positions(name)
+            .find(|at| self.slots[*at].name.load(Relaxed) == name)?;
+        Some((at / ROW, &self.slots[at]))
+    }
+
+    /// Assigns a slot to a key. A count of other nodes evicts only a lower one that is not exhausted: they send
+    /// whole rows again and again, and keep their counters themselves.
+    #[inline(never)]
+    fn occupy(&self, key: Key, remote_count: Option<u32>) -> Option<(usize, &Slot)> {
+        // Another worker may be adding the same name.
+        let take =
+            |slot: &Slot, time_s: u64| slot.name.load(Relaxed) == key.name || slot.take_ended(key, time_s);
+        let row = self.row_of(key.name);
+        // The window of the key has begun, which mostly saves reading the clock.
+        if let Some(slot) = self.slots[positions_in(row)]
+            .iter()
+            .find(|slot| take(slot, key.window))
+        {
+            return Some((row, slot));
+        }
+        let now_s = now_s();
+        let vacant = self.positions(key.name).find(|at| take(&self.slots[*at], now_s));
+        let at = vacant.or_else(|| self.evict(key, remote_count))?;
+        if at / ROW != row {
+            self.overflow_ends_s[row].fetch_max(key.ends_s, Relaxed);
+        }
+        Some((at / ROW, &self.slots[at]))
+    }
+
+    /// Gives the slot of another counter to the key, and returns its position.
+    #[cold]
+    fn evict(&self, key: Key, remote_count: Option<u32>) -> Option<usize> {
+        let candidate = |at: usize| {
+            let slot = &self.slots[at];
+            let (name, ends_s) = (slot.name.load(Acquire), slot.ends_s());
+            let (tag, count) = (Tag(slot.tag.load(Relaxed)), slot.total(ends_s));
+            (name != BUSY).then_some(Candidate {
+                at,
+                name,
+                tag,
+                ends_s,
+                count,
+            })
+        };
+        let mut candidates = Vec::with_capacity(PROBES * ROW);
+        candidates.extend(self.positions(key.name).filter_map(candidate));
         loop {
-            let slot = eviction_candidate(row);
-            let held = slot.name.load(Relaxed);
-            if held == key.name {
-                return slot;
+            let chosen = eviction::choose(&mut candidates)?;
+            chosen.tag.report_full();
+            if remote_count.is_some_and(|count| count <= chosen.count || chosen.used_share() >= 1.0) {
+                return None;
             }
-            let taken = held != BUSY && slot.name.compare_exchange(held, BUSY, Relaxed, Relaxed).is_ok();
-            if taken {
-                slot.count.store(packed(key.ends_s, 0), Relaxed);
-                slot.others.store(0, Relaxed);
-                slot.name.store(key.name, Relaxed);
-                return slot;
+            let slot = &self.slots[chosen.at];
+            if slot.name.load(Relaxed) == key.name {
+                return Some(chosen.at);
             }
-            std::hint::spin_loop();
+            if slot.replace(chosen.name, key) {
+                self.evicted.fetch_add(1, Relaxed);
+                return Some(chosen.at);
+            }
+            candidates.retain(|other| other.at != chosen.at);
         }
     }
 }
 
-/// The slot to reuse: a free one, or the one whose window ends first.
-fn eviction_candidate(row: &[Slot]) -> &Slot {
-    let rank = |slot: &&Slot| match slot.name.load(Relaxed) {
-        FREE => 0,
-        BUSY => u64::MAX,
-        _ => slot.count.load(Relaxed) >> 32,
-    };
-    row.iter().min_by_key(rank).expect("invariant: a row has slots")
+fn positions_in(row: usize) -> Range<usize> {
+    row * ROW..(row + 1) * ROW
 }
+
+#[cfg(test)]
+mod full_table;
 
 #[cfg(test)]
 mod tests {
@@ -334,6 +455,7 @@ mod tests {
             window,
             ends_s: window + 60,
             unit: 0,
+            tag: Tag::REMOTE,
         }
     }
 
@@ -382,9 +504,9 @@ mod tests {
     }
 
     #[test]
-    fn a_full_row_evicts_the_counter_whose_window_ends_first() {
+    fn a_full_row_reuses_the_slots_of_ended_windows() {
         let counters = Counters::with_slots(ROW, 1);
-        let long = key(&counters, "long", 1_000_000);
+        let long = key(&counters, "long", 4_000_000_000);
         counters.add(long, 7);
         for n in 0..10_000 {
             counters.add(key(&counters, &n.to_string(), n), 1);

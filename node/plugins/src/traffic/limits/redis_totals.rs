@@ -91,7 +91,7 @@ impl Totals {
         }
         let sent = self.counters.own(key).saturating_sub(unsent);
         let others = u64::try_from(sum).unwrap_or_default().saturating_sub(sent);
-        self.counters.set_remote(key.counted(others));
+        self.counters.set_others(key, others);
         self.read_times.set(key, asked_ms);
     }
 }
@@ -99,6 +99,7 @@ impl Totals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::traffic::limits::eviction::Tag;
 
     fn key(name: u64) -> Key {
         let window = now_ms() / 1_000 - 100;
@@ -107,6 +108,7 @@ mod tests {
             window,
             ends_s: window + 3_600,
             unit: 0,
+            tag: Tag::REMOTE,
         }
     }
 

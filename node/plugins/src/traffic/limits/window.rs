@@ -3,11 +3,15 @@
 //! lies within its length. Even and odd windows have a counter each, which lasts for two lengths. So the table of
 //! counters and the messages between nodes need not know of sliding.
 
-use super::counters::{self, Key};
+use super::{
+    counters::{self, Key},
+    eviction::Tag,
+};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// Tells the counter of odd windows from that of even ones. Both are in one row, so nodes exchange them together.
+/// Tells the counter of odd windows from that of even ones. Both are in one row unless that is full, so nodes exchange
+/// them together.
 const ODD: u64 = 1 << 63;
 
 /// A limit and its time.
@@ -45,6 +49,7 @@ pub(crate) fn distinct(mut rates: Vec<Rate>) -> Vec<Rate> {
 pub(crate) struct Window {
     pub rate: Rate,
     unit: u8,
+    tag: Tag,
     /// Hash state of the name. Only the identifier is missing.
     name: SipHasher13,
     /// The same in Redis, after the prefix of the instance.
@@ -53,7 +58,7 @@ pub(crate) struct Window {
 
 impl Window {
     /// `name` has what the counters belong to. All nodes must compute the same names, whatever their version.
-    pub fn new(rate: Rate, mut name: SipHasher13, subject: &str) -> Self {
+    pub fn new(rate: Rate, mut name: SipHasher13, subject: &str, tag: Tag) -> Self {
         let kind = if rate.slides { "sliding" } else { "fixed" };
         let label = format!("{subject}:{kind}:{}", rate.size_s);
         let unit = counters::unit(rate.limit);
@@ -62,6 +67,7 @@ impl Window {
         Window {
             rate,
             unit,
+            tag: tag.with_limit(rate.limit, unit),
             name,
             label,
         }
@@ -83,6 +89,7 @@ impl Window {
             window: number * size_s,
             ends_s: (number + 1 + u64::from(slides)) * size_s,
             unit: self.unit,
+            tag: self.tag,
         };
         WindowCount {
             window: self,
@@ -154,7 +161,7 @@ mod tests {
             size_s: 60,
             slides,
         };
-        Window::new(rate, SipHasher13::new(), "a")
+        Window::new(rate, SipHasher13::new(), "a", Tag::REMOTE)
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use super::{
     admission::{CounterSets, Policy},
     counters::{Counters, Key},
+    eviction::Tag,
     pending_counts::PendingCount,
     redis_counts::RedisCounts,
     window::{Rate, Window, WindowCount},
@@ -22,6 +23,7 @@ pub(crate) struct WindowCounters {
     redis: Option<RedisCounts>,
     /// Hash state of the namespace.
     name: SipHasher13,
+    tag: Tag,
 }
 
 impl WindowCounters {
@@ -62,12 +64,13 @@ impl WindowCounters {
             is_of_cluster: policy == Policy::Cluster,
             counters,
             name,
+            tag: Tag::new(plugin, setup.id),
         })
     }
 
     /// `subject` tells apart what one instance counts.
     pub fn window(&self, subject: &str, rate: Rate) -> Window {
-        Window::new(rate, self.name, subject)
+        Window::new(rate, self.name, subject, self.tag)
     }
 
     /// Whether a request cannot be decided without a round trip to Redis.
@@ -191,7 +194,7 @@ impl WindowCounters {
             let previous = count.previous.map(|key| (key, count.counted_before));
             for (key, sum) in [(count.current, count.counted)].into_iter().chain(previous) {
                 let others = sum.saturating_sub(self.counters.own(key));
-                self.counters.set_remote(key.counted(others));
+                self.counters.set_others(key, others);
             }
         }
     }

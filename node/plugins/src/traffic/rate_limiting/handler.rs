@@ -49,6 +49,7 @@ impl Limiter {
         let admission = Admission::configure(setup, counter_sets, "ratelimit")?;
         let owner = Owner {
             plugin: PLUGIN,
+            instance: setup.id,
             // An instance has a consumer or a group, never both.
             scope: Scope {
                 consumer: setup.scope.consumer.or(group),

@@ -84,6 +84,7 @@ impl Limiter {
         let limit = |(name, quota): (&String, &Value)| {
             let owner = Owner {
                 plugin: PLUGIN,
+                instance: setup.id,
                 scope: setup.scope,
                 limit: name,
             };

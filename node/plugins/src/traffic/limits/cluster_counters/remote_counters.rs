@@ -5,11 +5,11 @@
 //! counts from before the restart are kept and added.
 
 use super::counter_update::CounterUpdate;
-use crate::traffic::limits::counters::Counted;
+use crate::traffic::limits::counters::{Counted, SLOTS};
 use std::collections::HashMap;
 
-/// Counts per node: as many as a node can have slots.
-const COUNTS_MAX: usize = 1 << 18;
+/// Counts per node, plus one update. More than the table holds, so that making room frees a ninth at least.
+const COUNTS_MAX: usize = SLOTS + SLOTS / 8;
 
 /// How often the counts of a node are removed whose windows have ended.
 const CLEANUP_INTERVAL_S: u64 = 60;
@@ -39,8 +39,23 @@ struct Entry {
 }
 
 impl RemoteCounters {
-    /// Applies an update. `changed` gets each name in it with the sum over all nodes.
-    pub fn apply(&mut self, update: &CounterUpdate, now_s: u64, mut changed: impl FnMut(Counted)) {
+    /// Before an update: if a node has too many counts, drops those that the table has not kept. Refusing new ones
+    /// instead would let a flood at one plugin instance stop the exchange for all.
+    pub fn make_room(&mut self, node: u64, now_s: u64, is_kept: impl Fn(Counted) -> bool) {
+        if let Some(node) = self.nodes.get_mut(&node)
+            && node.counts.len() >= COUNTS_MAX
+        {
+            let stays = |&(name, Entry { ends_s, count, .. }): &(u64, Entry)| {
+                u64::from(ends_s) > now_s && is_kept(Counted { name, ends_s, count })
+            };
+            // Not `retain`: its tombstones would make the map double its size.
+            let kept: Vec<_> = node.counts.drain().filter(stays).collect();
+            node.counts.extend(kept);
+        }
+    }
+
+    /// Applies an update. `changed` gets each name in it with the sum over all nodes, and returns whether that fits.
+    pub fn apply(&mut self, update: &CounterUpdate, now_s: u64, mut changed: impl FnMut(Counted) -> bool) {
         self.clean_up(now_s);
         if !self.accept(update, now_s) {
             return;
@@ -50,12 +65,9 @@ impl RemoteCounters {
             .iter()
             .filter(|count| u64::from(count.ends_s) > now_s)
         {
-            if self.write(update.from, *counted, now_s) {
-                changed(Counted {
-                    count: self.sum(counted.name, counted.ends_s),
-                    ..*counted
-                });
-            } else {
+            self.write(update.from, *counted);
+            let count = self.sum(counted.name, counted.ends_s);
+            if !changed(Counted { count, ..*counted }) {
                 self.ignored += 1;
             }
         }
@@ -103,16 +115,8 @@ impl RemoteCounters {
         news
     }
 
-    fn write(&mut self, from: u64, counted: Counted, now_s: u64) -> bool {
+    fn write(&mut self, from: u64, counted: Counted) {
         let node_counters = self.nodes.entry(from).or_default();
-        if node_counters.counts.len() >= COUNTS_MAX {
-            node_counters
-                .counts
-                .retain(|_, entry| u64::from(entry.ends_s) > now_s);
-            if node_counters.counts.len() >= COUNTS_MAX && !node_counters.counts.contains_key(&counted.name) {
-                return false;
-            }
-        }
         let fresh = Entry {
             ends_s: counted.ends_s,
             before: 0,
@@ -123,7 +127,6 @@ impl RemoteCounters {
             *entry = fresh;
         }
         entry.count = counted.count;
-        true
     }
 
     fn sum(&self, name: u64, ends_s: u32) -> u32 {
@@ -164,7 +167,10 @@ mod tests {
                 number,
                 counts,
             };
-            remote_counters.apply(&update, 50, |total| last = Some(total.count));
+            remote_counters.apply(&update, 50, |total| {
+                last = Some(total.count);
+                true
+            });
         }
         assert_eq!(last, sum, "{updates:?}");
     }
@@ -205,7 +211,7 @@ mod tests {
                 number: u64::from(now_s),
                 counts,
             };
-            remote_counters.apply(&update, u64::from(now_s), |_| {});
+            remote_counters.apply(&update, u64::from(now_s), |_| true);
         };
         (1..=100).for_each(|edge| send(edge, 50));
         (51..=400).for_each(|now_s| send(0, now_s));
@@ -214,27 +220,27 @@ mod tests {
     }
 
     #[test]
-    fn counts_beyond_the_limit_per_node_are_ignored_and_counted() {
+    fn a_node_with_too_many_counts_loses_those_that_the_table_has_not_kept() {
         let mut remote_counters = RemoteCounters::default();
-        let update = |number: u64, name: u64| CounterUpdate {
+        let counted = |name| Counted {
+            name,
+            ends_s: 60,
+            count: 1,
+        };
+        let last = COUNTS_MAX as u64;
+        let update = CounterUpdate {
             from: 1,
             incarnation: 1,
-            number,
-            counts: vec![Counted {
-                name,
-                ends_s: 60,
-                count: 1,
-            }],
+            number: 1,
+            counts: (0..=last).map(counted).collect(),
         };
-        for name in 0..=COUNTS_MAX as u64 {
-            remote_counters.apply(&update(name + 1, name), 50, |_| {});
-        }
-        assert_eq!(remote_counters.ignored(), 1);
-        // The other windows have ended, so there is space again.
-        let mut taken = 0;
-        let mut late = update(1 << 40, 1 << 40);
-        late.counts[0].ends_s = 90;
-        remote_counters.apply(&late, 60, |_| taken += 1);
-        assert_eq!((taken, remote_counters.ignored()), (1, 1));
+        let is_kept = |counted: Counted| counted.name == last;
+        remote_counters.apply(&update, 50, is_kept);
+        remote_counters.make_room(1, 50, is_kept);
+        assert_eq!(remote_counters.nodes[&1].counts.len(), 1);
+        assert_eq!(
+            (remote_counters.sum(last, 60), remote_counters.ignored()),
+            (1, last)
+        );
     }
 }

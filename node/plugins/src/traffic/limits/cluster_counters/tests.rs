@@ -1,7 +1,7 @@
 //! Several nodes that share counters, without a network.
 
 use super::{counter_sender::CounterSender, *};
-use crate::traffic::limits::counters::Key;
+use crate::traffic::limits::{counters::Key, eviction::Tag};
 
 const NOW_S: u64 = 1_000;
 const SECRET: u128 = 77;
@@ -77,6 +77,7 @@ fn key(counters: &Counters, about: &str) -> Key {
         window: NOW_S,
         ends_s: NOW_S + 60,
         unit: 0,
+        tag: Tag::REMOTE,
     }
 }
 

@@ -15,6 +15,7 @@ fn count(by: u64) -> PendingCount {
         window: 0,
         ends_s: now_s() + 3_600,
         unit: 0,
+        tag: crate::traffic::limits::eviction::Tag::REMOTE,
     };
     PendingCount { key, by }
 }

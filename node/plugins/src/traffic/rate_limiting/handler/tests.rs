@@ -9,7 +9,8 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use troop_plugin_api::{Handler, Identity};
+use troop_plugin_api::{Handler, Identity, Node, Plugin};
+use troop_telemetry::Exposition;
 use troop_test_kit::redis::Redis;
 
 /// Tests use yearly limits, so that no window ends during a test, except on New Year's Eve.
@@ -58,6 +59,23 @@ fn requests_up_to_the_limit_are_admitted() {
         let reset = header(&result, "ratelimit-reset").expect("a reset");
         let retry = (!passes).then_some(reset);
         assert_eq!(header(&result, "retry-after"), retry);
+    }
+}
+
+#[test]
+fn metrics_show_the_counters_of_each_policy() {
+    for policy in ["local", "cluster"] {
+        let (plugin, mut out) = (RateLimiting::default(), Exposition::default());
+        let limiter = configured(&plugin, json!({"year": 2, "policy": policy}));
+        check(&*limiter, &exchange(vec![]), true);
+        let node = Node {
+            id: "n".into(),
+            hostname: "h".into(),
+        };
+        plugin.report(&node, &mut out);
+        let text = out.finish();
+        assert!(text.contains(&format!("policy=\"{policy}\"}} 1\n")), "{text}");
+        assert!(text.contains("kong_subsystem=\"http\"} 32\n"), "{text}");
     }
 }
 
