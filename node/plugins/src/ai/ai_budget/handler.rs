@@ -275,13 +275,7 @@ impl Budget {
     fn refusal(&self, denial: &Denial, now_s: u64) -> Reply {
         match denial {
             Denial::UsedUp(amounts) => self.used_up(*amounts, now_s),
-            Denial::TooManyAccounts => {
-                tracing::error!(
-                    budget = self.name,
-                    "a call is refused: budgets have too many accounts"
-                );
-                error(503, "budgets have too many accounts")
-            }
+            Denial::TooManyAccounts => error(503, "budgets have too many accounts"),
         }
     }
 

@@ -20,9 +20,13 @@ use tokio::sync::{
     watch,
 };
 use troop_stdx::clock::now_ms;
+use troop_telemetry::incident::{self, IncidentKind};
 
-/// Beyond this, calls that need a new account are refused. Every node keeps all of them in memory.
+/// Beyond this, calls that need a new account in a large budget are refused. Every node keeps all of them in memory.
 const ACCOUNTS_MAX: usize = 250_000;
+
+/// There is room for a quarter more, so that a flood of owners in one budget does not close the others.
+const RESERVE_DIVISOR: usize = 4;
 
 /// How often expired accounts are removed.
 const CLEANUP_INTERVAL_S: u64 = 3_600;
@@ -35,6 +39,9 @@ pub struct Ledger {
     /// A random number of this process.
     pub(super) process: u64,
     accounts: ArcSwap<OrdMap<Arc<AccountKey>, Arc<Account>>>,
+    /// The number of accounts, by budget.
+    sizes: ArcSwap<OrdMap<String, usize>>,
+    pub(super) accounts_max: usize,
     /// It holds each account at most once.
     changed: UnboundedSender<Arc<Account>>,
     shares: Mutex<Shares>,
@@ -104,6 +111,8 @@ impl Default for Ledger {
         Ledger {
             process: rand::random(),
             accounts: ArcSwap::default(),
+            sizes: ArcSwap::default(),
+            accounts_max: ACCOUNTS_MAX,
             changed: sender,
             shares: Mutex::new(Shares {
                 changed,
@@ -150,8 +159,10 @@ impl Ledger {
         let accounts = self.accounts.load();
         let account = match accounts.get(&key) {
             Some(account) => Arc::clone(account),
-            None if accounts.len() >= ACCOUNTS_MAX => return Err(Denial::TooManyAccounts),
-            None => self.open(&Arc::new(key)),
+            None => {
+                self.check_room(&key.budget, accounts.len())?;
+                self.open(&Arc::new(key))
+            }
         };
         let Some(used_before) = account.reserve(amount, limit) else {
             return Err(Denial::UsedUp(account.total()));
@@ -167,6 +178,32 @@ impl Ledger {
         Ok(reservation)
     }
 
+    /// The more accounts a budget has, the more of the reserve it must leave to the others.
+    fn check_room(&self, budget: &str, total: usize) -> Result<(), Denial> {
+        if total < self.accounts_max {
+            return Ok(());
+        }
+        let own = self.sizes.load().get(budget).copied().unwrap_or(0);
+        if own + (total - self.accounts_max) * RESERVE_DIVISOR < self.accounts_max {
+            return Ok(());
+        }
+        incident::report(IncidentKind::CountersFull, budget, || {
+            format!(
+                "the plugin ai-budget refuses new clients of the budget {budget}, which has {own} accounts"
+            )
+        });
+        Err(Denial::TooManyAccounts)
+    }
+
+    fn change_size(&self, budget: &str, by: isize) {
+        self.sizes.rcu(
+            |sizes| match sizes.get(budget).copied().unwrap_or(0).saturating_add_signed(by) {
+                0 => sizes.without(budget),
+                size => sizes.update(budget.to_owned(), size),
+            },
+        );
+    }
+
     /// The account of this key, which another thread may be opening too.
     fn open(&self, key: &Arc<AccountKey>) -> Arc<Account> {
         loop {
@@ -175,7 +212,10 @@ impl Ledger {
                 return Arc::clone(account);
             }
             let with_account = known.update(Arc::clone(key), Arc::new(Account::new(Arc::clone(key))));
-            self.accounts.compare_and_swap(&known, Arc::new(with_account));
+            let before = self.accounts.compare_and_swap(&known, Arc::new(with_account));
+            if Arc::ptr_eq(&known, &before) {
+                self.change_size(&key.budget, 1);
+            }
         }
     }
 
@@ -269,6 +309,7 @@ impl Ledger {
         for (key, account) in self.accounts.load_full().iter() {
             if key.is_expired(now_s) {
                 self.accounts.rcu(|accounts| accounts.without(key));
+                self.change_size(&key.budget, -1);
             } else if account.others.get().reserved > 0 {
                 self.sum_others(shares, account, now_s);
             }

@@ -216,3 +216,25 @@ fn a_file_does_not_grow_without_end_and_drops_old_periods() {
     node.file.save(true).unwrap();
     assert_eq!(total(&start(&path).ledger), spent(30_005));
 }
+
+#[test]
+fn a_budget_that_fills_the_ledger_is_named_and_leaves_room_for_others() {
+    let mut ledger = Ledger::default();
+    ledger.accounts_max = 100;
+    let admitted = |budget: &str| {
+        let keys = (0..1_000).map(|owner| AccountKey {
+            budget: budget.to_owned(),
+            ..key(owner)
+        });
+        keys.flat_map(|key| ledger.reserve(key, 1, 10)).count()
+    };
+    assert_eq!(["flooded", "other", "flooded"].map(admitted), [100, 20, 100]);
+    let (incidents, named) = (
+        troop_telemetry::incident::current(),
+        "budget flooded, which has 100",
+    );
+    assert!(
+        incidents.iter().any(|found| found.detail.contains(named)),
+        "{incidents:?}"
+    );
+}
