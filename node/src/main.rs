@@ -68,6 +68,7 @@ use troop_cli::{Begin, KnownPlugins, begin};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    let _logs = troop_telemetry::FlushLogsOnDrop;
     let tables = |flavor, known: KnownPlugins<'_>| match known {
         KnownPlugins::Bundled => plugins::registry(flavor, None).map_err(|error| error.to_string()),
         KnownPlugins::OfNode(settings) => {

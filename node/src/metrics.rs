@@ -186,5 +186,7 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
         metric::CONNECTIONS_REJECTED_TOTAL,
         counters.connections_rejected_total,
     );
+    let dropped_lines = troop_telemetry::dropped_log_lines();
+    text.number(metric::LOG_LINES_DROPPED_TOTAL, dropped_lines);
     text.number(metric::RECORDS_SKIPPED_TOTAL, counters.records_skipped_total);
 }

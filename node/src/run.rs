@@ -101,7 +101,6 @@ fn run(loaded: &Loaded, prepared: Prepared) -> Result<ExitReason> {
 }
 
 /// Prints why the process could not start: the error and its causes, without repetitions.
-#[allow(clippy::print_stderr, reason = "there may be no log yet")]
 pub fn report_error(code: u8, error: &(dyn std::error::Error + 'static)) -> ExitCode {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -112,7 +111,7 @@ pub fn report_error(code: u8, error: &(dyn std::error::Error + 'static)) -> Exit
         }
         cause = error.source();
     }
-    eprintln!("troop: {}", troop_stdx::escaped_lines(&text));
+    troop_telemetry::write_stderr(format!("troop: {}\n", troop_stdx::escaped_lines(&text)).as_bytes());
     ExitCode::from(code)
 }
 
@@ -204,6 +203,8 @@ async fn run_parts(
         listeners,
     };
     let (api_servers, status_api) = control.open(apis, &api_tls).await?;
+    // `--detach` shows the warnings that are in the log by then. This thread runs no other task.
+    troop_telemetry::flush_logs(troop_telemetry::LogWriter::EXIT_TIMEOUT);
     if let Err(warning) = prepared.starter.tell_ready(settings, listeners) {
         tracing::warn!("{warning}");
     }

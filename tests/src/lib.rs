@@ -31,6 +31,7 @@ pub mod permits;
 pub mod postgres;
 pub mod preload;
 pub mod program;
+mod queued_log;
 pub mod relay;
 pub mod release;
 pub mod s3;

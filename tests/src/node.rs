@@ -391,6 +391,9 @@ impl Node {
 
     /// Standard error since the last start.
     pub fn log(&self) -> String {
+        if let Some(process) = &self.process {
+            crate::queued_log::wait_until_written(process.id());
+        }
         self.written("err")
     }
 

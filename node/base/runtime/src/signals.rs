@@ -52,6 +52,7 @@ pub fn listen_to_signals(shutdown: Shutdown) -> Result<(), SignalError> {
 /// while other threads run is not safe.
 fn kill_now(name: &str) {
     tracing::warn!(reason = name, "killed by a third signal");
+    troop_telemetry::flush_logs(std::time::Duration::from_secs(1));
     if let Err(error) = kill_process(getpid(), Signal::KILL) {
         tracing::error!(%error, "cannot kill the own process");
     }

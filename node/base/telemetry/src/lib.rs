@@ -5,7 +5,7 @@
 //! except failures and the access log, whose line a pure function ([`LineFormat`]) writes into the caller's buffer.
 //!
 //! No clock and no files: time is an argument. Only [`incident`] and logging read the clock, and only logging
-//! writes to standard error ([`init_logging`]).
+//! has threads ([`LogWriter`], [`WriteWatch`]) and writes to the standard streams ([`init_logging`]).
 
 mod access;
 mod audit;
@@ -16,15 +16,21 @@ pub mod field;
 mod histogram;
 pub mod incident;
 mod line_limit;
+mod log_writer;
 mod logging;
 pub mod metric;
 pub mod otlp;
+mod standard_streams;
 pub mod trace;
+mod write_watch;
 
 pub use access::{AccessLine, FormatError, LineFormat, SessionFormat, SessionLine, masked_target};
 pub use audit::{AuditChain, AuditEntry, AuditError};
 pub use calendar::{read_iso, write_iso, write_time_local};
 pub use exposition::{Exposition, Labels};
 pub use histogram::Histogram;
+pub use log_writer::{LogWriter, dropped_log_lines};
 pub use logging::{LogFormat, LogLevelHandle, LoggingError, init_logging};
 pub use metric::Kind;
+pub use standard_streams::{FlushLogsOnDrop, flush_logs, write_stderr, write_stdout};
+pub use write_watch::WriteWatch;

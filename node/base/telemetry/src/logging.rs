@@ -4,7 +4,7 @@
 //! The HTTP, TLS and RPC libraries log every step at `info`, which would hide the events that an operator
 //! needs. At `info` they log from `warn` on.
 
-use crate::{captured::Capture, line_limit::LineLimit};
+use crate::{captured::Capture, line_limit::LineLimit, standard_streams};
 use std::{fmt, io};
 use thiserror::Error;
 use tracing_subscriber::layer::SubscriberExt;
@@ -28,6 +28,8 @@ pub enum LoggingError {
     },
     #[error("logging is already set up in this process")]
     Twice(#[source] tracing_subscriber::util::TryInitError),
+    #[error("the threads that write the log cannot be started")]
+    Threads(#[source] io::Error),
     /// The process is ending.
     #[error("logging has ended in this process")]
     Reload(#[source] reload::Error),
@@ -63,13 +65,13 @@ const SILENT: &str = "openraft=off";
 /// Starts writing events of at least this level (`debug`, `info`, `warn`, `error`) to standard error.
 ///
 /// # Errors
-/// The level is unknown, or logging already runs.
+/// The level is unknown, logging already runs, or its threads cannot be started.
 pub fn init_logging(level: &str, format: LogFormat) -> Result<LogLevelHandle, LoggingError> {
     let (filter, level_handle) = reload::Layer::new(filter(level)?);
     let registry = tracing_subscriber::registry().with(filter).with(Capture);
     let limit = LineLimit::new();
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(|| OneLine(io::stderr()))
+        .with_writer(|| OneLine)
         .with_ansi(false);
     match format {
         LogFormat::Text => registry.with(lines).with(limit).try_init(),
@@ -79,22 +81,23 @@ pub fn init_logging(level: &str, format: LogFormat) -> Result<LogLevelHandle, Lo
             .try_init(),
     }
     .map_err(LoggingError::Twice)?;
+    standard_streams::start().map_err(LoggingError::Threads)?;
     Ok(LogLevelHandle(level_handle))
 }
 
 /// Escapes an event, which the subscriber writes in one piece. A line of JSON keeps its value.
-struct OneLine<W>(W);
+struct OneLine;
 
-impl<W: io::Write> io::Write for OneLine<W> {
+impl io::Write for OneLine {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
         let line = format!("{}\n", troop_stdx::escaped(&text));
-        self.0.write_all(line.as_bytes())?;
+        standard_streams::write_stderr(line.as_bytes());
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        Ok(())
     }
 }
 

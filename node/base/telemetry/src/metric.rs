@@ -162,6 +162,8 @@ metrics! {
     /// Client connections closed because of the limit per client address.
     CONNECTIONS_REJECTED_TOTAL: Counter = "troop_connections_rejected_total";
 
+    /// Lines of the node's log and of access logs that were dropped: the queue was full, or the write failed.
+    LOG_LINES_DROPPED_TOTAL: Counter = "troop_log_lines_dropped_total";
     /// Access log lines dropped because the queue was full.
     ACCESS_LINES_DROPPED_TOTAL: Counter = "troop_access_lines_dropped_total";
     /// Log entries of plugins that were dropped: the queue was full, or the log server did not accept them.

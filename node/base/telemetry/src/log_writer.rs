@@ -1,0 +1,172 @@
+//! A queue of lines and the thread that writes them in order. Adding lines never waits: those that do not fit or
+//! cannot be written are dropped and counted. The thread writes the rest and ends when the last clone is dropped.
+
+use crate::write_watch::WriteWatch;
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+        mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    },
+    thread,
+    time::Duration,
+};
+
+/// How soon an idle log notices that its file was rotated.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// What the channel and the allocator need for an entry.
+const ENTRY_OVERHEAD_BYTES: u64 = 64;
+
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Of all writers of this process.
+pub fn dropped_log_lines() -> u64 {
+    DROPPED.load(SeqCst)
+}
+
+#[derive(Clone, Debug)]
+pub struct LogWriter {
+    queue: Sender<Vec<u8>>,
+    state: Arc<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    watch: Arc<WriteWatch>,
+    max_bytes: u64,
+    /// Both count from the start.
+    queued_bytes: AtomicU64,
+    done_bytes: AtomicU64,
+    /// Dropped lines that the node's log has not told of yet.
+    untold: AtomicU64,
+}
+
+impl LogWriter {
+    /// How long a log that is slow, but not blocked, may delay the end of the process.
+    pub const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+    /// `write` is also called without lines: at first, and every second while there are none.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn start(
+        thread_name: &str,
+        watch: Arc<WriteWatch>,
+        max_bytes: usize,
+        mut write: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Self> {
+        let (queue, entries) = mpsc::channel();
+        let state = Arc::new(State {
+            watch,
+            max_bytes: max_bytes as u64,
+            queued_bytes: AtomicU64::new(0),
+            done_bytes: AtomicU64::new(0),
+            untold: AtomicU64::new(0),
+        });
+        let (thread, own) = (
+            thread::Builder::new().name(thread_name.into()),
+            Arc::clone(&state),
+        );
+        thread.spawn(move || own.write_all(&entries, &mut write))?;
+        Ok(LogWriter { queue, state })
+    }
+
+    /// Queues lines, which are written in one piece. Returns how many were dropped: all or none.
+    pub fn push(&self, mut lines: Vec<u8>) -> u64 {
+        if lines.is_empty() {
+            return 0;
+        }
+        if self.state.waiting_bytes() >= self.state.max_bytes {
+            return self.state.count_dropped(&lines);
+        }
+        lines.shrink_to_fit();
+        self.state.queued_bytes.fetch_add(size_bytes(&lines), SeqCst);
+        match self.queue.send(lines) {
+            Ok(()) => 0,
+            Err(unsent) => self.state.count_dropped(&unsent.0),
+        }
+    }
+
+    /// Waits for the lines that were queued so far. `false` if the log is blocked or takes longer.
+    pub fn flush(&self, timeout: Duration) -> bool {
+        let queued_bytes = self.state.queued_bytes.load(SeqCst);
+        let is_done = || self.state.done_bytes.load(SeqCst) >= queued_bytes;
+        // Without a clock, so that time in which the process does not run is not counted.
+        for _ in 0..timeout.as_millis() {
+            if is_done() || self.state.watch.is_blocked() {
+                break;
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
+        is_done()
+    }
+}
+
+impl State {
+    fn write_all(&self, entries: &Receiver<Vec<u8>>, write: &mut dyn FnMut(&[u8]) -> io::Result<()>) {
+        let mut lines = Vec::<u8>::new();
+        loop {
+            let written = self.watch.during(|| write(&lines));
+            if !lines.is_empty() {
+                self.settle(&lines, written.is_ok());
+            }
+            lines = match entries.recv_timeout(IDLE_INTERVAL) {
+                Ok(next) => next,
+                Err(RecvTimeoutError::Timeout) => Vec::new(),
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+        }
+    }
+
+    fn settle(&self, lines: &[u8], is_written: bool) {
+        self.done_bytes.fetch_add(size_bytes(lines), SeqCst);
+        if !is_written {
+            self.count_dropped(lines);
+        } else if self.waiting_bytes() <= self.max_bytes / 2 {
+            // Not earlier: the message may need room in this queue.
+            let lines = self.untold.swap(0, SeqCst);
+            if lines > 0 {
+                tracing::error!(log = self.watch.name.as_str(), lines, "log lines were dropped");
+            }
+        }
+    }
+
+    fn waiting_bytes(&self) -> u64 {
+        self.queued_bytes
+            .load(SeqCst)
+            .saturating_sub(self.done_bytes.load(SeqCst))
+    }
+
+    fn count_dropped(&self, lines: &[u8]) -> u64 {
+        let count = lines.split_inclusive(|byte| *byte == b'\n').count() as u64;
+        self.untold.fetch_add(count, SeqCst);
+        DROPPED.fetch_add(count, SeqCst);
+        count
+    }
+}
+
+fn size_bytes(lines: &[u8]) -> u64 {
+    lines.len() as u64 + ENTRY_OVERHEAD_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line_limit::lock_logging;
+
+    #[test]
+    fn a_full_queue_drops_and_counts_new_lines_and_the_others_are_written_in_order() {
+        let _logging = lock_logging();
+        let (pipe, reader) = mpsc::sync_channel(0);
+        let write = move |lines: &[u8]| pipe.send(lines.to_vec()).map_err(io::Error::other);
+        let max_bytes = 3 * size_bytes(b"a\n") as usize;
+        let writer = LogWriter::start("log", WriteWatch::new("pipe".into()), max_bytes, write).unwrap();
+        let dropped = ["a\n", "b\n", "c\n", "d\ne\n"].map(|lines| writer.push(lines.into()));
+        assert_eq!(dropped, [0, 0, 0, 2]);
+        assert!(dropped_log_lines() >= 2);
+        assert!(!writer.flush(Duration::from_millis(1)));
+        drop(writer);
+        assert_eq!(reader.iter().flatten().collect::<Vec<u8>>(), b"a\nb\nc\n");
+    }
+}
