@@ -130,7 +130,7 @@ impl Default for Limits {
             names_max: 10_000,
             resolve_timeout: Duration::from_secs(2),
             health_checks_max: 256,
-            access_log_queue_max_bytes: 16 * 1024 * 1024,
+            access_log_queue_max_bytes: 8 * 1024 * 1024,
         }
     }
 }

@@ -16,12 +16,12 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
-        mpsc::{self, RecvTimeoutError, SyncSender, TrySendError},
+        mpsc,
     },
-    thread::JoinHandle,
     time::{Duration, Instant},
 };
 use troop_runtime::open_log_file;
+use troop_telemetry::{LogWriter, WriteWatch};
 
 /// A buffer is sent at this size, and at every timer tick. Each wakes the thread, which costs as much as some ten
 /// lines; this one holds 300.
@@ -33,16 +33,10 @@ const LAST_LINE_BYTES: usize = 1024;
 /// How often the path is checked for a new file.
 const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A file and the thread that writes it.
-struct LogWriter {
-    queue: SyncSender<Vec<u8>>,
-    thread: JoinHandle<()>,
-}
-
 /// A worker's buffer for one file.
 struct LineBuffer {
     lines: RefCell<Vec<u8>>,
-    queue: SyncSender<Vec<u8>>,
+    writer: LogWriter,
     metrics: Arc<WorkerMetrics>,
 }
 
@@ -57,35 +51,43 @@ impl Reopen {
     }
 }
 
-impl LogWriter {
-    /// Opens the file and starts the thread. `queue_bytes` limits the data that waits for the disk.
-    fn start(path: &Path, queue_bytes: usize, reopen: &Reopen) -> io::Result<LogWriter> {
-        let log_file = LogFile::open(path, reopen.clone())?;
-        let (queue, buffers) = mpsc::sync_channel((queue_bytes / BUFFER_BYTES).max(1));
-        let thread = std::thread::Builder::new()
-            .name("access-log".into())
-            .spawn(move || write_buffers(log_file, &buffers))?;
-        Ok(LogWriter { queue, thread })
-    }
+/// Starts the thread, which opens the file. If that blocks, as with a FIFO without a reader, the node goes on and lines
+/// wait. `queue_bytes` limits them.
+fn start_writer(path: &Path, queue_bytes: usize, reopen: &Reopen) -> io::Result<LogWriter> {
+    let watch = WriteWatch::new(format!("access log {}", path.display()));
+    let (path, reopen) = (path.to_owned(), reopen.clone());
+    let (first_result, opened) = mpsc::channel();
+    let (mut first_result, mut log_file, mut failing) = (Some(first_result), None::<LogFile>, false);
+    let write = move |lines: &[u8]| {
+        let file = log_file
+            .take()
+            .map_or_else(|| LogFile::open(&path, reopen.clone()), Ok);
+        let written = file.and_then(|file| log_file.insert(file).write(lines));
+        if let Some(first_result) = first_result.take() {
+            return first_result.send(written).map_err(io::Error::other);
+        }
+        if let Err(error) = &written
+            && !failing
+        {
+            tracing::error!(path = %path.display(), %error, "access log cannot be written");
+        }
+        failing = written.is_err() || (failing && lines.is_empty());
+        written
+    };
+    let writer = LogWriter::start("access-log", Arc::clone(&watch), queue_bytes, write)?;
+    watch.wait_for(&opened).transpose()?;
+    Ok(writer)
+}
 
-    fn buffer(&self, metrics: Arc<WorkerMetrics>) -> LineBuffer {
+impl LineBuffer {
+    fn new(writer: &LogWriter, metrics: Arc<WorkerMetrics>) -> Self {
         LineBuffer {
             lines: RefCell::default(),
-            queue: self.queue.clone(),
+            writer: writer.clone(),
             metrics,
         }
     }
 
-    /// Waits until everything is written. All buffers must be dropped before.
-    fn finish(self) {
-        drop(self.queue);
-        if self.thread.join().is_err() {
-            tracing::error!("access log thread panicked");
-        }
-    }
-}
-
-impl LineBuffer {
     /// Appends what `write` writes.
     fn add(&self, write: impl FnOnce(&mut Vec<u8>)) {
         let mut lines = self.lines.borrow_mut();
@@ -106,11 +108,8 @@ impl LineBuffer {
     }
 
     fn send(&self, lines: &mut Vec<u8>) {
-        let full = std::mem::take(lines);
-        if let Err(TrySendError::Full(lost) | TrySendError::Disconnected(lost)) = self.queue.try_send(full) {
-            let lost = lost.iter().filter(|b| **b == b'\n').count();
-            (0..lost).for_each(|_| self.metrics.access_lines_dropped.increment());
-        }
+        let dropped = self.writer.push(std::mem::take(lines));
+        self.metrics.access_lines_dropped.add(dropped);
     }
 }
 
@@ -147,6 +146,11 @@ impl LogFile {
         })
     }
 
+    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+        self.follow_rotation();
+        self.file.write_all(lines)
+    }
+
     fn follow_rotation(&mut self) {
         let reopens = self.reopen.0.load(Relaxed);
         let requested = std::mem::replace(&mut self.reopens_seen, reopens) != reopens;
@@ -173,26 +177,6 @@ impl LogFile {
     }
 }
 
-fn write_buffers(mut log_file: LogFile, buffers: &mpsc::Receiver<Vec<u8>>) {
-    let mut failing = false;
-    loop {
-        match buffers.recv_timeout(ROTATION_CHECK_INTERVAL) {
-            Ok(buffer) => {
-                log_file.follow_rotation();
-                let written = log_file.file.write_all(&buffer);
-                if let Err(error) = &written
-                    && !failing
-                {
-                    tracing::error!(path = %log_file.path.display(), %error, "access log cannot be written");
-                }
-                failing = written.is_err();
-            }
-            Err(RecvTimeoutError::Timeout) => log_file.follow_rotation(),
-            Err(RecvTimeoutError::Disconnected) => return,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -200,7 +184,7 @@ mod tests {
 
     fn writer(path: &Path) -> (LogWriter, Reopen) {
         let reopen = Reopen::default();
-        let writer = LogWriter::start(path, 1 << 20, &reopen).expect("a writer");
+        let writer = start_writer(path, 1 << 20, &reopen).expect("a writer");
         (writer, reopen)
     }
 
@@ -217,10 +201,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("access.log");
         let (writer, _) = writer(&path);
-        let buffer = writer.buffer(Arc::default());
+        let buffer = LineBuffer::new(&writer, Arc::default());
         (0..1_000).for_each(|_| add(&buffer));
         drop(buffer);
-        writer.finish();
+        assert!(writer.flush(Duration::MAX));
         assert_eq!(lines(&path), 1_000);
     }
 
@@ -232,13 +216,13 @@ mod tests {
             folder.path().join("access.log.1"),
         );
         let (writer, reopen) = writer(&path);
-        let buffer = writer.buffer(Arc::default());
+        let buffer = LineBuffer::new(&writer, Arc::default());
         add(&buffer);
         std::fs::rename(&path, &rotated).expect("a rotation");
         reopen.request();
         buffer.flush();
         drop(buffer);
-        writer.finish();
+        assert!(writer.flush(Duration::MAX));
         assert_eq!((lines(&rotated), lines(&path)), (0, 1));
     }
 
@@ -275,14 +259,13 @@ mod tests {
             .write(true)
             .open(&pipe)
             .expect("the other end");
-        let writer = LogWriter::start(&pipe, BUFFER_BYTES, &Reopen::default()).expect("a writer");
+        let writer = start_writer(&pipe, BUFFER_BYTES, &Reopen::default()).expect("a writer");
         let metrics = Arc::new(WorkerMetrics::default());
-        let buffer = writer.buffer(Arc::clone(&metrics));
+        let buffer = LineBuffer::new(&writer, Arc::clone(&metrics));
         (0..40_000).for_each(|_| add(&buffer));
         assert!(metrics.access_lines_dropped.get() > 0);
         drop(buffer);
         // Closing it ends the blocked write.
         drop(held);
-        writer.finish();
     }
 }

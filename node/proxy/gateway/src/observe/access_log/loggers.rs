@@ -5,14 +5,14 @@
 
 use crate::{
     observe::{
-        access_log::{LineBuffer, LogWriter, Reopen},
+        access_log::{LineBuffer, Reopen, start_writer},
         metrics::WorkerMetrics,
     },
     options::{AccessLog, GatewayOptions},
 };
 use std::{cell::Cell, io, path::PathBuf, sync::Arc};
 use thiserror::Error;
-use troop_telemetry::{AccessLine, LineFormat, SessionFormat, SessionLine};
+use troop_telemetry::{AccessLine, LineFormat, LogWriter, SessionFormat, SessionLine};
 
 pub(crate) struct LogFiles {
     writers: Vec<(PathBuf, LogWriter)>,
@@ -99,7 +99,7 @@ impl LogFiles {
         if let Some(index) = self.writers.iter().position(|(own, _)| own == path) {
             return Ok(index);
         }
-        let opened = LogWriter::start(path, options.limits.access_log_queue_max_bytes, &self.reopen);
+        let opened = start_writer(path, options.limits.access_log_queue_max_bytes, &self.reopen);
         let writer = opened.map_err(|source| AccessLogError {
             path: path.clone(),
             source,
@@ -110,7 +110,7 @@ impl LogFiles {
 
     /// The loggers of one worker.
     pub fn loggers(&self, metrics: &Arc<WorkerMetrics>) -> AccessLoggers {
-        let buffer = |writer: usize| self.writers[writer].1.buffer(Arc::clone(metrics));
+        let buffer = |writer: usize| LineBuffer::new(&self.writers[writer].1, Arc::clone(metrics));
         AccessLoggers {
             requests: self.requests.as_ref().map(|requests| RequestLogger {
                 buffer: buffer(requests.writer),
@@ -130,10 +130,12 @@ impl LogFiles {
         (!self.writers.is_empty()).then(|| self.reopen.clone())
     }
 
-    /// Waits until everything is written. All loggers must be dropped before.
+    /// Waits until everything is written, but not for a blocked file. All loggers must be dropped before.
     pub fn finish(self) {
-        for (_, writer) in self.writers {
-            writer.finish();
+        for (path, writer) in self.writers {
+            if !writer.flush(LogWriter::EXIT_TIMEOUT) {
+                tracing::error!(path = %path.display(), "access log not completely written");
+            }
         }
     }
 }
