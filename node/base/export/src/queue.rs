@@ -77,6 +77,8 @@ impl QueueOptions {
     pub fn bundled(batch_max: usize) -> Self {
         QueueOptions {
             batch_max,
+            // Batches empty a queue quickly, so more would wait only for a log that is blocked.
+            bytes_max: 16 * 1024 * 1024,
             ..QueueOptions::single()
         }
     }

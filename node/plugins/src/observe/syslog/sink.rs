@@ -20,6 +20,7 @@ use tokio::{io::AsyncWriteExt as _, time::timeout};
 use troop_client::{connect_unix, connect_unix_datagram};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
+use troop_telemetry::incident::{self, IncidentKind};
 
 /// In the order in which messages list them, with their numbers in RFC 5424.
 pub(super) const FACILITIES: [(&str, u8); 20] = [
@@ -119,6 +120,11 @@ impl Sink for Syslog {
     fn deliver<'a>(&'a mut self, batch: &'a [Bytes]) -> BoxFuture<'a, Result<(), SendError>> {
         async move {
             let sent = timeout(TIMEOUT, self.send(batch)).await;
+            if sent.is_err() {
+                incident::report(IncidentKind::LogBlocked, &self.socket, || {
+                    format!("syslog {} is not read", self.socket.display())
+                });
+            }
             sent.map_err(|_| SendError::Timeout)?
         }
         .boxed()
@@ -190,6 +196,20 @@ mod tests {
         let mut sink = sink("/nonexistent/log".into());
         let sent = sink.deliver(&[Bytes::from_static(b"x")]).await;
         assert!(matches!(sent, Err(SendError::Io(_))), "{sent:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_syslog_that_is_not_read_is_an_incident() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("unread");
+        let _syslog = UnixDatagram::bind(&path).expect("a socket");
+        let (mut sink, batch) = (sink(path), vec![Bytes::from_static(&[b'x'; 1024]); 100_000]);
+        assert!(matches!(sink.deliver(&batch).await, Err(SendError::Timeout)));
+        assert!(
+            incident::current()
+                .iter()
+                .any(|found| found.detail.contains("/unread"))
+        );
     }
 
     #[test]
