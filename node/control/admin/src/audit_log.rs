@@ -1,7 +1,7 @@
 //! The audit log: files of this node with one line per change, and per refused request. Lines are chained by
 //! hashes ([`AuditChain`]), also from file to file; the oldest file is removed at the size limit. A line that
 //! cannot be written is printed to the node's log and written later. Until then changes are refused, and reads
-//! go on. The same holds while a write hangs.
+//! go on. The same holds while a write hangs. The log has its own thread, and nobody waits for one that is blocked.
 
 use std::{
     collections::VecDeque,
@@ -10,7 +10,8 @@ use std::{
     io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak, mpsc},
+    thread,
     time::{Duration, Instant},
 };
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
     task::{block_in_place, spawn_blocking, yield_now},
     time::sleep,
 };
-use troop_telemetry::{AuditChain, AuditEntry};
+use troop_telemetry::{AuditChain, AuditEntry, WriteWatch};
 
 /// The size limit is divided among them, so that its tenth part is lost at once, not all.
 const FILES: u64 = 10;
@@ -40,7 +41,13 @@ const HANGS_AFTER: Duration = Duration::from_secs(1);
 const WRITE_USUAL: Duration = Duration::from_millis(10);
 const MINUTE_MS: u64 = 60_000;
 
+type Job = Box<dyn FnOnce() + Send>;
+
 pub struct AuditLog {
+    this: Weak<AuditLog>,
+    /// One for each request that waits, which no new one does while a write hangs.
+    jobs: mpsc::Sender<Job>,
+    watch: Arc<WriteWatch>,
     directory: PathBuf,
     file_max_bytes: u64,
     state: Mutex<State>,
@@ -63,16 +70,20 @@ struct Writing {
     /// How many entries have waited so far, and how many of them have had their write.
     queued: u64,
     done: u64,
+    /// Whether [`State::unwritten`] had entries after the last write.
+    has_unwritten: bool,
+    unknown: Unknown,
 }
 
-/// An entry in [`Writing::waiting`], by its count. It has had its write when this is dropped, also if its client left.
-struct WaitingLine<'a>(&'a AuditLog, u64);
+/// An entry in [`Writing::waiting`], by its count. It has had its write when this is dropped, also if its client left,
+/// or it is printed.
+struct WaitingLine<'a>(&'a AuditLog, u64, AuditEntry);
 
 impl Drop for WaitingLine<'_> {
     fn drop(&mut self) {
         let is_done = self.0.writing().done >= self.1;
-        if !is_done {
-            may_block(|| self.0.add_waiting());
+        if !is_done && let Err(error) = self.0.on_thread(AuditLog::add_waiting) {
+            print_unwritten(&error, &self.2);
         }
     }
 }
@@ -94,7 +105,6 @@ struct State {
     /// Entries with their times that could not be written yet.
     unwritten: VecDeque<(u64, AuditEntry)>,
     is_synced: bool,
-    unknown: Unknown,
 }
 
 /// Requests without a valid token in the current minute.
@@ -110,7 +120,15 @@ impl AuditLog {
     /// A log with files in this directory, which take up to `size_max_bytes` together. Reads and creates
     /// nothing yet.
     pub fn new(directory: PathBuf, size_max_bytes: u64) -> Arc<AuditLog> {
-        Arc::new(AuditLog {
+        let (jobs, queued) = mpsc::channel::<Job>();
+        let work = move || queued.into_iter().for_each(|job| job());
+        if let Err(error) = thread::Builder::new().name("audit-log".into()).spawn(work) {
+            tracing::warn!(%error, "the audit log has no thread; requests write it themselves");
+        }
+        Arc::new_cyclic(|this| AuditLog {
+            this: Weak::clone(this),
+            jobs,
+            watch: WriteWatch::new(format!("audit log {}", directory.display())),
             directory,
             file_max_bytes: (size_max_bytes / FILES).max(FILE_MIN_BYTES),
             state: Mutex::default(),
@@ -126,13 +144,13 @@ impl AuditLog {
     pub(crate) fn check(&self) -> Result<(), io::Error> {
         let writing = self.writing();
         if writing.hangs() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk hangs"));
+            return Err(disk_hangs());
         }
         if writing.is_complete && writing.since.is_none_or(|since| since.elapsed() < WRITE_USUAL) {
             return Ok(());
         }
         drop(writing);
-        may_block(|| self.flush(&mut self.lock()))
+        self.on_thread(|log| log.flush(&mut log.lock()))?
     }
 
     /// Adds a line.
@@ -140,13 +158,17 @@ impl AuditLog {
         let mut writing = self.writing();
         if !writing.hangs() {
             drop(writing);
-            return may_block(|| self.add_now(&mut self.lock(), &[(now_ms, entry.clone())]));
+            let entries = [(now_ms, entry.clone())];
+            if let Err(error) = self.on_thread(move |log| log.add_now(&mut log.lock(), &entries)) {
+                print_unwritten(&error, entry);
+            }
+            return;
         }
         if writing.late.len() < UNWRITTEN_MAX {
             writing.late.push((now_ms, entry.clone()));
         }
         drop(writing);
-        print_unwritten(&"the disk hangs", entry);
+        print_unwritten(&disk_hangs(), entry);
     }
 
     /// Like [`AuditLog::add`]. Changes that were committed together share one write, and one change of threads for it.
@@ -157,13 +179,32 @@ impl AuditLog {
         }
         let line = {
             let mut writing = self.writing();
-            writing.waiting.push((now_ms, entry));
+            writing.waiting.push((now_ms, entry.clone()));
             writing.queued += 1;
-            WaitingLine(self, writing.queued)
+            WaitingLine(self, writing.queued, entry)
         };
         yield_now().await;
         let _turn = self.turn.lock().await;
         drop(line);
+    }
+
+    /// Waits for a call on the thread of the log. Fails if that is blocked; the call is then made later.
+    fn on_thread<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&AuditLog) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let log = self
+            .this
+            .upgrade()
+            .expect("invariant: a log is only used through its Arc");
+        let (done, result) = mpsc::sync_channel(1);
+        let job: Job = Box::new(move || drop(done.send(call(&log))));
+        may_block(|| {
+            if let Err(mpsc::SendError(job)) = self.jobs.send(job) {
+                job();
+            }
+            self.watch.wait_for(&result).ok_or_else(disk_hangs)
+        })
     }
 
     fn add_waiting(&self) {
@@ -192,20 +233,17 @@ impl AuditLog {
 
     /// Adds a line about a request without a valid token, or counts it. While a write hangs it does neither.
     pub(crate) fn add_unknown(&self, now_ms: u64, entry: AuditEntry) {
-        if self.writing().hangs() {
+        let mut writing = self.writing();
+        if writing.hangs() {
             return;
         }
-        let mut state = self
-            .state
-            .try_lock()
-            .unwrap_or_else(|_| may_block(|| self.lock()));
-        let summary = state.unknown.next_minute(now_ms);
-        state.unknown.count += 1;
-        let is_counted = state.unknown.count > UNKNOWN_PER_MINUTE || !state.unwritten.is_empty();
+        let summary = writing.unknown.next_minute(now_ms);
+        writing.unknown.count += 1;
+        let is_counted = writing.unknown.count > UNKNOWN_PER_MINUTE || writing.has_unwritten;
         if is_counted {
-            state.unknown.last = Some(entry.clone());
+            writing.unknown.last = Some(entry.clone());
         }
-        drop(state);
+        drop(writing);
         summary.iter().for_each(|summary| self.add(now_ms, summary));
         if !is_counted {
             self.add(now_ms, &entry);
@@ -225,26 +263,29 @@ impl AuditLog {
     }
 
     fn tend(&self, now_ms: u64) -> io::Result<()> {
-        let summary = self.lock().unknown.next_minute(now_ms);
+        if self.writing().hangs() {
+            return Ok(());
+        }
+        let summary = self.writing().unknown.next_minute(now_ms);
         summary.iter().for_each(|summary| self.add(now_ms, summary));
-        let file = {
-            let mut state = self.lock();
-            self.flush(&mut state)?;
+        let file = self.on_thread(|log| {
+            let mut state = log.lock();
+            log.flush(&mut state)?;
             let is_synced = std::mem::replace(&mut state.is_synced, true);
             state
                 .file
                 .as_ref()
                 .filter(|_| !is_synced)
                 .map(File::try_clone)
-                .transpose()?
-        };
+                .transpose()
+        })??;
         // Without the lock: changes go on while the disk works.
         file.map_or(Ok(()), |file| file.sync_data())
     }
 
     /// The files, oldest first.
     pub fn files(&self) -> io::Result<Vec<PathBuf>> {
-        files(&self.directory)
+        may_block(|| files(&self.directory))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
@@ -257,13 +298,14 @@ impl AuditLog {
 
     fn flush(&self, state: &mut State) -> io::Result<()> {
         self.writing().since = Some(Instant::now());
-        let written = self.write_lines(state);
+        let written = self.watch.during(|| self.write_lines(state));
         // They are written with the next line, or within a second.
         let mut writing = self.writing();
         let late = std::mem::take(&mut writing.late);
         let room = UNWRITTEN_MAX.saturating_sub(state.unwritten.len());
         state.unwritten.extend(late.into_iter().take(room));
         writing.since = None;
+        writing.has_unwritten = !state.unwritten.is_empty();
         writing.is_complete = written.is_ok() && state.unwritten.is_empty();
         written
     }
@@ -419,6 +461,10 @@ fn open(path: &Path) -> io::Result<File> {
         .mode(0o600)
         .open(path);
     file.map_err(|error| named(path, &error))
+}
+
+fn disk_hangs() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the disk hangs")
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {

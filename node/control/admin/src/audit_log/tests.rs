@@ -151,3 +151,21 @@ async fn the_line_of_a_client_that_leaves_while_it_waits_is_written() {
     let ended = futures_util::FutureExt::now_or_never(log.add_with_others(1, entry("/a")));
     assert_eq!((ended, home.lines().len()), (None, 1));
 }
+
+#[tokio::test]
+async fn a_request_gives_up_on_a_blocked_log_and_its_line_is_written_later() {
+    let home = Home::new("blocked");
+    let log = home.log();
+    let (release, disk) = mpsc::channel::<()>();
+    let watch = Arc::clone(&log.watch);
+    log.jobs
+        .send(Box::new(move || watch.during(|| _ = disk.recv())))
+        .unwrap();
+    log.add_with_others(1, entry("/a")).await;
+    assert_eq!(log.check().unwrap_err().kind(), io::ErrorKind::TimedOut);
+    drop(release);
+    while log.check().is_err() {
+        sleep(WriteWatch::POLL_INTERVAL).await;
+    }
+    assert_eq!(home.lines().len(), 1);
+}
