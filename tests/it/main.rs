@@ -14,6 +14,7 @@ mod api_tls;
 mod authentication;
 mod aws_conventions;
 mod backups;
+mod blocked_logs;
 mod canary;
 mod catching_up;
 mod clients;
