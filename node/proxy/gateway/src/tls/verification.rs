@@ -34,8 +34,8 @@ pub(crate) enum Verification {
 
 #[derive(Clone)]
 pub(crate) enum Authorities {
-    /// The roots of this machine.
-    System,
+    /// The roots of this machine, already read: [`UpstreamTls::changed`] runs on workers.
+    System(RootCertStore),
     /// Those that the node trusts for the servers that plugins call.
     Trusted,
     /// These certificates, in DER.
@@ -201,13 +201,13 @@ impl Authorities {
     pub fn by_default(defaults: &VerificationDefaults) -> Self {
         match &defaults.authorities {
             Some(pem) => Authorities::Own(CertificateDer::pem_slice_iter(pem).flatten().collect()),
-            None => Authorities::System,
+            None => Authorities::System(system_roots()),
         }
     }
 
     fn chain(self) -> Chain {
         match self {
-            Authorities::System => Chain::to(system_roots()),
+            Authorities::System(roots) => Chain::to(roots),
             Authorities::Trusted => Chain::to_trusted(),
             Authorities::Own(certificates) => {
                 let mut roots = RootCertStore::empty();
