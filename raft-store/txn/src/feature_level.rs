@@ -22,13 +22,16 @@ use thiserror::Error;
 /// | 2 | edges, a new certificate authority for the nodes |
 /// | 3 | [`Op::Rewrite`], encrypted values |
 /// | 4 | roles that own hosts, paths or upstreams; uploaded plugins with entities or endpoints; newer entities, plugins and fields |
-pub const KNOWN_LEVEL: u32 = 4;
+/// | 5 | fields that protect backends |
+pub const KNOWN_LEVEL: u32 = 5;
 /// A cluster rises to this level by itself.
 pub const AUTOMATIC_LEVEL: u32 = 3;
 /// A cluster has this level while a role owns something, because older nodes would let other roles write there, and while
 /// it has a plugin or a record that they would not understand. Until then it can go back to them without any preparation.
 pub const CLAIMS_LEVEL: u32 = 4;
-/// The newest level of the version before this one.
+/// A cluster has this level while a record has a field that the versions with level 4 lack.
+pub const PROTECTION_LEVEL: u32 = 5;
+/// The level that a downgrade leads to. Every earlier version knows it.
 pub const LEVEL_BEFORE: u32 = 1;
 /// The level of a cluster that has none stored.
 pub const FIRST_LEVEL: u32 = 1;

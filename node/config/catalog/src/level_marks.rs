@@ -1,28 +1,53 @@
 //! Rows that mark what needs feature level 4. They have one prefix, so one read tells whether there is any, and one
 //! condition ensures that there is none. Records get theirs when they are written.
+//!
+//! What needs level 5 has a second mark, under another prefix.
 
 use std::sync::LazyLock;
-use troop_schema::{Entity, Record, feature_level::needed_by};
-use troop_store::{Ensure, Key, Op, ReadView, ViewError};
+use troop_schema::{
+    Entity, Record,
+    feature_level::{level_5_needed_by, needed_by},
+};
+use troop_store::{
+    Ensure, Key, Op, ReadView, ViewError,
+    feature_level::{CLAIMS_LEVEL, PROTECTION_LEVEL},
+};
 use uuid::Uuid;
 
 const ID_BYTES: usize = 16;
 
 static PREFIX: LazyLock<Key> = LazyLock::new(|| Key::index("feature_level", "4", &[]));
+static PREFIX_5: LazyLock<Key> = LazyLock::new(|| Key::index("feature_level", "5", &[]));
 
 /// Marks something of this kind. The transaction with this op raises the level.
 pub fn put(kind: &str, id: Uuid) -> Op {
-    let (key, value) = (key(kind, id), Vec::new().into());
+    let (key, value) = (key(&PREFIX, kind, id), Vec::new().into());
     Op::Put { key, value }
 }
 
 /// The level is lowered after the last mark is deleted.
 pub fn delete(kind: &str, id: Uuid) -> Op {
-    Op::Delete { key: key(kind, id) }
+    Op::Delete {
+        key: key(&PREFIX, kind, id),
+    }
 }
 
-/// What a write of a record does to its mark.
-pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Option<Op> {
+/// What a write of a record does to its marks.
+pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Vec<Op> {
+    let name = entity.name();
+    let needs_5 = |record: &Record| level_5_needed_by(name, record).is_some();
+    let mut ops = Vec::from_iter(first_mark(entity, id, old, new));
+    if new.is_some_and(needs_5) {
+        let (key, value) = (key(&PREFIX_5, name, id), Vec::new().into());
+        ops.push(Op::Put { key, value });
+    } else if old.is_some_and(needs_5) {
+        let key = key(&PREFIX_5, name, id);
+        ops.push(Op::Delete { key });
+    }
+    ops
+}
+
+fn first_mark(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Option<Op> {
     let name = entity.name();
     if new.is_some_and(|new| needed_by(name, new, entity.is_scripted(new)).is_some()) {
         return Some(put(name, id));
@@ -31,11 +56,14 @@ pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Opt
     needed_by(name, old?, false).map(|_| delete(name, id))
 }
 
-/// The kind and the id that this key marks; `None` for other keys.
-pub fn marked(mark: &Key) -> Option<(&str, Uuid)> {
-    let tail = mark.strip_prefix(&PREFIX)?;
+/// The level, the kind and the id that this key marks; `None` for other keys.
+pub fn marked(mark: &Key) -> Option<(u32, &str, Uuid)> {
+    let (level, tail) = match mark.strip_prefix(&PREFIX) {
+        Some(tail) => (CLAIMS_LEVEL, tail),
+        None => (PROTECTION_LEVEL, mark.strip_prefix(&PREFIX_5)?),
+    };
     let (kind, id) = tail.split_at(tail.len().checked_sub(ID_BYTES)?);
-    Some((str::from_utf8(kind).ok()?, Uuid::from_slice(id).ok()?))
+    Some((level, str::from_utf8(kind).ok()?, Uuid::from_slice(id).ok()?))
 }
 
 pub fn any(view: &dyn ReadView) -> Result<bool, ViewError> {
@@ -47,6 +75,14 @@ pub fn none() -> Ensure {
     Ensure::PrefixEmpty(PREFIX.clone())
 }
 
-fn key(kind: &str, id: Uuid) -> Key {
-    Key::from_bytes([PREFIX.as_bytes(), kind.as_bytes(), id.as_bytes()].concat())
+pub fn any_of_level_5(view: &dyn ReadView) -> Result<bool, ViewError> {
+    Ok(!view.scan(&PREFIX_5, None, 1)?.is_empty())
+}
+
+pub fn none_of_level_5() -> Ensure {
+    Ensure::PrefixEmpty(PREFIX_5.clone())
+}
+
+fn key(prefix: &Key, kind: &str, id: Uuid) -> Key {
+    Key::from_bytes([prefix.as_bytes(), kind.as_bytes(), id.as_bytes()].concat())
 }

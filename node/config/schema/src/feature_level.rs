@@ -1,10 +1,13 @@
-//! The records that need feature level 4, because nodes of earlier versions would ignore or misread them.
+//! The records that need feature level 4 or 5, because nodes of earlier versions would ignore or misread them.
 //!
-//! To protect something new, add its name to one of the lists. The catalog marks such records, and the cluster has the
-//! level while there is one.
+//! To protect something new, add it to [`level_5_needed_by`]: the other lists are those of level 4, which is released.
+//! The catalog marks such records, and the cluster has the level while there is one.
 
 use crate::record::{Record, is_unset, value_at};
 use serde_json::Value;
+
+/// An entity, and the path of a field that needs level 5 while it has a value.
+const LEVEL_5_FIELDS: &[(&str, &str)] = &[];
 
 /// Memberships are not listed: there are none without a group.
 const ENTITIES: &[&str] = &["consumer_groups", "listeners", "mtls_auth_credentials"];
@@ -71,10 +74,20 @@ const VALUES: &[(&str, &str, &str)] = &[
 /// The end of host names that stand for endpoints. Earlier versions would look them up in DNS.
 pub const ENDPOINTS_DOMAIN: &str = ".svc.troop.internal";
 
-/// What in this record needs the level, in words; `None` if earlier versions understand all of it.
+/// What in this record needs level 5, in words.
+pub fn level_5_needed_by(entity: &str, record: &Record) -> Option<String> {
+    let mut fields = LEVEL_5_FIELDS.iter().filter(|(owner, _)| *owner == entity);
+    let (_, path) = fields.find(|(_, path)| !is_unset(value_at(record, path)))?;
+    Some(format!("{path} of {entity}"))
+}
+
+/// What in this record needs at least level 4, in words; `None` if earlier versions understand all of it.
 ///
 /// `is_scripted`: the plugin of the record is one in Lua, which they run under any name.
 pub fn needed_by(entity: &str, record: &Record, is_scripted: bool) -> Option<String> {
+    if let Some(what) = level_5_needed_by(entity, record) {
+        return Some(what);
+    }
     let name = value_at(record, "name").as_str().unwrap_or_default();
     match entity {
         _ if ENTITIES.contains(&entity) => return Some(format!("the entity {entity}")),

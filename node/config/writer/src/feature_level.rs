@@ -1,4 +1,4 @@
-//! Keeps the feature level at 4 while a record needs it ([`level_marks`]), whoever writes that record.
+//! Keeps the feature level at 4 or 5 while a record needs it ([`level_marks`]), whoever writes that record.
 //!
 //! The entry that writes the first such record raises the level, so an older node stops before it. Later ones are
 //! guarded by the level, and the entry that lowers it ensures that no such record is left.
@@ -20,11 +20,14 @@ use troop_stdx::clock::now_ms;
 use troop_store::{
     EventPage, EventsError, Guard, Key, Op, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
     ViewError,
-    feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, level_guard, read_level},
+    feature_level::{
+        self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, PROTECTION_LEVEL, level_guard, read_level,
+    },
     read,
     state::StateSummary,
     store::wait_applied,
 };
+use uuid::Uuid;
 
 /// How long a write waits for the level to be lowered after it. The write itself has succeeded by then.
 const LOWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,37 +61,43 @@ impl LevelledStore {
     }
 
     /// Makes the transaction depend on the level, or raise it.
-    async fn require_level(&self, txn: &mut Txn, what: &str, within: Duration) -> Result<(), ProposeError> {
+    async fn require_level(
+        &self,
+        txn: &mut Txn,
+        level: u32,
+        what: &str,
+        within: Duration,
+    ) -> Result<(), ProposeError> {
         let current = || {
             let found = read(&*self.store, |view| {
                 Ok::<_, ViewError>((read_level(view)?, level_guard(view)?))
             });
             found.map_err(|error| ProposeError::Refused(error.to_string()))
         };
-        if current()?.0.level < CLAIMS_LEVEL {
+        if current()?.0.level < level {
             // Another node may have raised it just now; then no node has to be asked.
             let linearized = self.store.linearize(within).await;
             linearized.map_err(|error| ProposeError::Refused(error.to_string()))?;
         }
         let (now, guard) = current()?;
-        if now.level < CLAIMS_LEVEL {
-            self.check_nodes(now, what).await?;
-            txn.ops.retain(|op| !raises_level(op));
-            txn.ops.insert(0, raised(now).put());
+        if now.level < level {
+            self.check_nodes(now, level, what).await?;
+            txn.ops.retain(|op| raised_level(op).is_none());
+            txn.ops.insert(0, FeatureLevel { level, ..now }.put());
         }
         // Last, because senders tell their own guards by the index.
         txn.guards.push(guard);
         Ok(())
     }
 
-    async fn check_nodes(&self, now: FeatureLevel, what: &str) -> Result<(), ProposeError> {
-        let needs = format!("{what} needs feature level {CLAIMS_LEVEL}");
-        if now.at_most.is_some_and(|most| most < CLAIMS_LEVEL) {
+    async fn check_nodes(&self, now: FeatureLevel, level: u32, what: &str) -> Result<(), ProposeError> {
+        let needs = format!("{what} needs feature level {level}");
+        if now.at_most.is_some_and(|most| most < level) {
             return Err(ProposeError::FeatureLevel(format!(
                 "{needs}, and the cluster is prepared for an older version; `troop downgrade --cancel` ends that"
             )));
         }
-        let LackingNodes { older, silent } = self.nodes.lacking(CLAIMS_LEVEL).await;
+        let LackingNodes { older, silent } = self.nodes.lacking(level).await;
         if !older.is_empty() {
             let text = format!("{needs}: upgrade {} first", older.join(", "));
             return Err(ProposeError::FeatureLevel(text));
@@ -117,20 +126,30 @@ impl LevelledStore {
     /// `None` if the level is low, or something needs it.
     fn lowering(&self, view: &dyn ReadView) -> Result<Option<Txn>, CatalogError> {
         let now = read_level(view)?;
-        if now.level != CLAIMS_LEVEL || level_marks::any(view)? {
+        let is_marked = level_marks::any(view)?;
+        let is_needed = match now.level {
+            CLAIMS_LEVEL => is_marked,
+            PROTECTION_LEVEL => level_marks::any_of_level_5(view)?,
+            _ => true,
+        };
+        if is_needed {
             return Ok(None);
         }
         let (for_plugins, same_plugins) = PluginCode::any_needs_level(view)?;
         let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
-        if for_plugins || rights.any(|rights| rights.owns_something()) {
+        let (level, unmarked) = if is_marked || for_plugins || rights.any(|rights| rights.owns_something()) {
+            (CLAIMS_LEVEL, level_marks::none_of_level_5())
+        } else {
+            (AUTOMATIC_LEVEL, level_marks::none())
+        };
+        if level == now.level {
             return Ok(None);
         }
-        let level = AUTOMATIC_LEVEL;
         Ok(Some(Txn {
             request: self.request_ids.next(),
             guards: vec![level_guard(view)?, same_plugins],
             ops: vec![FeatureLevel { level, ..now }.put()],
-            ensures: vec![level_marks::none()],
+            ensures: vec![unmarked],
             stamped_at_ms: now_ms(),
             actor: "feature level".to_owned(),
         }))
@@ -144,11 +163,11 @@ impl Store for LevelledStore {
             return self.store.propose(txn, deadline);
         }
         Box::pin(async move {
-            if let Some(what) = &needed {
-                self.require_level(&mut txn, what, deadline).await?;
+            if let Some((level, what)) = &needed {
+                self.require_level(&mut txn, *level, what, deadline).await?;
             }
             let outcome = self.store.propose(txn, deadline).await?;
-            if let (Outcome::Applied(revision), None) = (&outcome, needed) {
+            if let (Outcome::Applied(revision), true) = (&outcome, may_end_need) {
                 let lowered = timeout(LOWER_TIMEOUT, self.lower_after(*revision)).await;
                 if let Err(error) = lowered.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
                     tracing::warn!(error, "feature level not lowered, although nothing may need it");
@@ -195,6 +214,7 @@ impl Store for LevelledStore {
 /// the guard for the final one. `None` if others changed the level meanwhile. `empty` has no guards and no ops.
 pub(crate) async fn raise_before_chunks(
     store: &dyn Store,
+    level: u32,
     mut empty: Txn,
     within: Duration,
 ) -> Result<Option<Guard>, ChangeError> {
@@ -204,37 +224,38 @@ pub(crate) async fn raise_before_chunks(
         })
     };
     let (now, guard) = current()?;
-    if now.level >= CLAIMS_LEVEL {
+    if now.level >= level {
         return Ok(Some(guard));
     }
-    (empty.guards, empty.ops) = (vec![guard], vec![raised(now).put()]);
+    (empty.guards, empty.ops) = (vec![guard], vec![FeatureLevel { level, ..now }.put()]);
     store.propose(empty, within).await?;
     store.linearize(within).await.map_err(no_change)?;
     let (now, guard) = current()?;
-    Ok((now.level >= CLAIMS_LEVEL).then_some(guard))
+    Ok((now.level >= level).then_some(guard))
 }
 
-/// Whether the op writes a record's mark.
-pub(crate) fn is_mark(op: &Op) -> bool {
-    matches!(op, Op::Put { key, .. } if level_marks::marked(key).is_some())
-}
-
-/// What in the transaction needs the level, in words.
-fn needed_for(txn: &Txn) -> Option<String> {
-    let marked = txn.ops.iter().find_map(|op| match op {
+/// The mark of the highest level that the ops write.
+pub(crate) fn highest_mark(ops: &[Op]) -> Option<(u32, &str, Uuid)> {
+    let marks = ops.iter().filter_map(|op| match op {
         Op::Put { key, .. } => level_marks::marked(key),
         _ => None,
     });
+    // The first of equals.
+    marks.rev().max_by_key(|(level, ..)| *level)
+}
+
+/// The level that the transaction needs, and what needs it, in words.
+fn needed_for(txn: &Txn) -> Option<(u32, String)> {
     let unnamed = || "this change".to_owned();
-    let Some((entity, id)) = marked else {
-        return txn.ops.iter().any(raises_level).then(unnamed);
+    let Some((level, entity, id)) = highest_mark(&txn.ops) else {
+        return Some((txn.ops.iter().find_map(raised_level)?, unnamed()));
     };
     let record = Key::record(entity, id.as_bytes());
     let what = txn.ops.iter().find_map(|op| match op {
         Op::Put { key, value } if *key == record => needed_by(entity, &decode(value).ok()?, false),
         _ => None,
     });
-    Some(what.unwrap_or_else(unnamed))
+    Some((level, what.unwrap_or_else(unnamed)))
 }
 
 fn may_remove_mark(op: &Op) -> bool {
@@ -245,15 +266,9 @@ fn may_remove_mark(op: &Op) -> bool {
     }
 }
 
-fn raises_level(op: &Op) -> bool {
-    feature_level::written_by(op).is_some_and(|written| written.level >= CLAIMS_LEVEL)
-}
-
-fn raised(now: FeatureLevel) -> FeatureLevel {
-    FeatureLevel {
-        level: CLAIMS_LEVEL,
-        ..now
-    }
+fn raised_level(op: &Op) -> Option<u32> {
+    let level = feature_level::written_by(op)?.level;
+    (level >= CLAIMS_LEVEL).then_some(level)
 }
 
 #[cfg(test)]
@@ -261,7 +276,6 @@ mod tests {
     use super::*;
     use std::future::ready;
     use troop_store::MemoryStore;
-    use uuid::Uuid;
 
     impl NodeVersions for LackingNodes {
         fn lacking(&self, _: u32) -> BoxFuture<'_, LackingNodes> {

@@ -9,7 +9,7 @@ mod controller_writes;
 use crate::{
     author::Author,
     error::ChangeError,
-    feature_level::{is_mark, raise_before_chunks},
+    feature_level::{highest_mark, raise_before_chunks},
     request_ids::RequestIds,
     roles::Role,
 };
@@ -59,8 +59,8 @@ pub struct Staging {
     deleted: BTreeSet<String>,
     /// Whether it was checked against what roles own.
     is_limited: bool,
-    /// Whether it has a record that needs a feature level.
-    needs_level: bool,
+    /// The feature level that its records need.
+    level: Option<u32>,
     /// Conditions of the entry that applies it, whatever its size.
     required: Vec<Guard>,
     /// `None` if every write of the Kubernetes controller counts.
@@ -81,7 +81,7 @@ impl Staging {
             written: BTreeSet::new(),
             deleted: BTreeSet::new(),
             is_limited: false,
-            needs_level: false,
+            level: None,
             required: Vec::new(),
             controller: None,
             stage: StageId::new(now_ms(), rand::random()),
@@ -138,7 +138,7 @@ impl Staging {
                 controller.note(op);
             }
         }
-        self.needs_level |= ops.iter().any(is_mark);
+        self.level = self.level.max(highest_mark(&ops).map(|(level, ..)| level));
         self.ops.extend(ops);
         // One chunk more than fits one entry: from then on it is certain that several are needed.
         while self.bytes > ENTRY_MAX_BYTES + CHUNK_BYTES || (self.chunks > 0 && self.bytes >= CHUNK_BYTES) {
@@ -168,9 +168,9 @@ impl Staging {
             }
         }
         txn.guards = self.stage.all_present(self.chunks).collect();
-        if self.needs_level {
+        if let Some(level) = self.level {
             let empty = self.txn(Vec::new(), Vec::new()).without_note();
-            match raise_before_chunks(&*self.store, empty, CHUNK_TIMEOUT).await {
+            match raise_before_chunks(&*self.store, level, empty, CHUNK_TIMEOUT).await {
                 Ok(Some(guard)) => txn.guards.push(guard),
                 not_raised => {
                     self.discard().await;

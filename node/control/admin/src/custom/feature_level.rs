@@ -121,7 +121,7 @@ fn set_level(
     is_needed: bool,
 ) -> Result<FeatureLevel, ApiError> {
     let level = if is_needed || level_marks::any(view)? {
-        CLAIMS_LEVEL
+        now.level.max(CLAIMS_LEVEL)
     } else {
         write.ensures.push(level_marks::none());
         now.level.min(AUTOMATIC_LEVEL)
