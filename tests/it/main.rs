@@ -47,6 +47,7 @@ mod encryption;
 mod exit_transformer;
 mod failed_disks;
 mod failover;
+mod feature_level_5;
 mod first_steps;
 mod forward_auth;
 mod full_disks;

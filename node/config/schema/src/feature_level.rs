@@ -7,7 +7,10 @@ use crate::record::{Record, is_unset, value_at};
 use serde_json::Value;
 
 /// An entity, and the path of a field that needs level 5 while it has a value.
-const LEVEL_5_FIELDS: &[(&str, &str)] = &[];
+const LEVEL_5_FIELDS: &[(&str, &str)] = &[
+    ("services", "max_concurrent_requests"),
+    ("services", "max_waiting_requests"),
+];
 
 /// Memberships are not listed: there are none without a group.
 const ENTITIES: &[&str] = &["consumer_groups", "listeners", "mtls_auth_credentials"];

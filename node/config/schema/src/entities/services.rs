@@ -6,7 +6,7 @@ use crate::{
     check::{Check, Match},
     entity::Entity,
     field::{Field, Shorthand},
-    record::Record,
+    record::{Record, value_at},
     typedef, websocket,
 };
 use serde_json::{Value, json};
@@ -20,6 +20,9 @@ const TLS_ONLY: [&str; 6] = [
     "tls_sans",
     "tls_server_name",
 ];
+
+const CONCURRENT: &str = "max_concurrent_requests";
+const WAITING: &str = "max_waiting_requests";
 
 pub(crate) fn table() -> Entity {
     let table = Entity::table(
@@ -108,6 +111,8 @@ pub(crate) fn table() -> Entity {
             ("tls_sans", tls_sans()),
             ("tls_server_name", tls_server_name()),
             ("http2", http2()),
+            (CONCURRENT, max_concurrent_requests()),
+            (WAITING, max_waiting_requests()),
             (
                 "enabled",
                 Field::boolean()
@@ -119,6 +124,7 @@ pub(crate) fn table() -> Entity {
     )
     .found_by("name")
     .shorthand(Shorthand::new("url", url(), expand_url))
+    .check(Check::custom(vec![CONCURRENT, WAITING], waiting_needs_limit))
     .check(Check::conditional(
         "protocol",
         Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
@@ -169,6 +175,23 @@ fn tls_server_name() -> Field {
 fn http2() -> Field {
     let about = "Whether requests are sent over HTTP/2, without an upgrade or a fallback to HTTP/1.1.";
     Field::boolean().default(false).unlisted().describe(about)
+}
+
+fn max_concurrent_requests() -> Field {
+    let about = "Largest number of requests that each node has open at the service; null for no limit.";
+    Field::integer().between(1, i32::MAX).unlisted().describe(about)
+}
+
+fn max_waiting_requests() -> Field {
+    let about = "Largest number of requests beyond `max_concurrent_requests` that wait on each node, for at most `connect_timeout`. Others get 503.";
+    Field::integer().between(0, i32::MAX).unlisted().describe(about)
+}
+
+fn waiting_needs_limit(service: &Record) -> Result<(), String> {
+    if value_at(service, CONCURRENT).is_null() && !value_at(service, WAITING).is_null() {
+        return Err(format!("'{WAITING}' needs '{CONCURRENT}'"));
+    }
+    Ok(())
 }
 
 fn url() -> Field {
