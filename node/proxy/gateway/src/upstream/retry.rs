@@ -1,8 +1,8 @@
 //! Attempts: send a request to a backend, and if there is no response, perhaps to another one.
 //!
 //! A retry is safe as long as no byte of the request was sent, or its method may be repeated. A reused
-//! connection that was closed in the meantime does not count against `retries`. The last attempt's error is
-//! the response.
+//! connection that was closed in the meantime does not count against `retries`, once for each request. The last
+//! attempt's error is the response.
 
 use crate::{
     config::{CompiledConfig, compile::Service},
@@ -58,6 +58,8 @@ pub(crate) struct AttemptLog {
     pub cookie: Option<HeaderValue>,
     /// Of the last attempt that failed.
     pub failure: Option<UpstreamFailure>,
+    /// A reused connection has ended without a response. The request may be the cause, and would end all others too.
+    needs_new_connection: bool,
 }
 
 impl AttemptLog {
@@ -159,7 +161,7 @@ pub(crate) async fn send_http1(
             context.pool,
             context.timer.now_ms(),
         );
-        match try_http1(&retries, &attempt, &idle, request_body).await {
+        match try_http1(&mut retries, &attempt, &idle, request_body).await {
             Ok((head, connection)) => {
                 retries.responded(&attempt, head.status.as_u16());
                 let pool_guard = PoolGuard::new(idle, attempt.picked.active_request.take());
@@ -179,7 +181,7 @@ pub(crate) async fn send_http1(
 
 /// Sends on an idle connection if there is one, else on a new one.
 async fn try_http1(
-    retries: &Retries<'_, '_>,
+    retries: &mut Retries<'_, '_>,
     attempt: &CurrentAttempt<'_>,
     idle: &IdleConnections,
     request_body: &mut Http1RequestBody,
@@ -189,7 +191,7 @@ async fn try_http1(
         upstream_request,
         context,
         ..
-    } = retries;
+    } = *retries;
     let check = if !is_idempotent(upstream_request.method) {
         request_body.send_once();
         LivenessCheck::Thorough
@@ -200,7 +202,11 @@ async fn try_http1(
     };
     loop {
         let now_ms = context.timer.now_ms();
-        let reused = poll_fn(|cx| Poll::Ready(idle.take(check, now_ms, cx))).await;
+        let reused = if retries.attempt_log.needs_new_connection {
+            None
+        } else {
+            poll_fn(|cx| Poll::Ready(idle.take(check, now_ms, cx))).await
+        };
         let is_reused = reused.is_some();
         let mut connection = match reused {
             Some(connection) => connection,
@@ -249,6 +255,7 @@ async fn try_http1(
             return Err(failed);
         }
         // The idle connection was closed meanwhile: this does not count as an attempt.
+        retries.attempt_log.needs_new_connection = true;
         request_body.rewind();
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn try_http2(
     context: &UpstreamContext<'_>,
 ) -> Result<(Response<Incoming>, StreamPermit), FailedAttempt> {
     let http2_pool = context.http2_pool;
-    while let Some(permit) = http2_pool.take(key, context.timer.now_ms()) {
+    if let Some(permit) = http2_pool.take(key, context.timer.now_ms()) {
         match send_on_stream(&permit, host, service, upstream_request, shared_body, context).await {
             Ok(response) => return Ok((response, permit)),
             // The backend has processed nothing: this does not count as an attempt.
