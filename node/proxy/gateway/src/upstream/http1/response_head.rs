@@ -254,7 +254,10 @@ fn finish(
         let names = framing_headers.listed_in_connection.split(|b| *b == b',');
         headers.remove_all(&names.map(|name| name.trim_ascii().to_ascii_lowercase()).collect());
     }
+    // The body would have ended with the connection, and servers close it also when they leave the body out.
+    let may_close = expected.head_only && framing_headers.length.is_none() && !framing_headers.chunked;
     let is_reusable = !framing_headers.close
+        && !may_close
         && (line.http_11 || framing_headers.keep_alive)
         && framing != Framing::UntilClose;
     let idle_max = framing_headers.idle_timeout.map_or(Duration::MAX, |timeout| {

@@ -331,3 +331,19 @@ fn a_custom_reason_is_kept() {
     assert_eq!(reason("HTTP/1.1 200 OK\r\n\r\n"), b"");
     assert_eq!(reason("HTTP/1.1 200 Status\r\n\r\n"), b"Status");
 }
+
+#[test]
+fn a_response_to_head_without_a_length_ends_its_connection() {
+    let expected = Expected {
+        head_only: true,
+        ..Expected::default()
+    };
+    for (line, is_reused) in [
+        ("A: b", false),
+        ("Content-Length: 5", true),
+        ("Transfer-Encoding: chunked", true),
+    ] {
+        let head = head(&format!("HTTP/1.1 200 OK\r\n{line}\r\n\r\n"), expected);
+        assert_eq!(head.reusable_for.is_some(), is_reused, "{line}");
+    }
+}
