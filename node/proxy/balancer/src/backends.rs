@@ -21,7 +21,7 @@ pub enum Algorithm {
     ConsistentHashing { slots: u32 },
     /// The fewest active requests, by weight.
     LeastConnections,
-    /// The lowest average latency, by weight.
+    /// The lowest average latency, with that of its active requests, by weight.
     Latency,
 }
 
@@ -221,10 +221,29 @@ impl Backends {
             Choice::RoundRobin(round_robin) => round_robin.pick(cursor, excluded),
             Choice::HashRing(hash_ring) => hash_ring.find(input.hash, may),
             Choice::LeastConnections => self.least(cursor, may, |entry| f64::from(entry.stats.open()) + 1.0),
-            Choice::Latency => self.least(cursor, may, |entry| {
-                f64::from(entry.stats.latency_now(input.now_ms))
-            }),
+            Choice::Latency => {
+                // A backend that has stopped responding keeps its good latency, so its requests cost at least the mean.
+                let mean = self.mean_latency(input.now_ms).max(1.0);
+                self.least(cursor, may, |entry| {
+                    let own = entry.stats.latency_now(input.now_ms);
+                    f64::from(own) + f64::from(entry.stats.open()) * f64::from(own.max(mean))
+                })
+            }
         }
+    }
+
+    /// Of the backends that get requests, in milliseconds.
+    pub fn mean_latency(&self, now_ms: u64) -> f32 {
+        let sum: f32 = self.serving().map(|entry| entry.stats.latency_now(now_ms)).sum();
+        sum / self.serving().count().max(1) as f32
+    }
+
+    /// The backends that get requests.
+    pub fn serving(&self) -> impl Iterator<Item = &BackendEntry> {
+        let entries = self.entries.iter().enumerate();
+        entries
+            .filter(|(at, entry)| entry.backend.weight > 0 && self.serves(BackendId(*at)))
+            .map(|(_, entry)| entry)
     }
 
     /// The backend with the smallest amount per weight. Of equals the first, but not the same twice in a row:

@@ -76,6 +76,17 @@ impl BackendStats {
         let _ = self.latency.fetch_update(Relaxed, Relaxed, next);
     }
 
+    /// For an attempt without a good response. It takes effect at once: an average by time would hardly notice it.
+    pub fn raise_latency(&self, now_ms: u64, at_least_ms: f32) {
+        if self.latency_now(now_ms) < at_least_ms {
+            let raised = LatencyAverage {
+                average_ms: at_least_ms,
+                at_ms: wrapped(now_ms),
+            };
+            self.latency.store(raised.pack(), Relaxed);
+        }
+    }
+
     /// The average, decayed until now; zero when nothing was measured.
     pub(crate) fn latency_now(&self, now_ms: u64) -> f32 {
         self.latency().map_or(0.0, |latency| {

@@ -2,10 +2,12 @@
 //! by.
 
 pub(crate) mod affinity;
+pub(crate) mod clock;
 pub(crate) mod endpoint_changes;
 mod endpoints;
 pub(crate) mod health_check;
 mod health_checks;
+pub(crate) mod latency;
 pub(crate) mod resolver;
 pub(crate) mod sticky;
 pub(crate) mod upstream;

@@ -197,3 +197,19 @@ fn a_new_backend_starts_with_the_average_latency() {
     let latency = next.entries()[2].stats.latency_now(1);
     assert!((199.0..201.0).contains(&latency), "{latency}");
 }
+
+#[test]
+fn a_backend_that_never_responds_does_not_count_as_the_fastest() {
+    let backends = Backends::new(weighted(&[1, 1, 1]), policy(Algorithm::Latency), None);
+    let (cursor, mut open) = (Cursor::default(), Vec::new());
+    for _ in 0..600 {
+        match backends.pick(&cursor, input(&[])).unwrap().0 {
+            0 => open.push(backends.entries()[0].stats.begin_request()),
+            at => backends.entries()[at].stats.record_latency(0, 50),
+        }
+    }
+    assert_eq!(open.len(), 2);
+    drop(open);
+    backends.entries()[0].stats.raise_latency(0, 500.0);
+    assert_ne!(backends.pick(&cursor, input(&[])), Some(BackendId(0)));
+}

@@ -257,12 +257,12 @@ impl Upstream {
 
     /// Whether stats are recorded for requests to its backends.
     pub fn records_attempts(&self) -> bool {
-        self.checks.reads_traffic || self.counts_in_flight() || self.measures_latency()
+        self.checks.reads_traffic || self.counts_in_flight()
     }
 
     /// Whether active requests are counted.
     pub fn counts_in_flight(&self) -> bool {
-        self.rule.algorithm == Algorithm::LeastConnections
+        self.rule.algorithm == Algorithm::LeastConnections || self.measures_latency()
     }
 
     /// Whether response times are measured.

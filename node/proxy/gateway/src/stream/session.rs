@@ -215,11 +215,12 @@ impl StreamSession {
             attempt_log.picked_at = Some(Instant::now());
             match connect_to(&picked).await {
                 Ok(connected) => {
+                    picker.connected(&mut picked);
                     attempt_log.record_success(picked.address, None, Instant::now(), &self.worker.clock);
                     return Ok((connected, picked.active_request.take()));
                 }
                 Err(error) => {
-                    picker.failed(&picked, &error);
+                    picker.failed(&mut picked, &error);
                     attempt_log.record_failure(picked.address, &error, &self.worker.clock);
                     tracing::debug!(peer = %picked.address, %error, "connecting to a backend failed");
                     if retries_left == 0 {

@@ -7,6 +7,8 @@
 use crate::{
     balancing::{
         affinity::{HashInputs, HashKey},
+        clock::now_ms,
+        latency::TimedAttempt,
         resolver::{NameError, Resolution, Resolver},
         upstream::Upstream,
     },
@@ -15,12 +17,12 @@ use crate::{
         compile::{Service, ServiceHost, with_port},
     },
     http::{error::ProxyError, host::host_name},
-    timer::{ConnectionState, ConnectionTimer, WallClock},
+    timer::{ConnectionState, ConnectionTimer},
     tls::certified_keys::CertifiedKeys,
     upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey},
 };
 use http::HeaderValue;
-use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Instant};
+use std::{borrow::Cow, net::SocketAddr, sync::Arc};
 use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, PickInput, health::Report,
 };
@@ -35,6 +37,8 @@ pub(crate) struct PickedBackend<'p> {
     pub certified_keys: Option<Arc<CertifiedKeys>>,
     /// `None` if nothing is recorded.
     stats: Option<Arc<BackendStats>>,
+    /// On the heap: other algorithms need no room for it.
+    timed: Option<Box<TimedAttempt>>,
     /// Counts as an active request of the backend until dropped, if these are counted.
     pub active_request: Option<ActiveRequest>,
 }
@@ -130,7 +134,7 @@ impl<'p> Picker<'p> {
     }
 
     /// The backend responded. Kong: a 504 means that it was too slow.
-    pub fn responded(&self, picked: &PickedBackend<'_>, status: u16, sent_at: Instant, clock: &WallClock) {
+    pub fn responded(&self, picked: &mut PickedBackend<'_>, status: u16) {
         let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
             return;
         };
@@ -148,26 +152,40 @@ impl<'p> Picker<'p> {
                 &format_args!("status {status}"),
             );
         }
-        if upstream.measures_latency() {
-            let took_ms = sent_at.elapsed().as_millis();
-            stats.record_latency(now_ms(clock), u32::try_from(took_ms).unwrap_or(u32::MAX));
+        if let Some(timed) = picked.timed.take() {
+            // A long download or a WebSocket is no sign of a slow backend.
+            picked.active_request = None;
+            match status {
+                500.. => timed.failed(&upstream.backends(), self.service.timeouts.read),
+                _ => timed.succeeded(),
+            }
         }
     }
 
-    pub fn failed(&mut self, picked: &PickedBackend<'_>, error: &UpstreamError) {
+    /// The backend has accepted a TCP, TLS or UDP session.
+    pub fn connected(&self, picked: &mut PickedBackend<'_>) {
+        if let Some(timed) = picked.timed.take() {
+            timed.succeeded();
+        }
+    }
+
+    pub fn failed(&mut self, picked: &mut PickedBackend<'_>, error: &UpstreamError) {
         if let BackendSource::Name { tried, .. } = &mut self.source {
             tried.push(picked.address);
         }
-        let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
-            return;
-        };
         let report = match error {
             // An error of the client says nothing about the backend, nor does the end of an idle connection.
-            UpstreamError::Client(_) | UpstreamError::Stale => return,
+            UpstreamError::Client(_) | UpstreamError::Stale => return picked.discard(),
             UpstreamError::TimedOut => Report::Timeout,
             UpstreamError::Connect(_) => Report::TcpFailure,
             _ => Report::Broken,
         };
+        let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
+            return;
+        };
+        if let Some(timed) = picked.timed.take() {
+            timed.failed(&upstream.backends(), self.service.timeouts.read);
+        }
         let limits = &upstream.checks.passive.limits;
         upstream.report(picked.address, stats, report, limits, error);
     }
@@ -196,11 +214,7 @@ impl<'p> Picker<'p> {
                 let input = PickInput {
                     hash: *hash,
                     tried,
-                    now_ms: if upstream.measures_latency() {
-                        now_ms(context.clock)
-                    } else {
-                        0
-                    },
+                    now_ms: if upstream.measures_latency() { now_ms() } else { 0 },
                 };
                 let cursor = &upstream.shared_backends.cursor;
                 let picked = match &upstream.sticky {
@@ -268,6 +282,12 @@ impl<'p> PickedBackend<'p> {
         }
     }
 
+    fn discard(&mut self) {
+        if let Some(timed) = self.timed.take() {
+            timed.discard();
+        }
+    }
+
     /// For a service without an upstream.
     fn plain(address: SocketAddr, service: &'p Service) -> Self {
         PickedBackend {
@@ -275,6 +295,7 @@ impl<'p> PickedBackend<'p> {
             host: Cow::Borrowed(&service.host_header),
             certified_keys: None,
             stats: None,
+            timed: None,
             active_request: None,
         }
     }
@@ -337,13 +358,11 @@ fn picked_from<'p>(
         host: Cow::Owned(with_port(name, entry.backend.address.port(), service.scheme)),
         certified_keys: upstream.certified_keys.clone(),
         stats: upstream.records_attempts().then(|| Arc::clone(&entry.stats)),
+        timed: upstream
+            .measures_latency()
+            .then(|| Box::new(TimedAttempt::begin(&entry.stats))),
         active_request: upstream.counts_in_flight().then(|| entry.stats.begin_request()),
     })
-}
-
-/// The clock for latencies: the same for all workers.
-fn now_ms(clock: &WallClock) -> u64 {
-    clock.unix_us_at(Instant::now()) / 1_000
 }
 
 /// Name resolution may take as long as connecting.

@@ -163,7 +163,9 @@ pub(crate) async fn send_http1(
         );
         match try_http1(&mut retries, &attempt, &idle, request_body).await {
             Ok((head, connection)) => {
-                retries.responded(&attempt, head.status.as_u16());
+                retries
+                    .picker
+                    .responded(&mut attempt.picked, head.status.as_u16());
                 let pool_guard = PoolGuard::new(idle, attempt.picked.active_request.take());
                 return Ok(UpstreamResponse {
                     head,
@@ -173,7 +175,7 @@ pub(crate) async fn send_http1(
                     read_timeout: service.timeouts.read,
                 });
             }
-            Err(failed) => retries.failed(&attempt, &failed, request_body.can_replay())?,
+            Err(failed) => retries.failed(&mut attempt, &failed, request_body.can_replay())?,
         }
         request_body.rewind();
     }
@@ -421,19 +423,14 @@ impl<'a, 'p> Retries<'a, 'p> {
         self.upstream_request.host.unwrap_or(&attempt.picked.host)
     }
 
-    pub fn responded(&self, attempt: &CurrentAttempt<'_>, status: u16) {
-        self.picker
-            .responded(&attempt.picked, status, attempt.sent_at, self.context.clock);
-    }
-
     /// Returns `Ok` if another attempt may follow.
     pub fn failed(
         &mut self,
-        attempt: &CurrentAttempt<'_>,
+        attempt: &mut CurrentAttempt<'_>,
         failed: &FailedAttempt,
         can_replay: bool,
     ) -> Result<(), ProxyError> {
-        let picked = &attempt.picked;
+        let picked = &mut attempt.picked;
         self.picker.failed(picked, &failed.error);
         self.attempt_log
             .record_failure(picked.address, &failed.error, self.context.clock);
@@ -498,7 +495,9 @@ pub(crate) async fn call_http2(
         .await
         {
             Ok((response, permit)) => {
-                retries.responded(&attempt, response.status().as_u16());
+                retries
+                    .picker
+                    .responded(&mut attempt.picked, response.status().as_u16());
                 let timeouts = BodyTimeouts {
                     read: service.timeouts.read,
                     send: context.limits.send_timeout,
@@ -519,7 +518,7 @@ pub(crate) async fn call_http2(
                     read_timeout: service.timeouts.read,
                 });
             }
-            Err(failed) => retries.failed(&attempt, &failed, shared_body.can_replay())?,
+            Err(failed) => retries.failed(&mut attempt, &failed, shared_body.can_replay())?,
         }
     }
 }
