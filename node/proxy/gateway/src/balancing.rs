@@ -9,5 +9,6 @@ pub(crate) mod health_check;
 mod health_checks;
 pub(crate) mod latency;
 pub(crate) mod resolver;
+pub(crate) mod shortage;
 pub(crate) mod sticky;
 pub(crate) mod upstream;

@@ -7,7 +7,7 @@
 mod request;
 
 use crate::{
-    balancing::{health_checks::ActiveCheck, upstream::Upstream},
+    balancing::{health_checks::ActiveCheck, shortage, upstream::Upstream},
     tls::verification::DefaultTls,
 };
 use futures_util::{StreamExt, stream};
@@ -87,6 +87,11 @@ impl HealthChecker {
         let (report, reason) = match checked {
             Ok(None) => return,
             Ok(Some(report)) => (report, String::new()),
+            Err(request::CheckFailed::Io(error) | request::CheckFailed::Tls(error))
+                if shortage::detect(&error, Some(entry.backend.address)) =>
+            {
+                return;
+            }
             Err(failed) => (failed.report(), failed.to_string()),
         };
         if upstream.is_current() {

@@ -9,7 +9,7 @@ mod echo;
 
 use crate::{
     balancing::resolver::{
-        dns_client::{AddressOrigin, DnsClient, ResolvedAddress, is_not_found},
+        dns_client::{AddressOrigin, DnsClient, ResolvedAddress, is_not_found, is_shortage},
         echo::Echo,
     },
     options::{DnsOptions, GatewayOptions},
@@ -60,6 +60,8 @@ pub(crate) enum NameError {
     /// No usable answer from any name server.
     #[error("{0}")]
     Failed(String),
+    #[error("this node has no socket left for the lookup")]
+    Shortage,
 }
 
 /// A cached answer.
@@ -286,6 +288,7 @@ impl Resolver {
             Err(error) if is_not_found(&error) => not_found(),
             Err(error) => match self.last(name).filter(|last| last.can_serve_stale()) {
                 Some(last) => last.as_stale(),
+                None if is_shortage(&error) => Resolution::new(Err(NameError::Shortage), FAILURE_TTL),
                 None => Resolution::new(Err(NameError::Failed(error.to_string())), FAILURE_TTL),
             },
         };

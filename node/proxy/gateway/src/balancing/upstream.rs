@@ -311,6 +311,13 @@ impl Upstream {
         self.shared_backends.refresh();
     }
 
+    /// Whether a name was not looked up for a shortage of this node.
+    pub fn is_short_of_sockets(&self) -> bool {
+        self.targets
+            .iter()
+            .any(|entry| self.dns_error(entry) == Some(NameError::Shortage))
+    }
+
     /// Why the name of a target has no address.
     pub fn dns_error(&self, entry: &TargetEntry) -> Option<NameError> {
         let resolutions = self.resolutions.load();

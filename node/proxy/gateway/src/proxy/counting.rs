@@ -56,7 +56,10 @@ impl RequestState<'_> {
         let of_upstream = ErrorKind::new(status.as_u16(), Cause::UpstreamStatus);
         let kind = self.error.as_deref().unwrap_or(&of_upstream);
         // A backend may have responded before a plugin failed over to a host without one.
-        let has_none = matches!(kind.cause, Cause::NoAddress | Cause::NoTarget);
+        let has_none = matches!(
+            kind.cause,
+            Cause::NoAddress | Cause::NoTarget | Cause::ConnectionsShort
+        );
         let backend = self.attempt_log.current_backend().filter(|_| !has_none);
         worker
             .traffic

@@ -220,6 +220,7 @@ impl StreamSession {
                     return Ok((connected, picked.active_request.take()));
                 }
                 Err(error) => {
+                    picked.check_shortage(&error).map_err(StreamError::NoBackend)?;
                     picker.failed(&mut picked, &error);
                     attempt_log.record_failure(picked.address, &error, &self.worker.clock);
                     tracing::debug!(peer = %picked.address, %error, "connecting to a backend failed");

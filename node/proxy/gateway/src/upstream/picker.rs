@@ -10,13 +10,17 @@ use crate::{
         clock::now_ms,
         latency::TimedAttempt,
         resolver::{NameError, Resolution, Resolver},
+        shortage,
         upstream::Upstream,
     },
     config::{
         CompiledConfig,
         compile::{Service, ServiceHost, with_port},
     },
-    http::{error::ProxyError, host::host_name},
+    http::{
+        error::{ProxyError, Refusal},
+        host::host_name,
+    },
     timer::{ConnectionState, ConnectionTimer},
     tls::certified_keys::CertifiedKeys,
     upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey},
@@ -222,6 +226,9 @@ impl<'p> Picker<'p> {
                     Some(sticky) => sticky.pick(&backends, cursor, input, &mut self.cookie),
                 };
                 let Some(id) = picked else {
+                    if backends.entries().is_empty() && upstream.is_short_of_sockets() {
+                        return Some(Err(ProxyError::Refused(Refusal::ConnectionsShort)));
+                    }
                     return Some(Err(ProxyError::NoBackend));
                 };
                 tried.push(id);
@@ -265,6 +272,7 @@ impl<'p> Picker<'p> {
                 host: name.to_string(),
                 reason,
             },
+            (NameError::Shortage, _) => ProxyError::Refused(Refusal::ConnectionsShort),
             _ => ProxyError::NameResolution,
         }
     }
@@ -280,6 +288,17 @@ impl<'p> PickedBackend<'p> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// An error if the attempt failed for a shortage of this node. It is then neither counted nor retried.
+    pub fn check_shortage(&mut self, error: &UpstreamError) -> Result<(), ProxyError> {
+        if let UpstreamError::Connect(error) | UpstreamError::Broken(error) = error
+            && shortage::detect(error, Some(self.address))
+        {
+            self.discard();
+            return Err(ProxyError::Refused(Refusal::ConnectionsShort));
+        }
+        Ok(())
     }
 
     fn discard(&mut self) {

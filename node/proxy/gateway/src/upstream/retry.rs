@@ -431,6 +431,10 @@ impl<'a, 'p> Retries<'a, 'p> {
         can_replay: bool,
     ) -> Result<(), ProxyError> {
         let picked = &mut attempt.picked;
+        if let Err(refused) = picked.check_shortage(&failed.error) {
+            (self.attempt_log.backend, self.attempt_log.failure) = (None, None);
+            return Err(refused);
+        }
         self.picker.failed(picked, &failed.error);
         self.attempt_log
             .record_failure(picked.address, &failed.error, self.context.clock);
@@ -457,6 +461,7 @@ impl<'a, 'p> Retries<'a, 'p> {
 
     fn log_missing_backend(&self, error: &ProxyError) {
         let reason: &str = match error {
+            ProxyError::Refused(_) => return,
             ProxyError::NameResolution => "its name has no address, or the lookup took too long",
             ProxyError::NameServer { reason, .. } => reason,
             _ => "it has no ready endpoint, or its upstream no healthy target",

@@ -7,7 +7,7 @@
 mod resolv_conf;
 
 use crate::{
-    balancing::resolver::echo::Echo,
+    balancing::{resolver::echo::Echo, shortage},
     options::{DnsOptions, DnsRecord},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -146,7 +146,7 @@ impl DnsClient {
                     RecordType::SRV => self.find_service(&name).await,
                     _ => self.query(&name, *record_type).await,
                 };
-                if let Some(answer) = failures.check(answer) {
+                if let Some(answer) = failures.check(answer)? {
                     return Ok(answer);
                 }
             }
@@ -211,7 +211,7 @@ impl DnsClient {
     async fn find_host(&self, name: &Name) -> Result<Answer, ResolveError> {
         let mut failures = Failures::default();
         for address_type in ADDRESS_TYPES {
-            if let Some(answer) = failures.check(self.query(name, address_type).await) {
+            if let Some(answer) = failures.check(self.query(name, address_type).await)? {
                 return Ok(answer);
             }
         }
@@ -258,6 +258,7 @@ impl DnsClient {
                     hosts.push((at, service, answer.addresses));
                 }
                 Some((_, _, Err(error))) if is_not_found(&error) => {}
+                Some((_, _, Err(error))) if is_shortage(&error) => return Err(error),
                 Some((_, _, Err(error))) => failed = Some(error),
             }
         }
@@ -318,6 +319,11 @@ pub(crate) fn is_not_found(error: &ResolveError) -> bool {
     }
 }
 
+pub(crate) fn is_shortage(error: &ResolveError) -> bool {
+    let kind = error.proto().map(|proto| proto.kind());
+    matches!(kind, Some(ProtoErrorKind::Io(error)) if shortage::detect(error, None))
+}
+
 impl Answer {
     fn of(found: &Lookup) -> Self {
         let addresses = found.iter().filter_map(RData::ip_addr);
@@ -330,14 +336,15 @@ impl Answer {
 }
 
 impl Failures {
-    /// The answer, if it has addresses.
-    fn check(&mut self, answer: Result<Answer, ResolveError>) -> Option<Answer> {
+    /// The answer, if it has addresses. A shortage ends the search, which would go on to find another host.
+    fn check(&mut self, answer: Result<Answer, ResolveError>) -> Result<Option<Answer>, ResolveError> {
         match answer {
-            Ok(answer) => return Some(answer).filter(|answer| !answer.addresses.is_empty()),
+            Ok(answer) => return Ok(Some(answer).filter(|answer| !answer.addresses.is_empty())),
+            Err(error) if is_shortage(&error) => return Err(error),
             Err(error) if is_not_found(&error) => self.not_found = Some(error),
             Err(error) => self.failed = Some(error),
         }
-        None
+        Ok(None)
     }
 
     /// Without an error there are records, but no addresses.
