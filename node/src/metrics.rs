@@ -177,6 +177,7 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
     );
     text.number(metric::UPSTREAM_CONNECTS_TOTAL, counters.upstream_connects_total);
     text.number(metric::RETRIES_TOTAL, counters.retries_total);
+    text.number(metric::RETRIES_REFUSED_TOTAL, counters.retries_refused_total);
     text.number(
         metric::ACCESS_LINES_DROPPED_TOTAL,
         counters.access_lines_dropped_total,

@@ -157,6 +157,8 @@ metrics! {
     UPSTREAM_CONNECTS_TOTAL: Counter = "troop_upstream_connects_total";
     /// Retries: attempts beyond the first of a request.
     RETRIES_TOTAL: Counter = "troop_retries_total";
+    /// Retries that the retry budget of their service did not allow.
+    RETRIES_REFUSED_TOTAL: Counter = "troop_retries_refused_total";
     /// Requests answered with 503 because a worker was overloaded.
     REQUESTS_SHED_TOTAL: Counter = "troop_requests_shed_total";
     /// Client connections closed because of the limit per client address.

@@ -9,6 +9,7 @@ pub(crate) mod health_check;
 mod health_checks;
 pub(crate) mod latency;
 pub(crate) mod resolver;
+pub(crate) mod retry_budget;
 pub(crate) mod shortage;
 pub(crate) mod sticky;
 pub(crate) mod upstream;

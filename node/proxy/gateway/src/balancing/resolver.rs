@@ -222,7 +222,8 @@ impl Resolver {
             .filter(|resolution| !resolution.ttl_left().is_zero())
     }
 
-    fn last(&self, name: &str) -> Option<Arc<Resolution>> {
+    /// The cached answer, even if it is expired.
+    pub fn last(&self, name: &str) -> Option<Arc<Resolution>> {
         self.cached.load().get(name).cloned()
     }
 

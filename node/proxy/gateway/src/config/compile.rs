@@ -2,6 +2,7 @@
 //! never while a request waits.
 
 use crate::{
+    balancing::retry_budget::RetryBudget,
     http::host::{in_brackets, split_host},
     limits::Timeouts,
     policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
@@ -36,6 +37,7 @@ pub(crate) struct Service {
     pub path: Option<Box<str>>,
     /// Retries after the first attempt.
     pub retries: u32,
+    pub retry_budget: Arc<RetryBudget>,
     pub timeouts: Timeouts,
     /// TLS settings towards the upstream; `None` for plain protocols.
     pub upstream_tls: Option<Arc<UpstreamTls>>,
@@ -91,6 +93,7 @@ impl Service {
             port: record.port,
             path: record.path.as_deref().map(Into::into),
             retries: record.retries,
+            retry_budget: Arc::default(),
             timeouts: Timeouts {
                 connect: Duration::from_millis(record.connect_timeout),
                 write: Duration::from_millis(record.write_timeout),

@@ -17,6 +17,7 @@ pub(crate) struct WorkerMetrics {
     pub requests: Counter,
     pub upstream_connects: Counter,
     pub retries: Counter,
+    pub retries_refused: Counter,
     pub access_lines_dropped: Counter,
     pub rejected: Counter,
     pub shed: Counter,
@@ -52,6 +53,8 @@ pub struct CounterSnapshot {
     pub upstream_connects_total: u64,
     /// Attempts after the first one.
     pub retries_total: u64,
+    /// Retries that the budget of their service did not allow.
+    pub retries_refused_total: u64,
     /// Idle connections to upstreams, as of the last timer tick.
     pub upstream_connections_idle: u64,
     /// Access log lines dropped because the disk was too slow.
@@ -83,6 +86,7 @@ impl CounterSnapshot {
             requests_total: sum(|p| &p.requests),
             upstream_connects_total: sum(|p| &p.upstream_connects),
             retries_total: sum(|p| &p.retries),
+            retries_refused_total: sum(|p| &p.retries_refused),
             upstream_connections_idle: sum(|p| &p.upstream_idle),
             access_lines_dropped_total: sum(|p| &p.access_lines_dropped),
             connections_rejected_total: sum(|p| &p.rejected),

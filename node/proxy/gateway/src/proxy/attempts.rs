@@ -65,12 +65,25 @@ impl RequestState<'_> {
         };
         let no_body = body.empty_like();
         let repeated = body.into_inner().map(RepeatedBody::new);
-        let mut retries_left = retry.attempts;
+        let (mut retries_left, mut permit) = (retry.attempts, None);
         loop {
             let body = no_body.replaced_by(repeated.as_ref().map(RepeatedBody::read));
             let forwarded = self.attempt(routed, service, policy, body).await;
             let can_replay = repeated.as_ref().is_none_or(RepeatedBody::can_replay);
-            if retries_left == 0 || !can_replay || !self.is_retried(routed, retry, &forwarded) {
+            if !self.is_retried(routed, retry, &forwarded) {
+                return forwarded;
+            }
+            if let Ok(response) = &forwarded {
+                service.retry_budget.failed(response.backend);
+            }
+            let client = self.client;
+            let context = client.worker.upstream_context(&client.timer, None);
+            if retries_left == 0
+                || !can_replay
+                || !self
+                    .attempt_log
+                    .admit_retry(routed.config, service, &context, &mut permit)
+            {
                 return forwarded;
             }
             if let Ok(response) = &forwarded {
@@ -82,7 +95,6 @@ impl RequestState<'_> {
             }
             drop(forwarded);
             retries_left -= 1;
-            self.client.worker.metrics.retries.increment();
             self.client.timer.wait_without_timeout(ConnectionState::Exchange);
             if retry.backoff > 0 {
                 sleep(millis(retry.backoff)).await;
@@ -126,6 +138,9 @@ impl RequestState<'_> {
 
     fn timed_out(&mut self, service: &Service, timeout: &'static str) -> ProxyOutcome {
         let peer = self.attempt_log.record_timeout(&self.client.worker.clock);
+        if let Some(peer) = peer {
+            service.retry_budget.failed(peer);
+        }
         let (service, request, peer) = (service.id, self.id.as_str(), peer.map(tracing::field::display));
         tracing::error!(%service, %request, peer, timeout, "no response from the service within the timeout of the route");
         ProxyError::UpstreamTimeout.into()

@@ -121,6 +121,9 @@ impl RequestState<'_> {
             | ProxyError::NotGrpc
             | ProxyError::PlainGrpc
             | ProxyError::Redirect(..) => Cause::WrongProtocol,
+            ProxyError::UpstreamFailed | ProxyError::UpstreamTimeout if log.is_over_budget => {
+                Cause::RetryBudget
+            }
             ProxyError::UpstreamFailed => last_attempt.unwrap_or(Cause::ConnectionClosed),
             ProxyError::UpstreamTimeout => last_attempt.unwrap_or(Cause::ResponseTimeout),
             ProxyError::NameResolution | ProxyError::NameServer { .. } => Cause::NoAddress,

@@ -16,7 +16,7 @@ use crate::{
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
 use troop_balancer::ActiveRequest;
-use troop_plugin_api::{Action, Client, Phases, Scope, Session};
+use troop_plugin_api::{Action, Client, Phases, Scope, Session, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
 
@@ -206,7 +206,7 @@ impl StreamSession {
         };
         let context = self.worker.upstream_context(&self.timer, None);
         let mut picker = Picker::new(config, service, &hash_inputs);
-        let mut retries_left = service.retries;
+        let (mut retries_left, mut retry_permit) = (service.retries, None);
         loop {
             let mut picked = picker.next(&context).await.map_err(StreamError::NoBackend)?;
             picked
@@ -224,11 +224,16 @@ impl StreamSession {
                     picker.failed(&mut picked, &error);
                     attempt_log.record_failure(picked.address, &error, &self.worker.clock);
                     tracing::debug!(peer = %picked.address, %error, "connecting to a backend failed");
-                    if retries_left == 0 {
+                    attempt_log.failure = Some(match error {
+                        UpstreamError::TimedOut => UpstreamFailure::Timeout { was_sent: false },
+                        _ => UpstreamFailure::Error { was_sent: false },
+                    });
+                    if retries_left == 0
+                        || !attempt_log.admit_retry(config, service, &context, &mut retry_permit)
+                    {
                         return Err(StreamError::ConnectFailed(error));
                     }
                     retries_left -= 1;
-                    self.worker.metrics.retries.increment();
                 }
             }
         }

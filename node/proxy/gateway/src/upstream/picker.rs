@@ -1,7 +1,7 @@
 //! Picks a backend for each attempt of a request, and records how the attempt went for passive health checks
 //! and latency.
 //!
-//! If an upstream uses neither, nothing is recorded, and a request writes to no memory that workers share
+//! If an upstream uses neither, only failures are recorded, and other requests write to no memory that workers share
 //! except the round-robin cursor.
 
 use crate::{
@@ -139,6 +139,7 @@ impl<'p> Picker<'p> {
 
     /// The backend responded. Kong: a 504 means that it was too slow.
     pub fn responded(&self, picked: &mut PickedBackend<'_>, status: u16) {
+        self.service.retry_budget.responded(picked.address);
         let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
             return;
         };
@@ -168,6 +169,7 @@ impl<'p> Picker<'p> {
 
     /// The backend has accepted a TCP, TLS or UDP session.
     pub fn connected(&self, picked: &mut PickedBackend<'_>) {
+        self.service.retry_budget.responded(picked.address);
         if let Some(timed) = picked.timed.take() {
             timed.succeeded();
         }
@@ -184,6 +186,7 @@ impl<'p> Picker<'p> {
             UpstreamError::Connect(_) => Report::TcpFailure,
             _ => Report::Broken,
         };
+        self.service.retry_budget.failed(picked.address);
         let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
             return;
         };
@@ -334,6 +337,29 @@ fn pick_endpoint<'p>(
     let address = port.and_then(|port| port.next_untried(service.port, tried));
     let picked = address.map(|address| PickedBackend::plain(address, service));
     Some(picked.ok_or(ProxyError::NoBackend))
+}
+
+/// Whether a retry could reach a backend that is not known to fail.
+pub(crate) fn has_working_backend(config: &CompiledConfig, service: &Service, resolver: &Resolver) -> bool {
+    let works = |backend: SocketAddr| service.retry_budget.works(backend);
+    let host = match &service.host {
+        ServiceHost::Address(address) => return works(*address),
+        ServiceHost::Name(host) => host,
+    };
+    if let Some(upstream) = config.upstreams.get(host) {
+        let backends = upstream.backends();
+        // Without capacity the next pick fails, with an error of its own.
+        return !backends.has_capacity() || backends.serving().any(|entry| works(entry.backend.address));
+    }
+    if let Some(name) = EndpointName::parse(host) {
+        let sets = resolver.endpoints.sets();
+        let port = sets.port(name, service.port);
+        return port.is_none_or(|port| port.addresses(service.port).any(works));
+    }
+    resolver.last(host).is_none_or(|resolution| {
+        let mut addresses = resolution.addresses().unwrap_or_default().iter();
+        addresses.any(|address| works((address.ip, address.port_or(service.port)).into()))
+    })
 }
 
 /// Whether a backend of the service is no longer among the endpoints that it was picked from.

@@ -5,6 +5,7 @@
 //! attempt's error is the response.
 
 use crate::{
+    balancing::{clock, retry_budget::RetryPermit},
     config::{CompiledConfig, compile::Service},
     http::{error::ProxyError, request_body::RequestBody},
     timer::WallClock,
@@ -24,7 +25,7 @@ use crate::{
             response_body::Http2ResponseBody,
             send::{split_response, try_http2},
         },
-        picker::{PickedBackend, Picker, tls_key},
+        picker::{PickedBackend, Picker, has_working_backend, tls_key},
         pool::{ConnectionKey, IdleConnections, PoolGuard},
     },
 };
@@ -60,9 +61,35 @@ pub(crate) struct AttemptLog {
     pub failure: Option<UpstreamFailure>,
     /// A reused connection has ended without a response. The request may be the cause, and would end all others too.
     needs_new_connection: bool,
+    /// The last attempt would have been retried but for the retry budget.
+    pub is_over_budget: bool,
 }
 
 impl AttemptLog {
+    /// Whether the budget of the service allows a retry after the last attempt. Counts either answer. The request keeps
+    /// `permit` until its last attempt has ended.
+    #[cold]
+    pub fn admit_retry<'s>(
+        &mut self,
+        config: &CompiledConfig,
+        service: &'s Service,
+        context: &UpstreamContext<'_>,
+        permit: &mut Option<RetryPermit<'s>>,
+    ) -> bool {
+        // A backend that has refused the request has no work with it.
+        let was_refused = matches!(self.failure, Some(UpstreamFailure::Error { was_sent: false }));
+        if permit.is_none() && !was_refused && !has_working_backend(config, service, context.resolver) {
+            *permit = service.retry_budget.reserve(clock::now_ms());
+            if permit.is_none() {
+                self.is_over_budget = true;
+                context.metrics.retries_refused.increment();
+                return false;
+            }
+        }
+        context.metrics.retries.increment();
+        true
+    }
+
     /// `status` is `None` for TCP, TLS and UDP sessions.
     pub fn record_success(
         &mut self,
@@ -358,6 +385,8 @@ impl<B> UpstreamResponse<B> {
 pub(super) struct Retries<'a, 'p> {
     picker: Picker<'p>,
     retries_left: u32,
+    permit: Option<RetryPermit<'p>>,
+    config: &'p CompiledConfig,
     service: &'p Service,
     upstream_request: &'a UpstreamRequest<'a>,
     context: &'a UpstreamContext<'a>,
@@ -383,10 +412,13 @@ impl<'a, 'p> Retries<'a, 'p> {
             picker.avoid(attempt_log.failures.iter().map(|(backend, _)| *backend));
             // The request began long before this attempt.
             attempt_log.begins_at = None;
+            attempt_log.is_over_budget = false;
         }
         Retries {
             picker,
             retries_left: service.retries,
+            permit: None,
+            config,
             service,
             upstream_request,
             context,
@@ -442,12 +474,16 @@ impl<'a, 'p> Retries<'a, 'p> {
         let failure = failed.kind().map(|kind| (picked.address, kind));
         self.attempt_log.failures.extend(failure);
         tracing::debug!(peer = %picked.address, error = %failed.error, "upstream attempt failed");
-        if !may_retry(failed, self.upstream_request.method, can_replay) || self.retries_left == 0 {
+        if !may_retry(failed, self.upstream_request.method, can_replay)
+            || self.retries_left == 0
+            || !self
+                .attempt_log
+                .admit_retry(self.config, self.service, self.context, &mut self.permit)
+        {
             self.log_failure(picked.address, failed);
             return Err(failed.to_proxy_error());
         }
         self.retries_left -= 1;
-        self.context.metrics.retries.increment();
         Ok(())
     }
 
@@ -455,7 +491,8 @@ impl<'a, 'p> Retries<'a, 'p> {
     fn log_failure(&self, peer: SocketAddr, failed: &FailedAttempt) {
         if !matches!(failed.error, UpstreamError::Client(_)) {
             let (service, request) = (self.service.id, self.request_id());
-            tracing::error!(%service, %request, %peer, sent = failed.sent, error = %failed.error, "no valid response from the service");
+            let cause = self.attempt_log.is_over_budget.then_some("retry_budget");
+            tracing::error!(%service, %request, %peer, sent = failed.sent, error = %failed.error, cause, "no valid response from the service");
         }
     }
 

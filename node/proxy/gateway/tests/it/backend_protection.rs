@@ -2,6 +2,7 @@
 
 use crate::{
     harness::TestGateway,
+    origin::Origin,
     raw_client::{fetch, get},
 };
 use futures_util::future::join_all;
@@ -37,5 +38,45 @@ async fn a_request_is_repeated_once_however_many_connections_are_idle() {
     let response = fetch(harness.address(), "DELETE / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     assert_eq!((response.status, deletes.load(SeqCst)), (502, 2));
     assert_eq!(backend.connections(), IDLE + 1);
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn few_requests_are_retried_while_all_targets_hang() {
+    let hung = [(); 3].map(|()| Origin::start("hung"));
+    let harness = TestGateway::plain().await;
+    harness
+        .upstream(
+            &hung.each_ref().map(|origin| origin.address.to_string()),
+            json!({}),
+        )
+        .await;
+    let of_route = json!({"timeouts": {"attempt": 200}, "retry": {"attempts": 5}});
+    for (path, route) in [("/a", json!({"timeouts": {"read": 200}})), ("/b", of_route)] {
+        let service = harness.insert("services", json!({"host": "u"})).await;
+        harness.route(path, Some(service), route).await;
+        let (before, target) = (harness.gateway.status().counters(), format!("{path}/hang"));
+        let responses = join_all((0..50).map(|_| get(harness.address(), &target, ""))).await;
+        assert!(responses.iter().all(|response| response.status == 504));
+        let after = harness.gateway.status().counters();
+        assert!(after.retries_refused_total > before.retries_refused_total);
+        let retries = after.retries_total - before.retries_total;
+        assert!((5..100).contains(&retries), "{path}: {retries} of 250");
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_requests_are_retried_while_one_target_works() {
+    let (harness, good) = (TestGateway::plain().await, Origin::start("good"));
+    let closing = Listener::start(|stream, _| Requests::new(stream).read().map(drop));
+    harness
+        .upstream(
+            &[good.address.to_string(), closing.address().to_string()],
+            json!({}),
+        )
+        .await;
+    let responses = join_all((0..60).map(|_| get(harness.address(), "/x", ""))).await;
+    assert!(responses.iter().all(|response| response.status == 200));
     harness.close().await;
 }
