@@ -25,6 +25,8 @@ const ORIGIN_WITHOUT_SCHEME: &str =
     "is the origin of no page: an origin begins with a scheme, as in https://shop.test";
 const REFERENCE_IS_LITERAL: &str =
     "is not looked up in a vault: only some fields accept a reference, and only as the whole value";
+const EJECTS_FOR_EVER: &str =
+    "never bring back a target that passive checks mark unhealthy; set `ejection_time`, or add active checks";
 const IS_OUTSIDE: &str = "refers to a record that is not in the file; the cluster must have it";
 const HASHED_AGAIN: &str = "looks like a hash but will be hashed again; set `_transform: false` if the secrets of the file are hashed";
 
@@ -64,6 +66,9 @@ pub(crate) fn collect(
         for path in one.entity.literal_references(&record) {
             warn(&below(&one.path, &path), REFERENCE_IS_LITERAL);
         }
+        if one.entity.name() == "upstreams" && ejects_for_ever(&record) {
+            warn(&one.path.key("healthchecks"), EJECTS_FOR_EVER);
+        }
         for dangling in &one.dangling {
             warn(&one.path.key(dangling.field), IS_OUTSIDE);
         }
@@ -86,6 +91,18 @@ fn about_path(path: &str) -> Option<&'static str> {
         let looks_like_regex = path.contains(|sign| REGEX_SIGNS.contains(sign));
         looks_like_regex.then_some(PATH_IS_LITERAL)
     }
+}
+
+fn ejects_for_ever(upstream: &Record) -> bool {
+    let is_on = |value: &Value| value.as_f64().is_some_and(|number| number > 0.0);
+    let Some(checks) = upstream.get("healthchecks") else {
+        return false;
+    };
+    let (active, limits) = (&checks["active"], &checks["passive"]["unhealthy"]);
+    let comes_back = upstream.get("ejection_time").is_some_and(is_on)
+        || (is_on(&active["unhealthy"]["interval"]) && is_on(&active["healthy"]["successes"]));
+    let kinds = ["tcp_failures", "timeouts", "http_failures"];
+    !comes_back && kinds.into_iter().any(|kind| is_on(&limits[kind]))
 }
 
 /// The ids of routes that list methods, but not this one.

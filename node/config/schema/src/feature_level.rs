@@ -10,6 +10,8 @@ use serde_json::Value;
 const LEVEL_5_FIELDS: &[(&str, &str)] = &[
     ("services", "max_concurrent_requests"),
     ("services", "max_waiting_requests"),
+    ("upstreams", "ejection_time"),
+    ("upstreams", "max_ejection_percent"),
 ];
 
 /// Memberships are not listed: there are none without a group.

@@ -34,6 +34,8 @@ pub struct BalancingPolicy {
     pub checks: bool,
     /// Number of targets, including those without addresses.
     pub targets: usize,
+    /// Time between trial requests to an ejected backend; 0 for none.
+    pub ejection_ms: u64,
 }
 
 /// A backend with its stats.
@@ -195,6 +197,11 @@ impl Backends {
     /// failed in this request is tried again once all others have failed too. Unlike Kong's consistent
     /// hashing, a retry goes to another backend even before the failing one is marked down.
     pub fn pick(&self, cursor: &Cursor, input: PickInput<'_>) -> Option<BackendId> {
+        if self.policy.ejection_ms > 0
+            && let Some(id) = self.pick_trial(input)
+        {
+            return Some(id);
+        }
         if !self.has_capacity() {
             return None;
         }
@@ -203,6 +210,45 @@ impl Backends {
         }
         self.choose(cursor, input, input.tried)
             .or_else(|| self.choose(cursor, input, &[]))
+    }
+
+    /// An ejected backend whose time is over. No retry is spent on one, and no key leaves its own backend for one.
+    fn pick_trial(&self, input: PickInput<'_>) -> Option<BackendId> {
+        let is_outage = !self.has_capacity();
+        let is_due = |id: &BackendId| {
+            let BackendEntry { backend, stats } = &self.entries[id.0];
+            let owns_key = || match &self.choice {
+                Choice::HashRing(ring) => {
+                    let is_peer =
+                        |other: BackendId| self.entries[other.0].backend.is_failover == backend.is_failover;
+                    ring.find(input.hash, |other| {
+                        other == *id || (self.is_up(other.0) && is_peer(other))
+                    }) == Some(*id)
+                }
+                _ => true,
+            };
+            let is_wanted = input.tried.is_empty() && (self.has_failed_over || !backend.is_failover);
+            backend.weight > 0
+                && !input.tried.contains(id)
+                && (is_outage || (is_wanted && owns_key()))
+                && stats.begin_trial(input.now_ms, self.policy.ejection_ms)
+        };
+        (0..self.entries.len())
+            .map(BackendId)
+            .filter(|id| self.is_trial(*id))
+            .find(is_due)
+    }
+
+    /// Whether a request to this backend is a trial.
+    pub fn is_trial(&self, id: BackendId) -> bool {
+        !self.is_up(id.0)
+    }
+
+    /// Whether more than `percent` of the backends with weight are down now, if `more` further ones go down.
+    pub fn exceeds_share_down(&self, percent: u8, more: usize) -> bool {
+        let weighted = || self.entries.iter().filter(|entry| entry.backend.weight > 0);
+        let down = weighted().filter(|entry| !entry.stats.health.load().is_up());
+        (down.count() + more) * 100 > weighted().count() * usize::from(percent)
     }
 
     /// The first backend that is meant, serves and was not tried, even with weight 0.

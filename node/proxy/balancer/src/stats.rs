@@ -21,6 +21,8 @@ pub struct BackendStats {
     pub health: SharedHealth,
     open: AtomicU32,
     latency: AtomicU64,
+    /// When passive checks took it down, or its last trial began; 0 if it is up, or down for another reason.
+    ejected_at_ms: AtomicU64,
 }
 
 /// Health as one atomic word, which is updated by compare-and-swap. A report that changes nothing, the usual
@@ -47,6 +49,21 @@ impl BackendStats {
             latency: AtomicU64::new(latency.map_or(0, LatencyAverage::pack)),
             ..BackendStats::default()
         }
+    }
+
+    /// `None` ends the trials.
+    pub fn set_ejected(&self, at_ms: Option<u64>) {
+        self.ejected_at_ms.store(at_ms.unwrap_or(0), Relaxed);
+    }
+
+    pub fn is_ejected(&self) -> bool {
+        self.ejected_at_ms.load(Relaxed) != 0
+    }
+
+    /// True for one caller in each interval, so a trial that never ends does not prevent the next one.
+    pub(crate) fn begin_trial(&self, now_ms: u64, interval_ms: u64) -> bool {
+        let next = |at_ms: u64| (at_ms != 0 && now_ms >= at_ms + interval_ms).then_some(now_ms);
+        self.ejected_at_ms.fetch_update(Relaxed, Relaxed, next).is_ok()
     }
 
     /// The number of active requests.

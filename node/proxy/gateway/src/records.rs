@@ -162,6 +162,8 @@ pub(crate) struct UpstreamRecord {
     pub healthchecks: ChecksRecord,
     #[serde(default)]
     pub use_srv_name: bool,
+    pub ejection_time: Option<f64>,
+    pub max_ejection_percent: Option<u8>,
     pub sticky_sessions_cookie: Option<String>,
     pub sticky_sessions_cookie_path: Option<String>,
     #[serde(flatten)]

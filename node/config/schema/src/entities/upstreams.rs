@@ -126,6 +126,8 @@ pub(crate) fn table() -> Entity {
                 "healthchecks",
                 healthchecks().describe("Health checks of the targets."),
             ),
+            ("ejection_time", ejection_time()),
+            ("max_ejection_percent", max_ejection_percent()),
             ("tags", typedef::tags()),
             (
                 "host_header",
@@ -269,6 +271,20 @@ fn checks() -> Vec<Check> {
         needs("hash_fallback", "uri_capture", "hash_fallback_uri_capture"),
         Check::Distinct(vec!["hash_on_uri_capture", "hash_fallback_uri_capture"]),
     ]
+}
+
+fn ejection_time() -> Field {
+    let about = "Time between trial requests to a target that passive checks have marked unhealthy, in seconds; 0 for no trials.";
+    seconds(0).unlisted().describe(about)
+}
+
+fn max_ejection_percent() -> Field {
+    let about = "Passive checks mark no address unhealthy if more than this percentage of the addresses would then be.";
+    Field::integer()
+        .between(0, 100)
+        .default(100)
+        .unlisted()
+        .describe(about)
 }
 
 fn healthchecks() -> Field {

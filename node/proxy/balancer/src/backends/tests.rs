@@ -27,6 +27,7 @@ fn policy(algorithm: Algorithm) -> BalancingPolicy {
         threshold: 0.0,
         checks: true,
         targets: 3,
+        ejection_ms: 1_000,
     }
 }
 
@@ -212,4 +213,35 @@ fn a_backend_that_never_responds_does_not_count_as_the_fastest() {
     drop(open);
     backends.entries()[0].stats.raise_latency(0, 500.0);
     assert_ne!(backends.pick(&cursor, input(&[])), Some(BackendId(0)));
+}
+
+#[test]
+fn an_ejected_backend_gets_one_trial_in_each_interval() {
+    for algorithm in ALL {
+        let backends = down(&Backends::new(weighted(&[1, 1, 1]), policy(algorithm), None), 0);
+        assert_eq!(picks_of_first(&backends, 5_000), 0, "set by hand");
+        backends.entries()[0].stats.set_ejected(Some(5_000));
+        let trials = [5_999, 6_000, 6_999, 7_000].map(|now_ms| picks_of_first(&backends, now_ms));
+        assert_eq!(trials, [0, 1, 0, 1], "{algorithm:?}");
+    }
+}
+
+/// Of 1,000 requests that stay open.
+fn picks_of_first(backends: &Backends, now_ms: u64) -> usize {
+    let (cursor, mut open) = (Cursor::default(), Vec::new());
+    for key in 0..1_000 {
+        let hash = hash_key(format!("user-{key}").as_bytes());
+        let id = backends
+            .pick(
+                &cursor,
+                PickInput {
+                    hash,
+                    now_ms,
+                    tried: &[],
+                },
+            )
+            .unwrap();
+        open.push((id, backends.entries()[id.0].stats.begin_request()));
+    }
+    open.iter().filter(|(id, _)| id.0 == 0).count()
 }

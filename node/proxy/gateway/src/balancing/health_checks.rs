@@ -142,6 +142,10 @@ fn seconds(number: f64) -> Duration {
     Duration::try_from_secs_f64(number).unwrap_or_default()
 }
 
+fn millis(seconds: Option<f64>) -> u64 {
+    seconds.map_or(0, |seconds| (seconds * 1_000.0).ceil() as u64)
+}
+
 fn interval(number: f64) -> Option<Duration> {
     Some(seconds(number))
         .filter(|span| !span.is_zero())
@@ -160,6 +164,7 @@ pub(crate) fn balancing_rule(record: &UpstreamRecord, targets: usize) -> Balanci
         threshold: record.healthchecks.threshold,
         checks: HealthChecks::of(&record.healthchecks).enabled,
         targets,
+        ejection_ms: millis(record.ejection_time),
     }
 }
 

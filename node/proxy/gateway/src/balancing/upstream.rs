@@ -6,8 +6,9 @@
 use crate::{
     balancing::{
         affinity::Affinity,
+        clock::now_ms,
         endpoints::{Generation, SharedBackends},
-        health_checks::{self, HealthChecks},
+        health_checks::{self, ActiveCheck, HealthChecks},
         resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
         sticky::StickySessions,
     },
@@ -71,6 +72,7 @@ pub(crate) struct Upstream {
     pub shared_backends: Arc<SharedBackends>,
     generation: Generation,
     rule: BalancingPolicy,
+    max_ejection_percent: Option<u8>,
     use_srv_name: bool,
     /// Answers for the names of the targets, as far as they were looked up.
     resolutions: ArcSwap<HashMap<Arc<str>, Arc<Resolution>>>,
@@ -179,12 +181,16 @@ impl Upstream {
             generation: shared_backends.next_generation(),
             shared_backends,
             rule,
+            max_ejection_percent: record.max_ejection_percent,
             use_srv_name: record.use_srv_name,
             resolutions: ArcSwap::default(),
             endpoints: names_endpoints.then(|| Arc::clone(&resolver.endpoints)),
             updating: Mutex::default(),
             resolved: watch::Sender::new(false),
         };
+        if upstream.ejects_for_ever() && !before.is_some_and(Upstream::ejects_for_ever) {
+            tracing::warn!(upstream = %upstream.name, "nothing brings back a target that passive checks mark unhealthy; set ejection_time or add active checks");
+        }
         let before = before
             .map(|before| before.resolutions.load_full())
             .unwrap_or_default();
@@ -257,7 +263,7 @@ impl Upstream {
 
     /// Whether stats are recorded for requests to its backends.
     pub fn records_attempts(&self) -> bool {
-        self.checks.reads_traffic || self.counts_in_flight()
+        self.checks.reads_traffic || self.rule.ejection_ms > 0 || self.counts_in_flight()
     }
 
     /// Whether active requests are counted.
@@ -270,8 +276,62 @@ impl Upstream {
         self.rule.algorithm == Algorithm::Latency
     }
 
-    /// Records a report on the backend at `peer`. If it went up or down, the list of backends is refreshed. `reason` is
-    /// what failed, for the log.
+    /// Whether a pick depends on the time.
+    pub fn needs_clock(&self) -> bool {
+        self.measures_latency() || self.rule.ejection_ms > 0
+    }
+
+    fn ejects_for_ever(&self) -> bool {
+        let limits = self.checks.passive.limits;
+        let brings_back =
+            |active: &ActiveCheck| active.unhealthy_interval.is_some() && active.rules.limits.successes > 0;
+        [limits.tcp_failures, limits.timeouts, limits.http_failures] != [0; 3]
+            && self.rule.ejection_ms == 0
+            && !self.checks.active.as_ref().is_some_and(brings_back)
+    }
+
+    /// Records the outcome of a client's request, as [`Upstream::report`] does.
+    pub fn report_passive(
+        &self,
+        peer: SocketAddr,
+        stats: &BackendStats,
+        report: Report,
+        reason: &dyn Display,
+    ) {
+        let is_too_many = |more: usize| {
+            self.max_ejection_percent
+                .is_some_and(|percent| self.backends().exceeds_share_down(percent, more))
+        };
+        if report != Report::Success && is_too_many(1) {
+            return;
+        }
+        match stats.health.report(report, &self.checks.passive.limits) {
+            None => {}
+            // Another worker has ejected one in the same moment.
+            Some(HealthChange::WentDown) if is_too_many(0) => {
+                stats.health.set(true);
+                self.shared_backends.refresh();
+            }
+            Some(change) => {
+                stats.set_ejected((change == HealthChange::WentDown).then(now_ms));
+                self.changed(peer, change, reason);
+            }
+        }
+    }
+
+    /// Brings the backend back, unless an operator has taken it down since the trial began.
+    #[cold]
+    pub fn pass_trial(&self, peer: SocketAddr, stats: &BackendStats) {
+        if stats.is_ejected() {
+            stats.set_ejected(None);
+            if let Some(change) = stats.health.set(true) {
+                self.changed(peer, change, &"");
+            }
+        }
+    }
+
+    /// Records an active check of the backend at `peer`. If it went up or down, the list of backends is refreshed.
+    /// `reason` is what failed, for the log.
     pub fn report(
         &self,
         peer: SocketAddr,
@@ -281,13 +341,18 @@ impl Upstream {
         reason: &dyn Display,
     ) {
         if let Some(change) = stats.health.report(report, limits) {
-            self.shared_backends.refresh();
-            match change {
-                HealthChange::WentDown => {
-                    tracing::warn!(upstream = %self.name, %peer, %reason, "backend unhealthy; it gets no more requests");
-                }
-                HealthChange::CameUp => tracing::info!(upstream = %self.name, %peer, "backend healthy again"),
+            stats.set_ejected(None);
+            self.changed(peer, change, reason);
+        }
+    }
+
+    fn changed(&self, peer: SocketAddr, change: HealthChange, reason: &dyn Display) {
+        self.shared_backends.refresh();
+        match change {
+            HealthChange::WentDown => {
+                tracing::warn!(upstream = %self.name, %peer, %reason, "backend unhealthy; it gets no more requests");
             }
+            HealthChange::CameUp => tracing::info!(upstream = %self.name, %peer, "backend healthy again"),
         }
     }
 
@@ -306,6 +371,7 @@ impl Upstream {
             .iter()
             .filter(|entry| is_meant(&entry.backend))
         {
+            entry.stats.set_ejected(None);
             entry.stats.health.set(health_override.healthy);
         }
         self.shared_backends.refresh();

@@ -65,6 +65,8 @@ enum BackendSource<'p> {
         upstream: &'p Arc<Upstream>,
         tried: Vec<BackendId>,
         hash: u32,
+        /// The last pick was an ejected backend.
+        is_trial: bool,
     },
 }
 
@@ -88,6 +90,7 @@ impl<'p> Picker<'p> {
                         upstream,
                         tried: Vec::new(),
                         hash: hash_key.hash,
+                        is_trial: false,
                     }
                 }
                 None => BackendSource::Name {
@@ -148,14 +151,12 @@ impl<'p> Picker<'p> {
             504 => Some(Report::Timeout),
             _ => passive.statuses.read(status),
         };
+        // A kind of failure that the checks ignore cannot keep a backend out either.
+        if report.is_none_or(|report| report == Report::Success || passive.limits.of(report) == 0) {
+            self.pass_trial(picked);
+        }
         if let Some(report) = report {
-            upstream.report(
-                picked.address,
-                stats,
-                report,
-                &passive.limits,
-                &format_args!("status {status}"),
-            );
+            upstream.report_passive(picked.address, stats, report, &format_args!("status {status}"));
         }
         if let Some(timed) = picked.timed.take() {
             // A long download or a WebSocket is no sign of a slow backend.
@@ -172,6 +173,19 @@ impl<'p> Picker<'p> {
         self.service.retry_budget.responded(picked.address);
         if let Some(timed) = picked.timed.take() {
             timed.succeeded();
+        }
+        self.pass_trial(picked);
+    }
+
+    fn pass_trial(&self, picked: &PickedBackend<'_>) {
+        if let BackendSource::Upstream {
+            upstream,
+            is_trial: true,
+            ..
+        } = &self.source
+            && let Some(stats) = &picked.stats
+        {
+            upstream.pass_trial(picked.address, stats);
         }
     }
 
@@ -193,8 +207,7 @@ impl<'p> Picker<'p> {
         if let Some(timed) = picked.timed.take() {
             timed.failed(&upstream.backends(), self.service.timeouts.read);
         }
-        let limits = &upstream.checks.passive.limits;
-        upstream.report(picked.address, stats, report, limits, error);
+        upstream.report_passive(picked.address, stats, report, error);
     }
 
     /// `None` if a name has to be resolved first.
@@ -213,6 +226,7 @@ impl<'p> Picker<'p> {
                 upstream,
                 tried,
                 hash,
+                is_trial,
             } => {
                 let backends = upstream.backends();
                 if backends.entries().is_empty() && !upstream.is_resolved() {
@@ -221,7 +235,7 @@ impl<'p> Picker<'p> {
                 let input = PickInput {
                     hash: *hash,
                     tried,
-                    now_ms: if upstream.measures_latency() { now_ms() } else { 0 },
+                    now_ms: if upstream.needs_clock() { now_ms() } else { 0 },
                 };
                 let cursor = &upstream.shared_backends.cursor;
                 let picked = match &upstream.sticky {
@@ -235,6 +249,7 @@ impl<'p> Picker<'p> {
                     return Some(Err(ProxyError::NoBackend));
                 };
                 tried.push(id);
+                *is_trial = backends.is_trial(id);
                 Some(picked_from(upstream, &backends, id, service).ok_or(ProxyError::NoBackend))
             }
         }

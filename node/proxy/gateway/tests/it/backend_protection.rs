@@ -3,7 +3,7 @@
 use crate::{
     harness::TestGateway,
     origin::Origin,
-    raw_client::{fetch, get},
+    raw_client::{fetch, get, until},
 };
 use futures_util::future::join_all;
 use serde_json::json;
@@ -78,5 +78,24 @@ async fn all_requests_are_retried_while_one_target_works() {
         .await;
     let responses = join_all((0..60).map(|_| get(harness.address(), "/x", ""))).await;
     assert!(responses.iter().all(|response| response.status == 200));
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_share_of_the_targets_is_ejected_and_trials_bring_them_back() {
+    let origins = [(); 3].map(|()| Origin::start("a"));
+    let targets = origins.each_ref().map(|origin| origin.address.to_string());
+    let harness = TestGateway::plain().await;
+    let checks = json!({"passive": {"unhealthy": {"tcp_failures": 1}}});
+    let fields = json!({"healthchecks": checks, "ejection_time": 0.05, "max_ejection_percent": 70});
+    let upstream = harness.upstream(&targets, fields).await;
+    let healthy = || harness.up(upstream).into_values().filter(|up| *up).count();
+    assert_eq!(get(harness.address(), "/x/drop", "").await.status, 502);
+    assert_eq!(healthy(), 1);
+    until("the trials", async || {
+        assert_eq!(get(harness.address(), "/x", "").await.status, 200);
+        healthy() == 3
+    })
+    .await;
     harness.close().await;
 }
