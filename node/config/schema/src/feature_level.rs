@@ -12,6 +12,7 @@ const LEVEL_5_FIELDS: &[(&str, &str)] = &[
     ("services", "max_waiting_requests"),
     ("upstreams", "ejection_time"),
     ("upstreams", "max_ejection_percent"),
+    ("upstreams", "slow_start"),
 ];
 
 /// Memberships are not listed: there are none without a group.

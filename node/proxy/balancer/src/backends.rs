@@ -7,11 +7,19 @@ use crate::{
     backend::{Backend, BackendId},
     capacity::Capacity,
     consistent_hash::ConsistentHash,
+    hash_ring::hash_key,
     round_robin::{Cursor, RoundRobin},
     stats::{BackendStats, LatencyAverage},
     target::Target,
 };
-use std::{collections::HashMap, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    net::SocketAddr,
+    sync::Arc,
+};
+
+/// Turns that one pick may skip for slow starts. If so many backends are new, the old ones cannot stand in for them.
+const SKIPPED_TURNS_MAX: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Algorithm {
@@ -36,6 +44,8 @@ pub struct BalancingPolicy {
     pub targets: usize,
     /// Time between trial requests to an ejected backend; 0 for none.
     pub ejection_ms: u64,
+    /// Time in which a backend reaches its weight; 0 for at once.
+    pub slow_start_ms: u64,
 }
 
 /// A backend with its stats.
@@ -205,11 +215,58 @@ impl Backends {
         if !self.has_capacity() {
             return None;
         }
+        if self.policy.slow_start_ms > 0
+            && let Some(id) = self.pick_slowly(cursor, input)
+        {
+            return Some(id);
+        }
         if let Choice::RoundRobin(round_robin) = &self.choice {
             return round_robin.pick(cursor, input.tried);
         }
         self.choose(cursor, input, input.tried)
             .or_else(|| self.choose(cursor, input, &[]))
+    }
+
+    /// Begins the slow start of the backends that got no requests in the version before.
+    pub fn start_slowly(&self, before: &Backends, now_ms: u64) {
+        if self.policy.slow_start_ms == 0 {
+            return;
+        }
+        let old: HashSet<_> = before.serving().map(|entry| entry.backend.address).collect();
+        for entry in self
+            .serving()
+            .filter(|entry| !old.contains(&entry.backend.address))
+        {
+            entry.stats.start_slowly(now_ms);
+        }
+    }
+
+    /// For the algorithms with fixed weights: a backend in its slow start takes only a part of its turns or keys.
+    fn pick_slowly(&self, cursor: &Cursor, input: PickInput<'_>) -> Option<BackendId> {
+        let takes = |id: BackendId, lot: u64| {
+            let factor = self.entries[id.0]
+                .stats
+                .weight_factor(input.now_ms, self.policy.slow_start_ms);
+            f64::from(hash_key(&lot.to_le_bytes())) <= factor * f64::from(u32::MAX)
+        };
+        match &self.choice {
+            Choice::RoundRobin(round_robin) => (0..SKIPPED_TURNS_MAX)
+                .filter_map(|_| round_robin.pick(cursor, input.tried))
+                .find(|id| takes(*id, cursor.position())),
+            Choice::HashRing(ring) => {
+                let lot = |id: BackendId| (u64::from(input.hash) << 32) | id.0 as u64;
+                let may = |id: BackendId| {
+                    self.entries[id.0].backend.weight > 0
+                        && self.serves(id)
+                        && !input.tried.contains(&id)
+                        && takes(id, lot(id))
+                };
+                // A search without a result would visit every point of the ring.
+                (0..self.entries.len()).map(BackendId).find(|id| may(*id))?;
+                ring.find(input.hash, may)
+            }
+            Choice::LeastConnections | Choice::Latency => None,
+        }
     }
 
     /// An ejected backend whose time is over. No retry is spent on one, and no key leaves its own backend for one.
@@ -266,11 +323,13 @@ impl Backends {
         match &self.choice {
             Choice::RoundRobin(round_robin) => round_robin.pick(cursor, excluded),
             Choice::HashRing(hash_ring) => hash_ring.find(input.hash, may),
-            Choice::LeastConnections => self.least(cursor, may, |entry| f64::from(entry.stats.open()) + 1.0),
+            Choice::LeastConnections => self.least(cursor, input.now_ms, may, |entry| {
+                f64::from(entry.stats.open()) + 1.0
+            }),
             Choice::Latency => {
                 // A backend that has stopped responding keeps its good latency, so its requests cost at least the mean.
                 let mean = self.mean_latency(input.now_ms).max(1.0);
-                self.least(cursor, may, |entry| {
+                self.least(cursor, input.now_ms, may, |entry| {
                     let own = entry.stats.latency_now(input.now_ms);
                     f64::from(own) + f64::from(entry.stats.open()) * f64::from(own.max(mean))
                 })
@@ -297,6 +356,7 @@ impl Backends {
     fn least(
         &self,
         cursor: &Cursor,
+        now_ms: u64,
         may: impl Fn(BackendId) -> bool,
         amount: impl Fn(&BackendEntry) -> f64,
     ) -> Option<BackendId> {
@@ -307,7 +367,8 @@ impl Backends {
             if entry.backend.weight == 0 || !may(id) {
                 continue;
             }
-            let share = amount(entry) / f64::from(entry.backend.weight);
+            let factor = entry.stats.weight_factor(now_ms, self.policy.slow_start_ms);
+            let share = amount(entry) / (f64::from(entry.backend.weight) * factor);
             let is_better =
                 |(least, holder): (f64, BackendId)| share < least || (share == least && Some(holder) == last);
             if best.is_none_or(is_better) {

@@ -57,6 +57,10 @@ impl Cursor {
         }
     }
 
+    pub(crate) fn position(&self) -> u64 {
+        self.picks.load(Ordering::Relaxed)
+    }
+
     fn next(&self) -> u64 {
         self.picks.fetch_add(1, Ordering::Relaxed)
     }

@@ -16,6 +16,9 @@ use std::sync::{
 /// Kong: after this long an old measurement counts for a third.
 const DECAY_MS: f32 = 10_000.0;
 
+/// The part of its weight with which a backend starts slowly, as in Envoy.
+const SLOW_START_MIN: f64 = 0.1;
+
 #[derive(Debug, Default)]
 pub struct BackendStats {
     pub health: SharedHealth,
@@ -23,6 +26,8 @@ pub struct BackendStats {
     latency: AtomicU64,
     /// When passive checks took it down, or its last trial began; 0 if it is up, or down for another reason.
     ejected_at_ms: AtomicU64,
+    /// When its slow start began; 0 if it had none.
+    started_at_ms: AtomicU64,
 }
 
 /// Health as one atomic word, which is updated by compare-and-swap. A report that changes nothing, the usual
@@ -48,6 +53,20 @@ impl BackendStats {
         BackendStats {
             latency: AtomicU64::new(latency.map_or(0, LatencyAverage::pack)),
             ..BackendStats::default()
+        }
+    }
+
+    pub(crate) fn start_slowly(&self, now_ms: u64) {
+        self.started_at_ms.store(now_ms, Relaxed);
+    }
+
+    /// The part of its weight that it has now.
+    pub(crate) fn weight_factor(&self, now_ms: u64, slow_start_ms: u64) -> f64 {
+        match (self.started_at_ms.load(Relaxed), slow_start_ms) {
+            (0, _) | (_, 0) => 1.0,
+            (at_ms, _) => {
+                (now_ms.saturating_sub(at_ms) as f64 / slow_start_ms as f64).clamp(SLOW_START_MIN, 1.0)
+            }
         }
     }
 

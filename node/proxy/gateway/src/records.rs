@@ -162,6 +162,7 @@ pub(crate) struct UpstreamRecord {
     pub healthchecks: ChecksRecord,
     #[serde(default)]
     pub use_srv_name: bool,
+    pub slow_start: Option<f64>,
     pub ejection_time: Option<f64>,
     pub max_ejection_percent: Option<u8>,
     pub sticky_sessions_cookie: Option<String>,

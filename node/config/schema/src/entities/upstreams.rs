@@ -128,6 +128,7 @@ pub(crate) fn table() -> Entity {
             ),
             ("ejection_time", ejection_time()),
             ("max_ejection_percent", max_ejection_percent()),
+            ("slow_start", slow_start()),
             ("tags", typedef::tags()),
             (
                 "host_header",
@@ -285,6 +286,11 @@ fn max_ejection_percent() -> Field {
         .default(100)
         .unlisted()
         .describe(about)
+}
+
+fn slow_start() -> Field {
+    let about = "Time in which a new or recovered target rises from a tenth of its weight to all of it, in seconds; 0 for at once.";
+    seconds(0).unlisted().describe(about)
 }
 
 fn healthchecks() -> Field {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::{
-    hash_ring::hash_key,
     health::{Limits, Report},
     target::Target,
 };
@@ -28,6 +27,7 @@ fn policy(algorithm: Algorithm) -> BalancingPolicy {
         checks: true,
         targets: 3,
         ejection_ms: 1_000,
+        slow_start_ms: 0,
     }
 }
 
@@ -223,6 +223,23 @@ fn an_ejected_backend_gets_one_trial_in_each_interval() {
         backends.entries()[0].stats.set_ejected(Some(5_000));
         let trials = [5_999, 6_000, 6_999, 7_000].map(|now_ms| picks_of_first(&backends, now_ms));
         assert_eq!(trials, [0, 1, 0, 1], "{algorithm:?}");
+    }
+}
+
+#[test]
+fn a_new_backend_rises_to_its_share() {
+    for algorithm in ALL {
+        let policy = BalancingPolicy {
+            slow_start_ms: 1_000,
+            ..policy(algorithm)
+        };
+        let before = Backends::new(weighted(&[0, 100, 100]), policy, None);
+        let backends = Backends::new(weighted(&[100, 100, 100]), policy, Some(&before));
+        let full = picks_of_first(&backends, 1);
+        backends.start_slowly(&before, 1);
+        let [first, half, last] = [1, 501, 1_001].map(|now_ms| picks_of_first(&backends, now_ms));
+        let rises = 0 < first && first < full / 4 && first < half && half < last && last == full;
+        assert!(rises, "{algorithm:?}: {first}, {half}, {last} of {full}");
     }
 }
 

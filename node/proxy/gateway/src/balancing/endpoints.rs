@@ -4,10 +4,11 @@
 //! round-robin position carry over. Only the current generation may replace the backends, so a late DNS
 //! answer for an older one is ignored. Health may be changed by any.
 
+use crate::balancing::clock::now_ms;
 use arc_swap::{ArcSwap, Guard};
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
 };
 use troop_balancer::{Backend, Backends, BalancingPolicy, Cursor};
 
@@ -15,6 +16,10 @@ pub(crate) struct SharedBackends {
     pub cursor: Cursor,
     backends: ArcSwap<Backends>,
     generation: AtomicU64,
+    /// Whether all names have been looked up once, and whether a request has come since. Until then no backend starts
+    /// slowly: the first one to be known would get the load of all.
+    is_complete: AtomicBool,
+    is_used: AtomicBool,
 }
 
 /// Number of a compiled version of an upstream.
@@ -28,6 +33,8 @@ impl SharedBackends {
             cursor: Cursor::starting_at(rand::random()),
             backends: ArcSwap::default(),
             generation: AtomicU64::new(0),
+            is_complete: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
         })
     }
 
@@ -48,7 +55,7 @@ impl SharedBackends {
     pub fn set_backends(&self, generation: Generation, backends: &[Backend], rule: BalancingPolicy) {
         self.backends.rcu(|now| {
             if self.is_current(generation) {
-                Arc::new(Backends::new(backends.to_vec(), rule, Some(now)))
+                self.following(now, Backends::new(backends.to_vec(), rule, Some(now)))
             } else {
                 Arc::clone(now)
             }
@@ -58,7 +65,25 @@ impl SharedBackends {
     /// Applies the current health of the backends. If two of them change at the same moment, the later call
     /// sees both changes.
     pub fn refresh(&self) {
-        self.backends.rcu(|now| Arc::new(now.refreshed()));
+        self.backends.rcu(|now| self.following(now, now.refreshed()));
+    }
+
+    pub fn mark_complete(&self) {
+        self.is_complete.store(true, SeqCst);
+    }
+
+    #[inline]
+    pub fn mark_used(&self) {
+        if !self.is_used.load(SeqCst) && self.is_complete.load(SeqCst) {
+            self.is_used.store(true, SeqCst);
+        }
+    }
+
+    fn following(&self, before: &Backends, next: Backends) -> Arc<Backends> {
+        if self.is_used.load(SeqCst) {
+            next.start_slowly(before, now_ms());
+        }
+        Arc::new(next)
     }
 }
 

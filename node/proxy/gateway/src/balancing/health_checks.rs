@@ -165,6 +165,7 @@ pub(crate) fn balancing_rule(record: &UpstreamRecord, targets: usize) -> Balanci
         checks: HealthChecks::of(&record.healthchecks).enabled,
         targets,
         ejection_ms: millis(record.ejection_time),
+        slow_start_ms: millis(record.slow_start),
     }
 }
 

@@ -243,7 +243,11 @@ impl Upstream {
     }
 
     fn update_resolved(&self) {
-        if !self.backends().entries().is_empty() || self.resolutions.load().len() == self.hosts().len() {
+        let is_complete = self.resolutions.load().len() == self.hosts().len();
+        if is_complete {
+            self.shared_backends.mark_complete();
+        }
+        if is_complete || !self.backends().entries().is_empty() {
             self.resolved.send_replace(true);
         }
     }
@@ -278,7 +282,7 @@ impl Upstream {
 
     /// Whether a pick depends on the time.
     pub fn needs_clock(&self) -> bool {
-        self.measures_latency() || self.rule.ejection_ms > 0
+        self.measures_latency() || self.rule.ejection_ms > 0 || self.rule.slow_start_ms > 0
     }
 
     fn ejects_for_ever(&self) -> bool {

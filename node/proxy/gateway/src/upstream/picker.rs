@@ -248,6 +248,7 @@ impl<'p> Picker<'p> {
                     }
                     return Some(Err(ProxyError::NoBackend));
                 };
+                upstream.shared_backends.mark_used();
                 tried.push(id);
                 *is_trial = backends.is_trial(id);
                 Some(picked_from(upstream, &backends, id, service).ok_or(ProxyError::NoBackend))

@@ -1,6 +1,7 @@
 //! What keeps repetitions, retries and requests away from backends that cannot take them.
 
 use crate::{
+    balancing::count_responses,
     harness::TestGateway,
     origin::Origin,
     raw_client::{fetch, get, until},
@@ -97,5 +98,23 @@ async fn a_limited_share_of_the_targets_is_ejected_and_trials_bring_them_back() 
         healthy() == 3
     })
     .await;
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_joins_an_upstream_in_use_starts_slowly() {
+    let (harness, old, new) = (
+        TestGateway::plain().await,
+        Origin::start("old"),
+        Origin::start("new"),
+    );
+    let upstream = harness
+        .upstream(&[old.address.to_string()], json!({"slow_start": 60_000}))
+        .await;
+    count_responses(&harness, "/x", 1).await;
+    let target = json!({"upstream": {"id": upstream}, "target": new.address.to_string()});
+    harness.insert("targets", target).await;
+    let responses = count_responses(&harness, "/x", 100).await;
+    assert!(responses["old"] > 65, "{responses:?}");
     harness.close().await;
 }
