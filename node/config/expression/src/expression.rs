@@ -5,8 +5,10 @@
 use crate::{
     error::ExpressionError,
     field::{Field, Subsystem, field_schema},
-    normalize::{normalize, with_stand_ins},
+    flavor::Flavor,
+    normalize::{normalize, patterns, with_stand_ins},
     regexes::Regexes,
+    route_regex::{RouteRegex, size::regex_bytes},
 };
 use atc_router::{
     ast::{self, BinaryOperator, LogicalExpression, Predicate, Value},
@@ -15,6 +17,9 @@ use atc_router::{
     parser,
     semantics::Validate,
 };
+
+/// For an error in Kong's words, `atc-router` compiles all regexes at once. That is not worth more memory than this.
+const REFUSAL_MAX_BYTES: u64 = 32 << 20;
 
 #[derive(Debug)]
 pub struct Expression {
@@ -30,12 +35,33 @@ impl Expression {
     /// # Errors
     /// See [`ExpressionError`].
     pub fn parse(text: &str, subsystem: Subsystem) -> Result<Expression, ExpressionError> {
+        Expression::read(text, subsystem, true)
+    }
+
+    /// Checks an expression with only one of its regexes in memory at a time, and returns its tree.
+    ///
+    /// # Errors
+    /// See [`ExpressionError`].
+    pub fn validate(text: &str, subsystem: Subsystem) -> Result<ast::Expression, ExpressionError> {
+        Expression::read(text, subsystem, false).map(|expression| expression.tree)
+    }
+
+    /// About how much memory its regexes would take. Nothing is compiled.
+    pub fn estimated_bytes(text: &str) -> u64 {
+        let bytes = |pattern: String| RouteRegex::estimated_bytes(&pattern, Flavor::Expressions);
+        patterns(text).into_iter().map(bytes).sum()
+    }
+
+    fn read(text: &str, subsystem: Subsystem, keeps_regexes: bool) -> Result<Expression, ExpressionError> {
         let normalized = normalize(text)?;
         let refused = |reason: String| refusal(&normalized, subsystem, reason);
         let (changed, stand_ins) = with_stand_ins(&normalized);
         let mut tree = parser::parse(&changed).map_err(|error| refused(error.to_string()))?;
         let (mut regexes, mut groups, mut restored) = (Regexes::default(), Vec::new(), 0);
         each_predicate(&mut tree, &mut |predicate| {
+            if !keeps_regexes {
+                regexes = Regexes::default();
+            }
             // Host names are case-insensitive (RFC 9110 §4.2.3). Those of requests are in lower case.
             let is_host = matches!(predicate.lhs.var_name.as_str(), "http.host" | "tls.sni");
             let regex = regexes.restore(predicate, is_host);
@@ -106,6 +132,10 @@ impl Expression {
 
 /// The error in Kong's words, which quote the text as it was written; otherwise `reason`.
 fn refusal(text: &str, subsystem: Subsystem, reason: String) -> ExpressionError {
+    let bytes: u64 = patterns(text).iter().map(|pattern| regex_bytes(pattern)).sum();
+    if bytes > REFUSAL_MAX_BYTES {
+        return ExpressionError::Wrong(reason);
+    }
     let error = match parser::parse(text) {
         Ok(tree) => tree.validate(field_schema(subsystem)).err(),
         Err(error) => Some(error.to_string()),

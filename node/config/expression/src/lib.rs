@@ -22,5 +22,5 @@ pub use crate::error::ExpressionError;
 pub use crate::expression::Expression;
 pub use crate::field::{Field, Subsystem, field_schema};
 pub use crate::flavor::Flavor;
-pub use crate::route_regex::{RouteRegex, RouteRegexError};
+pub use crate::route_regex::{RouteRegex, RouteRegexError, size::regex_bytes};
 pub use atc_router::{ast, context};

@@ -41,6 +41,25 @@ pub(crate) fn with_stand_ins(text: &str) -> (String, usize) {
     (changed, count)
 }
 
+/// The strings after `~`, without their quotes. Of the escapes, only that of a backslash changes what a regex means.
+pub(crate) fn patterns(text: &str) -> Vec<String> {
+    let (mut rest, mut found) = (text, Vec::new());
+    while let Some(first) = rest.chars().next() {
+        let (token, after) = rest.split_at(quoted(rest).max(first.len_utf8()));
+        rest = after.trim_ascii_start();
+        if token == "~" {
+            let string = &rest[..quoted(rest)];
+            let raw = string
+                .strip_prefix("r#\"")
+                .and_then(|raw| raw.strip_suffix("\"#"));
+            let escaped = string.strip_prefix('"').and_then(|inner| inner.strip_suffix('"'));
+            found.extend(raw.map(str::to_owned));
+            found.extend(escaped.map(|inner| inner.replace(r"\\", r"\")));
+        }
+    }
+    found
+}
+
 struct Reader<'t> {
     rest: &'t str,
     normalized: String,

@@ -5,11 +5,15 @@
 
 mod alphabet;
 mod ascii_classes;
+pub(crate) mod size;
 
 use self::alphabet::Alphabet;
 use crate::flavor::Flavor;
 use regex_automata::meta;
-use regex_syntax::{ast, hir::translate::Translator};
+use regex_syntax::{
+    ast,
+    hir::{Hir, translate::Translator},
+};
 use std::{borrow::Cow, fmt, ops::Range, sync::Arc};
 
 /// As in the crate `regex`, so that every pattern that it accepts is accepted.
@@ -40,14 +44,7 @@ impl RouteRegex {
     /// # Errors
     /// See [`RouteRegexError`].
     pub fn new(pattern: &str, flavor: Flavor) -> Result<Self, RouteRegexError> {
-        let syntax = |error: regex_syntax::Error| RouteRegexError::Syntax(Box::new(error));
-        let parsed = ast::parse::Parser::new().parse(pattern);
-        let mut parsed = parsed.map_err(|error| syntax(error.into()))?;
-        if flavor == Flavor::Traditional {
-            ascii_classes::restrict(&mut parsed);
-        }
-        let tree = Translator::new().translate(pattern, &parsed);
-        let tree = tree.map_err(|error| syntax(error.into()))?;
+        let tree = parse(pattern, flavor)?;
         let alphabet = Alphabet::of(&tree);
         // The table of the one-pass automaton would be larger than all the rest, and only speeds up capture groups.
         let config = meta::Config::new()
@@ -62,6 +59,14 @@ impl RouteRegex {
             engine,
             alphabet,
         })))
+    }
+
+    /// About how much memory it would take. Nothing is compiled, and a short pattern without counts is not even parsed.
+    pub fn estimated_bytes(pattern: &str, flavor: Flavor) -> u64 {
+        if pattern.len() < 128 && !pattern.contains('{') {
+            return size::of_states(pattern.len() as u64);
+        }
+        parse(pattern, flavor).map_or(0, |tree| size::of_tree(&Alphabet::of(&tree).reduce(tree)))
     }
 
     pub fn as_str(&self) -> &str {
@@ -104,6 +109,17 @@ impl RouteRegex {
             Cow::Owned(self.0.alphabet.spell(text))
         }
     }
+}
+
+fn parse(pattern: &str, flavor: Flavor) -> Result<Hir, RouteRegexError> {
+    let syntax = |error: regex_syntax::Error| RouteRegexError::Syntax(Box::new(error));
+    let parsed = ast::parse::Parser::new().parse(pattern);
+    let mut parsed = parsed.map_err(|error| syntax(error.into()))?;
+    if flavor == Flavor::Traditional {
+        ascii_classes::restrict(&mut parsed);
+    }
+    let tree = Translator::new().translate(pattern, &parsed);
+    tree.map_err(|error| syntax(error.into()))
 }
 
 impl fmt::Debug for RouteRegex {
@@ -173,6 +189,23 @@ mod tests {
         assert!(bytes < 10 << 10, "{bytes}");
         assert!(Arc::ptr_eq(&usual.0.alphabet, &regex(r"^/v\d/\w+").0.alphabet));
         assert_eq!(regex(r"^/\w{1,255}").find("/größe/1"), Some(0..8));
+    }
+
+    #[test]
+    fn the_estimate_is_near_the_size_of_the_automata() {
+        for pattern in [
+            "^/[^/]{1,255}/[^/]{1,255}$",
+            "^/[a-z]{1,1000}",
+            r"^(/\w{1,20}){20}",
+        ] {
+            let regex = RouteRegex::new(pattern, Flavor::Expressions).unwrap();
+            let real = regex.0.engine.memory_usage() as u64;
+            let estimate = RouteRegex::estimated_bytes(pattern, Flavor::Expressions);
+            assert!(
+                (real / 2..real * 2).contains(&estimate),
+                "{pattern}: {estimate} for {real}"
+            );
+        }
     }
 
     #[test]

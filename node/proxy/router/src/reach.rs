@@ -58,8 +58,8 @@ impl Reach {
     /// `stream` is `None` for HTTP. An expression is tried before all other routes.
     pub fn of_expression(text: &str, stream: Option<Protocols>) -> Reach {
         let subsystem = stream.map_or(Subsystem::Http, |_| Subsystem::Stream);
-        let areas = match Expression::parse(text, subsystem) {
-            Ok(parsed) => expression::areas(parsed.tree(), subsystem),
+        let areas = match Expression::validate(text, subsystem) {
+            Ok(tree) => expression::areas(&tree, subsystem),
             Err(_) => vec![Area::default()],
         };
         let mut reach = Reach::default();

@@ -103,7 +103,7 @@ fn validate(route: &Record) -> Result<(), String> {
             "cannot set 'priority' with {match_fields} simultaneously"
         )),
         None => Ok(()),
-        Some(text) => Expression::parse(text, subsystem(route))
+        Some(text) => Expression::validate(text, subsystem(route))
             .map(drop)
             .map_err(|error| error.to_string()),
     }

@@ -1,0 +1,44 @@
+//! Estimates the memory of a regex without compiling it. A counted repetition is compiled once for each count, so a few
+//! characters can take megabytes. The figures are from the resident memory of a node with many routes: 11 KiB for
+//! `/api/p1/(?<id>\w+)/\d+$`, 110 KiB with `[a-z]{1,1000}`, and 300 KiB with `[^/]{1,255}` twice.
+
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+/// Whatever the pattern is.
+const BASE_BYTES: u64 = 8 << 10;
+/// In the automata for both directions together.
+const STATE_BYTES: u64 = 54;
+/// A larger one is not compiled.
+const STATES_MAX: u64 = (20 << 20) / STATE_BYTES;
+
+/// About how much memory the crate `regex` takes for a pattern; 0 for an invalid one.
+pub fn regex_bytes(pattern: &str) -> u64 {
+    regex_syntax::parse(pattern).map_or(0, |tree| of_tree(&tree))
+}
+
+pub(super) fn of_tree(tree: &Hir) -> u64 {
+    of_states(states(tree))
+}
+
+pub(super) fn of_states(states: u64) -> u64 {
+    BASE_BYTES + states * STATE_BYTES
+}
+
+fn states(tree: &Hir) -> u64 {
+    let count = match tree.kind() {
+        HirKind::Literal(literal) => literal.0.len() as u64,
+        HirKind::Class(Class::Unicode(class)) => {
+            let beyond_ascii = class.iter().filter(|range| !range.end().is_ascii());
+            1 + beyond_ascii
+                .map(|range| range.end().len_utf8() as u64)
+                .sum::<u64>()
+        }
+        HirKind::Repetition(repetition) => {
+            let copies = u64::from(repetition.max.unwrap_or(repetition.min).max(1));
+            let optional = copies.saturating_sub(u64::from(repetition.min));
+            copies * states(&repetition.sub) + optional
+        }
+        other => 1 + other.subs().iter().map(states).sum::<u64>(),
+    };
+    count.min(STATES_MAX)
+}
