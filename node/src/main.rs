@@ -18,6 +18,7 @@ mod budget_sync;
 mod certificate_expiry;
 mod cluster_tasks;
 mod cluster_traffic;
+mod config_budget;
 mod counter_sync;
 mod declarative_config;
 mod durable_file;

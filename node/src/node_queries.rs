@@ -50,6 +50,7 @@ pub struct NodeQueries {
     pub ledger: Arc<Ledger>,
     pub traffic: Arc<TrafficCollector>,
     pub flavor: Flavor,
+    pub memory_limit_bytes: u64,
     pub request_samples: Arc<RequestSamples>,
     pub backups: Arc<Backups>,
     pub encryption: Arc<Rewriter>,
@@ -102,6 +103,7 @@ impl QueryHandler for NodeQueries {
             .chain(self.encryption.warning());
         ProgramState {
             incidents: crate::incidents::current(),
+            memory_limit_bytes: Some(self.memory_limit_bytes),
             is_draining: self.shutdown.is_draining(),
             router_flavor: Some(self.flavor.as_str().to_owned()),
             backup_failure: self.backups.last_failure(),

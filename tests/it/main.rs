@@ -24,6 +24,7 @@ mod cluster_secret;
 mod collectors;
 mod command_line;
 mod concurrent_writes;
+mod config_memory;
 mod confirmations;
 mod consistency;
 mod console;

@@ -52,6 +52,7 @@ impl Control<'_> {
             ledger: Arc::clone(&self.plugins.ledger),
             traffic: self.proxy.gateway.status().traffic,
             flavor: settings.router_flavor,
+            memory_limit_bytes: crate::memory_limit::bytes(settings),
             request_samples: self.request_samples(),
             backups: Arc::clone(&self.backups),
             encryption: Arc::clone(&self.member.encryption),

@@ -68,7 +68,9 @@ impl Member {
         let background = cluster_tasks::start(&cluster, peer, settings, &process.shutdown, tasks, raft)?;
         let (encryption, records) =
             encryption::start(settings, &cluster, store.clone(), process.background());
-        let records = LevelledStore::new(records, Arc::new(ClusterVersions(Arc::clone(&cluster))));
+        let budget = crate::config_budget::start(settings, &cluster, process.background());
+        let versions = Arc::new(ClusterVersions(Arc::clone(&cluster)));
+        let records = LevelledStore::with_budget(records, versions, Some(budget));
         let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
         process.spawn_on_raft("registration", registering);
         let announcing = Arc::clone(&cluster);

@@ -11,6 +11,8 @@
 //! crate `raft-store` implements it with Raft and RocksDB.
 
 pub mod block;
+mod budget;
+mod budget_total;
 pub mod change_note;
 pub mod chunk;
 pub mod codec;
@@ -30,6 +32,7 @@ pub mod store;
 pub mod subscription;
 pub mod write;
 
+pub use budget::{ConfigBudget, Estimate};
 pub use change_note::ChangeNote;
 pub use entry::{Ensure, FailedCondition, Guard, Op, Outcome, RequestId, Txn};
 pub use event::{Event, EventBody, Operation};

@@ -8,6 +8,7 @@
 #![warn(missing_docs)]
 
 use crate::{
+    budget::ConfigBudget,
     entry::{Outcome, RequestId, Txn},
     event::Event,
     history::History,
@@ -19,6 +20,7 @@ use crate::{
 use futures_util::future::BoxFuture;
 use std::{
     iter,
+    sync::Arc,
     time::{Duration, Instant},
 };
 use thiserror::Error;
@@ -70,6 +72,9 @@ pub enum ProposeError {
     /// It needs a feature level that the cluster cannot have until an operator acts. Nothing was written.
     #[error("{0}")]
     FeatureLevel(String),
+    /// The configuration would take too much memory after it. Nothing was written.
+    #[error("{0}")]
+    OverBudget(String),
     /// It was proposed and no reply came. It may be applied already, later or never.
     #[error("the outcome of request {request} is unknown: {reason}")]
     Unknown {
@@ -132,6 +137,11 @@ pub trait Store: Send + Sync + 'static {
     /// Runs `f` on a consistent view of the local state. For short reads only: the view is kept alive
     /// meanwhile.
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView));
+
+    /// What limits the size of the configuration that is written through this store, if anything does.
+    fn budget(&self) -> Option<&Arc<ConfigBudget>> {
+        None
+    }
 
     /// Revision and digests of the local state.
     ///

@@ -131,6 +131,8 @@ pub struct SelfReport {
     pub uptime_ms: u64,
     pub sync_ms: Option<f64>,
     pub router_flavor: Option<String>,
+    /// The lowest of this node and the edges below it.
+    pub memory_limit_bytes: Option<u64>,
     /// Of a member: to each other member.
     pub links: Vec<Link>,
     /// Of a member: the edges that get their entries through it.
@@ -213,6 +215,7 @@ pub struct Endpoints {
 /// What the parts of a node outside the cluster contribute.
 #[derive(Clone, Debug, Default)]
 pub struct ProgramState {
+    pub memory_limit_bytes: Option<u64>,
     pub is_draining: bool,
     pub router_flavor: Option<String>,
     /// Why the last backup failed.

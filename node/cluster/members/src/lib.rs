@@ -56,6 +56,7 @@ pub mod listen;
 pub mod maintenance;
 pub mod member_records;
 pub mod members;
+mod memory_limits;
 mod missing_edges;
 mod observe;
 mod own_state;

@@ -22,6 +22,7 @@ impl Cluster {
             has_quorum: Some(self.store.status().quorum),
             uptime_ms: self.sightings.uptime().as_millis() as u64,
             sync_ms: own.sync.map(milliseconds),
+            memory_limit_bytes: self.lowest_with_edges(own.program.memory_limit_bytes),
             router_flavor: own.program.router_flavor,
             failing_services: own.program.failing_services,
             closed_listeners: self.closed_listeners(),

@@ -6,6 +6,7 @@
 use crate::{
     author::Author,
     error::{ChangeError, no_change},
+    growth::Growth,
     managed::has_controller,
     request_ids::RequestIds,
     roles::{Approval, Role, VisibleView, is_sent_back_unchanged},
@@ -187,15 +188,17 @@ impl Writer {
                 Ok(document) => document,
                 Err(error) => return Ok(Err(error)),
             };
-            read(&*store, |view| {
+            let (changes, ops, revision) = read(&*store, |view| {
                 let (document, current) = matched(&catalog, view, &role, document, &mut context)?;
                 let changes = diff(catalog.registry(), &current, document.records());
                 let changes = changes.retain(|change| counts(&catalog, &role, change));
                 let copies = changes.changes().iter().cloned();
                 let ops = ops(&catalog, view, copies, now_ms())?;
                 Approval::of_write(&role, &catalog, view, &ops)?;
-                Ok(Ok((changes, view.revision())))
-            })
+                Ok::<_, ChangeError>((changes, ops, view.revision()))
+            })?;
+            Growth::of(&*store, &ops)?.check(&*store)?;
+            Ok(Ok((changes, revision)))
         });
         joined(comparing.await)
     }

@@ -87,6 +87,7 @@ impl From<ProposeError> for ChangeError {
         match error {
             ProposeError::TooLarge { bytes, limit } => ChangeError::TooLarge { bytes, limit },
             ProposeError::Unknown { request, reason } => ChangeError::Unknown { request, reason },
+            ProposeError::OverBudget(text) => ChangeError::Invalid(text),
             ProposeError::FeatureLevel(text) => ChangeError::Conflict(text),
             ProposeError::Unavailable(_) | ProposeError::Refused(_) | ProposeError::Stopped(_) => {
                 ChangeError::Unavailable(error.to_string())

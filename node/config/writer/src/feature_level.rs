@@ -2,9 +2,11 @@
 //!
 //! The entry that writes the first such record raises the level, so an older node stops before it. Later ones are
 //! guarded by the level, and the entry that lowers it ensures that no such record is left.
+//! Since all writes pass here, this is also where one is refused that does not fit ([`Growth`](crate::Growth)).
 
 use crate::{
     error::{ChangeError, no_change},
+    growth::reserve_for,
     request_ids::RequestIds,
     roles::roles,
 };
@@ -18,8 +20,8 @@ use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
 use troop_schema::feature_level::needed_by;
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    EventPage, EventsError, Guard, Key, Op, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
-    ViewError,
+    ConfigBudget, EventPage, EventsError, Guard, Key, Op, Outcome, ProposeError, ReadError, ReadView,
+    Revision, Store, Txn, ViewError,
     feature_level::{
         self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, PROTECTION_LEVEL, level_guard, read_level,
     },
@@ -49,11 +51,21 @@ pub struct LevelledStore {
     store: Arc<dyn Store>,
     nodes: Arc<dyn NodeVersions>,
     request_ids: RequestIds,
+    budget: Option<Arc<ConfigBudget>>,
 }
 
 impl LevelledStore {
     pub fn new(store: Arc<dyn Store>, nodes: Arc<dyn NodeVersions>) -> Arc<Self> {
+        LevelledStore::with_budget(store, nodes, None)
+    }
+
+    pub fn with_budget(
+        store: Arc<dyn Store>,
+        nodes: Arc<dyn NodeVersions>,
+        budget: Option<Arc<ConfigBudget>>,
+    ) -> Arc<Self> {
         Arc::new(LevelledStore {
+            budget,
             store,
             nodes,
             request_ids: RequestIds::random(),
@@ -159,14 +171,13 @@ impl LevelledStore {
 impl Store for LevelledStore {
     fn propose(&self, mut txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         let (needed, may_end_need) = (needed_for(&txn), txn.ops.iter().any(may_remove_mark));
-        if needed.is_none() && !may_end_need {
-            return self.store.propose(txn, deadline);
-        }
         Box::pin(async move {
+            let reservation = reserve_for(self, &txn.ops, deadline).await?;
             if let Some((level, what)) = &needed {
                 self.require_level(&mut txn, *level, what, deadline).await?;
             }
             let outcome = self.store.propose(txn, deadline).await?;
+            drop(reservation);
             if let (Outcome::Applied(revision), true) = (&outcome, may_end_need) {
                 let lowered = timeout(LOWER_TIMEOUT, self.lower_after(*revision)).await;
                 if let Err(error) = lowered.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
@@ -175,6 +186,10 @@ impl Store for LevelledStore {
             }
             Ok(outcome)
         })
+    }
+
+    fn budget(&self) -> Option<&Arc<ConfigBudget>> {
+        self.budget.as_ref()
     }
 
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {

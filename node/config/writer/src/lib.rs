@@ -8,6 +8,7 @@ mod change_sets;
 mod document;
 mod error;
 pub mod feature_level;
+mod growth;
 pub mod guards;
 mod idempotency;
 pub mod managed;
@@ -25,6 +26,7 @@ pub use document::{
     DocumentResult, DocumentWriter, Loaded, Source, joined, loaded_fingerprint, records, stored_fingerprint,
 };
 pub use error::{ChangeError, no_change};
+pub use growth::Growth;
 pub use idempotency::{IdempotencyKey, StoredResponse, applied_at, stale_rows};
 pub use request_ids::RequestIds;
 pub use staging::Staging;

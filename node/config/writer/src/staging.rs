@@ -10,6 +10,7 @@ use crate::{
     author::Author,
     error::ChangeError,
     feature_level::{highest_mark, raise_before_chunks},
+    growth::Growth,
     request_ids::RequestIds,
     roles::Role,
 };
@@ -51,6 +52,8 @@ pub struct Staging {
     chunks: u32,
     ops: VecDeque<Op>,
     bytes: usize,
+    /// Of the chunks. The store checks a single entry itself.
+    growth: Growth,
     author: Author,
     registry: Arc<Registry>,
     /// The entities of which it writes or deletes records.
@@ -88,6 +91,7 @@ impl Staging {
             chunks: 0,
             ops: VecDeque::new(),
             bytes: 0,
+            growth: Growth::default(),
             author,
         }
     }
@@ -167,6 +171,13 @@ impl Staging {
                 return Err(error);
             }
         }
+        let _reservation = match self.growth.reserve(&*self.store) {
+            Ok(reservation) => reservation,
+            Err(error) => {
+                self.discard().await;
+                return Err(error.into());
+            }
+        };
         txn.guards = self.stage.all_present(self.chunks).collect();
         if let Some(level) = self.level {
             let empty = self.txn(Vec::new(), Vec::new()).without_note();
@@ -343,6 +354,7 @@ impl Staging {
             });
         }
         let ops = self.fill_chunk();
+        self.growth.add(&*self.store, &ops)?;
         let value = stage::pack(&ops).map_err(|_| ChangeError::TooLarge {
             bytes: ops.iter().map(codec::packed_len).sum(),
             limit: ENTRY_MAX_BYTES,

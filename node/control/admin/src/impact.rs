@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use troop_api_types::impact::{Impact, WritePreview};
 use troop_impact::{Change, ClusterSample, ImpactError, ProposedChange, assess};
-use troop_store::{ReadView, read};
+use troop_store::{Op, ReadView, read};
 use troop_writer::joined;
 
 const OPTION: &str = "impact";
@@ -23,7 +23,8 @@ const OPTION: &str = "impact";
 pub(crate) const ENDPOINTS_WITH_IMPACT: [&str; 3] = ["/config", "/troop/batch", "/troop/history/rollback"];
 
 /// Each evaluation has all routes and plugins in memory, and takes a core.
-static EVALUATIONS: Semaphore = Semaphore::const_new(2);
+const EVALUATIONS_MAX: usize = 2;
+static EVALUATIONS: Semaphore = Semaphore::const_new(EVALUATIONS_MAX);
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Refuses the option where it would be ignored. Without `dry_run` an older node would make the change.
@@ -91,6 +92,15 @@ impl ApiContext {
     }
 
     fn evaluate(&self, changes: &[Change], sample: ClusterSample) -> Result<Impact, ApiError> {
+        let op = |change: &Change| match (change.key(), change.after.clone()) {
+            (key, Some(value)) => Op::Put { key, value },
+            (key, None) => Op::Delete { key },
+        };
+        let growth = self.check_fits(&changes.iter().map(op).collect::<Vec<_>>())?;
+        if !growth.fits_beside(&*self.whole_store, EVALUATIONS_MAX as u64)? {
+            let text = "memory_limit leaves no room to evaluate a change of this size";
+            return Err(ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text));
+        }
         let [before, after] = self.node_info.routers(changes).map_err(ApiError::bad)?;
         let assessed = read(&*self.whole_store, |view| {
             let visible = self.visible(view);

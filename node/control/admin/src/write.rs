@@ -22,9 +22,9 @@ use troop_catalog::PreparedWrite;
 use troop_impact::Change;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{Prepared, ReadView, Revision, read};
+use troop_store::{Op, Prepared, ReadView, Revision, read};
 use troop_writer::{
-    StoredResponse, no_change,
+    ChangeError, Growth, StoredResponse, no_change,
     roles::{Approval, masked_write},
 };
 
@@ -94,6 +94,9 @@ impl ApiContext {
             self.store.linearize(within).await.map_err(no_change)?;
             let (revision, prepared) = self.prepare(prepare);
             let prepared = prepared?;
+            if let Some(prepared) = &prepared {
+                self.check_fits(&prepared.ops)?;
+            }
             let changes = prepared.iter().flat_map(|one| Change::of_ops(&one.ops)).collect();
             let response = respond(WriteResult::prepared(prepared, revision))?;
             return match request.wants_impact() {
@@ -149,6 +152,13 @@ impl ApiContext {
             served,
             ..WriteResult::prepared(prepared, revision)
         })
+    }
+
+    /// For a dry run. The store checks what is proposed.
+    pub(crate) fn check_fits(&self, ops: &[Op]) -> Result<Growth, ChangeError> {
+        let growth = Growth::of(&*self.whole_store, ops)?;
+        growth.check(&*self.whole_store)?;
+        Ok(growth)
     }
 
     /// The write, if the role may make it. The response shows only what the role may see, or what the client

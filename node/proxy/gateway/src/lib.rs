@@ -54,7 +54,7 @@ mod worker;
 
 pub use crate::{
     balancing::upstream::{AddressStatus, TargetStatus, UpstreamStatus},
-    config::{metrics::ConfigMetrics, plugin_set::Plugins, watcher::Broadcast},
+    config::{metrics::ConfigMetrics, plugin_set::Plugins, size::config_budget, watcher::Broadcast},
     downstream::{
         listener::{BoundAddress, ListenError},
         tls::{

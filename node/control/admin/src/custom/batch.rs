@@ -84,6 +84,9 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         let (pending, results) = prepare_all(api, request, &operations).await?;
         let record = Record::from_iter([("results".to_owned(), results.into())]);
         let mut prepared = prepared(request, pending, record, if_revision);
+        if request.options.dry_run {
+            api.check_fits(&prepared.ops)?;
+        }
         if request.wants_impact() {
             let changes = Change::of_ops(&prepared.ops).collect();
             prepared

@@ -1,0 +1,148 @@
+//! Refuses a change after which the compiled configuration would take too much of the smallest node's memory. Nothing is
+//! compiled to find that out. A change that does not make it larger is always accepted.
+
+use serde_json::Value;
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use troop_store::{ConfigBudget, Key, Op, ProposeError, Store, ViewError, read};
+
+/// A node holds two configurations while one replaces the other, and needs the rest for its store and for requests.
+const SHARE_PERCENT: u64 = 40;
+/// Entities that an error names. They are of the change: the role of its author may not see others.
+const NAMED_MAX: usize = 3;
+
+/// What a change adds to the compiled configuration, and takes from it.
+#[derive(Default)]
+pub struct Growth {
+    added_bytes: u64,
+    removed_bytes: u64,
+    /// A change may write a record more than once.
+    written: BTreeMap<Key, u64>,
+    costliest: Vec<(u64, Op)>,
+}
+
+/// Counts a change while it is proposed, so that concurrent ones do not all get the same room.
+pub(crate) struct Reservation(Arc<ConfigBudget>, u64);
+
+impl Growth {
+    pub fn of(store: &dyn Store, ops: &[Op]) -> Result<Self, ProposeError> {
+        let mut growth = Growth::default();
+        growth.add(store, ops)?;
+        Ok(growth)
+    }
+
+    pub(crate) fn add(&mut self, store: &dyn Store, ops: &[Op]) -> Result<(), ProposeError> {
+        let Some(budget) = store.budget() else {
+            return Ok(());
+        };
+        for op in ops {
+            let (key, value) = match op {
+                Op::Put { key, value } => (key, Some(&value[..])),
+                Op::Delete { key } => (key, None),
+                _ => continue,
+            };
+            let Some((entity, _)) = key.as_record().filter(|(entity, _)| budget.counts(entity)) else {
+                continue;
+            };
+            let bytes = budget.bytes_of(entity, value);
+            self.added_bytes += bytes;
+            self.removed_bytes += match self.written.insert(key.clone(), bytes) {
+                Some(earlier) => earlier,
+                None => {
+                    let stored = read(store, |view| view.get(key)).map_err(unreadable)?;
+                    budget.bytes_of(entity, stored.as_ref().map(|row| &row.value[..]))
+                }
+            };
+            self.costliest.push((bytes, op.clone()));
+            self.costliest.sort_by_key(|(bytes, _)| Reverse(*bytes));
+            self.costliest.truncate(NAMED_MAX);
+        }
+        Ok(())
+    }
+
+    /// For a dry run.
+    pub fn check(&self, store: &dyn Store) -> Result<(), ProposeError> {
+        self.reserve(store).map(drop)
+    }
+
+    /// Whether a node can compile this many copies of the written records beside the configuration that it serves.
+    pub fn fits_beside(&self, store: &dyn Store, copies: u64) -> Result<bool, ViewError> {
+        let Some(budget) = store.budget() else {
+            return Ok(true);
+        };
+        Ok(budget.total(store)? + copies * self.added_bytes <= budget.memory_bytes.load(Relaxed))
+    }
+
+    pub(crate) fn reserve(&self, store: &dyn Store) -> Result<Option<Reservation>, ProposeError> {
+        let bytes = self.added_bytes.saturating_sub(self.removed_bytes);
+        let Some(budget) = store.budget().filter(|_| bytes > 0) else {
+            return Ok(None);
+        };
+        let total = budget.total(store).map_err(unreadable)?;
+        let memory = budget.memory_bytes.load(Relaxed);
+        let limit = memory / 100 * SHARE_PERCENT;
+        let with_this = |reserved: u64| (total + reserved + bytes <= limit).then_some(reserved + bytes);
+        let Err(reserved) = budget.reserved_bytes.fetch_update(Relaxed, Relaxed, with_this) else {
+            return Ok(Some(Reservation(Arc::clone(budget), bytes)));
+        };
+        let [after, now, limit, memory] = [total + reserved + bytes, total, limit, memory].map(size);
+        let costliest: Vec<String> = self.costliest.iter().filter_map(named).collect();
+        Err(ProposeError::OverBudget(format!(
+            "the change does not fit into memory: the compiled configuration would grow from about {now} to {after}, and \
+             may take {limit}, {SHARE_PERCENT} % of the smallest node's memory_limit ({memory}). The costliest entities \
+             of the change: {}. Delete entities, replace counts such as {{1,255}} in regexes with +, or give the nodes \
+             more memory",
+            costliest.join(", ")
+        )))
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.0.reserved_bytes.fetch_sub(self.1, Relaxed);
+    }
+}
+
+/// Refuses only on a state that is current: a delete through another node may have made room.
+pub(crate) async fn reserve_for(
+    store: &dyn Store,
+    ops: &[Op],
+    within: Duration,
+) -> Result<Option<Reservation>, ProposeError> {
+    if let Ok(reservation) = Growth::of(store, ops)?.reserve(store) {
+        return Ok(reservation);
+    }
+    let linearized = store.linearize(within).await;
+    linearized.map_err(|error| ProposeError::Refused(error.to_string()))?;
+    Growth::of(store, ops)?.reserve(store)
+}
+
+fn named((bytes, op): &(u64, Op)) -> Option<String> {
+    let Op::Put { key, value } = op else {
+        return None;
+    };
+    let (entity, _) = key.as_record()?;
+    let record: Value = serde_json::from_slice(value).ok()?;
+    // Many instances have the name of their plugin.
+    let name = record["name"].as_str().filter(|_| entity != "plugins");
+    Some(format!(
+        "{entity}/{} ({})",
+        name.or(record["id"].as_str())?,
+        size(*bytes)
+    ))
+}
+
+fn size(bytes: u64) -> String {
+    match bytes.div_ceil(1_024) {
+        kib @ 0..1_024 => format!("{kib} KiB"),
+        kib => format!("{:.1} MiB", kib as f64 / 1_024.0),
+    }
+}
+
+fn unreadable(error: ViewError) -> ProposeError {
+    ProposeError::Refused(error.to_string())
+}

@@ -1,0 +1,164 @@
+//! Estimates the memory of a compiled record without compiling it. What counts is where a short record becomes large:
+//! regexes, and hosts times paths. The figures for plain records are low, so that what fits is not refused.
+
+use crate::records::CONFIG_ENTITIES;
+use serde::Deserialize;
+use serde_json::Value;
+use troop_expression::{Expression, Flavor, RouteRegex, regex_bytes};
+use troop_store::ConfigBudget;
+
+/// One path under one host in the router: 200 hosts with 200 paths take 8 MiB.
+const INDEX_ENTRY_BYTES: u64 = 200;
+
+/// Plugins, and the fields of their configuration that they compile with the crate `regex`.
+const PATTERN_FIELDS: [(&str, &[&str]); 8] = [
+    ("ai-prompt-guard", &["allow_patterns", "deny_patterns"]),
+    ("ai-request-transformer", &["transformation_extract_pattern"]),
+    ("ai-response-transformer", &["transformation_extract_pattern"]),
+    ("bot-detection", &["allow", "deny"]),
+    ("cors", &["origins"]),
+    ("forward-auth", &["response_headers_regex"]),
+    ("mtls-auth", &["subject_regex"]),
+    ("oidc", &["filters"]),
+];
+
+/// Of a route or a plugin.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    hosts: Value,
+    listeners: Value,
+    paths: Value,
+    headers: Value,
+    expression: Value,
+    r#match: Value,
+    name: Value,
+    config: Value,
+}
+
+/// The budget for the configuration of a gateway with this router flavor.
+pub fn config_budget(memory_bytes: u64, flavor: Flavor) -> ConfigBudget {
+    let estimate = move |entity: &str, record: &[u8]| record_bytes(entity, record, flavor);
+    ConfigBudget::new(memory_bytes, &CONFIG_ENTITIES, Box::new(estimate))
+}
+
+fn record_bytes(entity: &str, record: &[u8], flavor: Flavor) -> u64 {
+    // A record that cannot be read is not compiled either.
+    let fields = || serde_json::from_slice::<Fields>(record).unwrap_or_default();
+    // In whole KiB, so that a usual edit is no growth.
+    let text = record.len() as u64 / 1_024 * 1_024;
+    text + match entity {
+        "routes" => 2_048 + route_bytes(&fields(), flavor),
+        "plugins" => 512 + plugin_bytes(&fields()),
+        "snis" | "targets" => 256,
+        _ => 1_024,
+    }
+}
+
+fn route_bytes(route: &Fields, flavor: Flavor) -> u64 {
+    let paths = texts(&route.paths).filter_map(|path| path.strip_prefix('~'));
+    let headers = route.headers.as_object().into_iter().flatten();
+    let headers = headers.flat_map(|(_, values)| texts(values));
+    let patterns = paths.chain(headers.filter_map(|value| value.strip_prefix("~*")));
+    let mut bytes: u64 = patterns
+        .map(|pattern| RouteRegex::estimated_bytes(pattern, flavor))
+        .sum();
+    let rules = &route.r#match["rules"];
+    for rule in items(rules) {
+        let parts = ["path", "headers", "query"]
+            .into_iter()
+            .flat_map(|part| items(&rule[part]));
+        for pattern in parts.filter_map(|part| part["regex"].as_str()) {
+            bytes += RouteRegex::estimated_bytes(pattern, Flavor::Traditional);
+        }
+    }
+    let lists = [&route.hosts, &route.listeners, &route.paths, rules];
+    let entries: u64 = lists
+        .into_iter()
+        .map(|list| items(list).len().max(1) as u64)
+        .fold(1, u64::saturating_mul);
+    bytes += entries.min(u64::from(u32::MAX)) * INDEX_ENTRY_BYTES;
+    bytes + route.expression.as_str().map_or(0, Expression::estimated_bytes)
+}
+
+fn plugin_bytes(plugin: &Fields) -> u64 {
+    let rows = PATTERN_FIELDS.iter().filter(|(name, _)| plugin.name == *name);
+    let fields = rows.flat_map(|(_, fields)| fields.iter());
+    let patterns = fields.flat_map(|field| texts(&plugin.config[*field]));
+    // The others are compared as texts, or are a small part of a set.
+    patterns
+        .filter(|pattern| pattern.contains(['\\', '{', '[', '*', '+']))
+        .map(regex_bytes)
+        .sum()
+}
+
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    items(value).iter().filter_map(Value::as_str)
+}
+
+/// What is no list is its own only item.
+fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(list) => list,
+        one => std::slice::from_ref(one),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_regex_counts_wherever_it_is_compiled() {
+        let regex = "/[^/]{1,510}";
+        for (entity, record, is_large) in [
+            ("routes", json!({"paths": [regex, "~/[^/]+"]}), false),
+            ("routes", json!({"paths": [format!("~{regex}")]}), true),
+            ("routes", json!({"headers": {"a": [format!("~*{regex}")]}}), true),
+            (
+                "routes",
+                json!({"expression": format!("http.path ~ \"{regex}\"")}),
+                true,
+            ),
+            (
+                "routes",
+                json!({"expression": format!("http.path ~ r#\"{regex}\"#")}),
+                true,
+            ),
+            (
+                "routes",
+                json!({"expression": format!("http.path == \"{regex}\"")}),
+                false,
+            ),
+            (
+                "routes",
+                json!({"match": {"rules": [{"path": {"regex": regex}}]}}),
+                true,
+            ),
+            (
+                "routes",
+                json!({"match": {"rules": [{"query": [{"regex": regex}]}]}}),
+                true,
+            ),
+            (
+                "routes",
+                json!({"hosts": vec!["a"; 40], "paths": vec!["/a"; 40]}),
+                true,
+            ),
+            (
+                "plugins",
+                json!({"name": "cors", "config": {"origins": [regex]}}),
+                true,
+            ),
+            (
+                "plugins",
+                json!({"name": "acl", "config": {"allow": [regex]}}),
+                false,
+            ),
+        ] {
+            let bytes = record_bytes(entity, record.to_string().as_bytes(), Flavor::default());
+            assert_eq!(bytes > 100_000, is_large, "{record}: {bytes}");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Keeps the budget of the configuration at the memory of the smallest node.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use troop_cluster::cluster::Cluster;
+use troop_runtime::{Shutdown, TaskSet};
+use troop_settings::Settings;
+use troop_store::ConfigBudget;
+
+/// As often as nodes report.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub fn start(
+    settings: &Settings,
+    cluster: &Arc<Cluster>,
+    (tasks, shutdown): (&TaskSet, &Shutdown),
+) -> Arc<ConfigBudget> {
+    let own = crate::memory_limit::bytes(settings);
+    let budget = Arc::new(troop_gateway::config_budget(own, settings.router_flavor));
+    let following = follow(Arc::clone(cluster), Arc::clone(&budget), own);
+    tasks.spawn(
+        "memory of the smallest node",
+        shutdown.clone().run_until_stopped(following),
+    );
+    budget
+}
+
+async fn follow(cluster: Arc<Cluster>, budget: Arc<ConfigBudget>, own: u64) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let lowest = cluster.lowest_memory_limit().map_or(own, |other| other.min(own));
+        budget.memory_bytes.store(lowest, Relaxed);
+    }
+}
