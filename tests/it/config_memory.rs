@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 use troop_tests::{
+    admin::Admin,
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
+    origin::Origin,
     response::Response,
 };
 
@@ -73,4 +75,71 @@ fn the_smallest_node_decides_what_fits() {
             }
         }));
     });
+}
+
+#[track_caller]
+fn check_not_loaded(node: &Node, why: &str) {
+    let status = node.admin().get("/troop/status").expecting(200).text();
+    assert!(
+        status.contains("config_not_loaded") && status.contains(why),
+        "{status}"
+    );
+    Admin::at(node.addresses().status)
+        .get("/status/ready")
+        .expecting(503);
+    node.fetch("/shop").expecting(503);
+}
+
+#[track_caller]
+fn wait_serving(node: &mut Node) {
+    node.wait_healthy();
+    node.fetch("/shop").expecting(200);
+}
+
+#[test]
+fn a_node_that_is_too_small_for_its_configuration_serves_after_a_rollback() {
+    let (mut node, origin) = (Node::single(&[]), Origin::start("origin"));
+    let before = node
+        .admin()
+        .publish("shop", origin.address(), "/shop")
+        .to_string();
+    for route in [route("large", 106), route("small", 1)] {
+        node.admin().post("/routes", &route).expecting(201);
+    }
+    node.stop();
+    node.set("memory_limit", LIMIT);
+    node.start();
+    node.wait_answering();
+    check_not_loaded(&node, "memory_limit (128 MiB)");
+
+    node.admin().delete("/routes/small").expecting(204);
+    node.admin()
+        .patch("/routes/shop", &json!({"strip_path": false}))
+        .expecting(200);
+    check_not_loaded(&node, "memory_limit (128 MiB)");
+    node.run_command(&["config", "rollback", "--to", &before, "--yes"])
+        .expecting(0);
+    wait_serving(&mut node);
+}
+
+#[test]
+fn a_node_that_keeps_dying_while_it_compiles_serves_after_a_delete() {
+    let (mut node, origin) = (Node::single(&[]), Origin::start("origin"));
+    node.admin().publish("shop", origin.address(), "/shop");
+    node.admin().post("/routes", &route("fatal", 1)).expecting(201);
+    let note = node.data_dir().join("unfinished-loads");
+    let start_after = |node: &mut Node, deaths: &str| {
+        node.stop();
+        std::fs::write(&note, deaths).expect("a file can be written");
+        node.start();
+        node.wait_answering();
+    };
+    start_after(&mut node, "1");
+    node.fetch("/shop").expecting(200);
+
+    start_after(&mut node, "4");
+    check_not_loaded(&node, "died 4 times");
+    node.admin().delete("/routes/fatal").expecting(204);
+    wait_serving(&mut node);
+    assert!(!note.exists());
 }

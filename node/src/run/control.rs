@@ -61,7 +61,10 @@ impl Control<'_> {
             plugin_servers: self.plugins.servers.clone(),
             shutdown: self.process.shutdown.clone(),
         }));
-        cluster.wait_ready_if_only_voter().await;
+        let skipped = records.budget().and_then(|budget| *budget.skipped.borrow());
+        if skipped.is_none() {
+            cluster.wait_ready_if_only_voter().await;
+        }
 
         let catalog = self.plugins.all.catalog();
         let (admin, status_api) = apis(

@@ -44,6 +44,7 @@ impl Proxy {
         let secrets = troop_vault::Secrets::new(crate::vaults::options(settings)?);
         plugins.lua.set_secrets(Arc::clone(&secrets));
         options.secrets = Some(secrets);
+        options.load_note = Some(settings.data_dir.join("unfinished-loads"));
         options.session_log_format = request_logs.session_line;
         options.limits.memory_max_bytes = crate::memory_limit::bytes(settings);
         open_files::raise_limit(&mut options.limits.connections_per_worker_max, options.workers);

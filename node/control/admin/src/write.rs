@@ -234,11 +234,28 @@ impl ApiContext {
         })
     }
 
-    /// Waits until this node serves a revision, and so its plugins.
+    /// Waits until this node serves a revision, and so its plugins, or has decided not to load it.
     pub(crate) async fn served_here(&self, revision: Revision, within: Duration) -> bool {
         let mut served = self.serving.served();
-        let reached = timeout(within, served.wait_for(|now| *now >= revision)).await;
-        let here = matches!(reached, Ok(Ok(_)));
+        let reached = async {
+            matches!(
+                timeout(within, served.wait_for(|now| *now >= revision)).await,
+                Ok(Ok(_))
+            )
+        };
+        let skipped = async {
+            let mut skipped = self.whole_store.budget()?.skipped.subscribe();
+            skipped
+                .wait_for(|last| *last >= Some(revision))
+                .await
+                .ok()
+                .map(drop)
+        };
+        let here = tokio::select! {
+            biased;
+            here = reached => here,
+            Some(()) = skipped => false,
+        };
         if !here {
             tracing::warn!(
                 revision = revision.get(),

@@ -10,6 +10,7 @@ mod certificates;
 pub(crate) mod compile;
 mod first_reads;
 pub(crate) mod listeners;
+pub(crate) mod load_guard;
 pub(crate) mod metrics;
 mod ordering;
 pub(crate) mod plugin_set;
@@ -52,6 +53,8 @@ use uuid::Uuid;
 pub(crate) struct CompiledConfig {
     /// The last revision that changed any of the fields below.
     pub revision: Revision,
+    /// Nothing was loaded yet, so a request without a route may have one in the store.
+    pub is_missing: bool,
     /// Routes without listeners whose service exists and is enabled.
     pub router: Router<Route>,
     pub listeners: Listeners,

@@ -10,6 +10,7 @@ use crate::{
         upstream::UpstreamStatus,
     },
     config::{
+        load_guard::LoadGuard,
         metrics::ConfigMetrics,
         plugin_set::Plugins,
         plugins::PluginRegistry,
@@ -552,7 +553,7 @@ fn set_up(
         .with_vaults(options.vault_env_prefix.as_deref(), options.has_env_vault);
     let config_watcher = ConfigWatcher::new(
         (plugins, plugin_registry),
-        store,
+        (LoadGuard::new(options, &*store), store),
         cache,
         resolver,
         health_checker,

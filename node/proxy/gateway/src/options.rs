@@ -92,6 +92,8 @@ pub struct GatewayOptions {
     pub vault_env_prefix: Option<String>,
     /// Whether references to the environment are resolved.
     pub has_env_vault: bool,
+    /// The file that counts loads of the configuration which did not end.
+    pub load_note: Option<PathBuf>,
     /// Those of external vaults; without it, references to these have no value.
     pub secrets: Option<Arc<Secrets>>,
     /// Limits that are not Kong settings.
@@ -421,6 +423,7 @@ impl Default for GatewayOptions {
             tracing: None,
             vault_env_prefix: None,
             has_env_vault: true,
+            load_note: None,
             secrets: None,
             limits: Limits::default(),
         }

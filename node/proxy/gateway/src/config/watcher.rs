@@ -15,6 +15,7 @@ use crate::{
         CompiledConfig,
         builder::ConfigBuilder,
         first_reads::{FirstReads, may_need_a_read},
+        load_guard::{LoadGuard, Step},
         metrics::ConfigMetrics,
         plugin_set::{PluginSet, Plugins},
         plugins::PluginRegistry,
@@ -93,6 +94,7 @@ pub(crate) struct ConfigWatcher {
     /// What the last changes left unusable, by their revisions.
     problems: Mutex<VecDeque<(RangeInclusive<Revision>, Vec<String>)>>,
     store: Arc<dyn Store>,
+    guard: LoadGuard,
     health_checker: Arc<HealthChecker>,
     tasks: TaskSet,
 }
@@ -101,7 +103,7 @@ impl ConfigWatcher {
     /// Starts with an empty configuration.
     pub fn new(
         (plugins, plugin_registry): (Arc<Plugins>, PluginRegistry),
-        store: Arc<dyn Store>,
+        (guard, store): (LoadGuard, Arc<dyn Store>),
         cache: Arc<LookupCache>,
         resolver: Arc<Resolver>,
         health_checker: Arc<HealthChecker>,
@@ -109,7 +111,10 @@ impl ConfigWatcher {
         tasks: TaskSet,
     ) -> Self {
         ConfigWatcher {
-            config: Arc::default(),
+            config: Arc::new(ArcSwap::from_pointee(CompiledConfig {
+                is_missing: true,
+                ..CompiledConfig::default()
+            })),
             lookup_cache: cache,
             resolver,
             served,
@@ -121,18 +126,22 @@ impl ConfigWatcher {
             plugin_registry: ArcSwap::from_pointee(plugin_registry),
             problems: Mutex::default(),
             store,
+            guard,
             health_checker,
             tasks,
         }
     }
 
-    /// Builds the configuration from the whole state and publishes it. Returns its revision. Blocks, so it must run on
-    /// a blocking thread of the control runtime.
+    /// Builds the configuration from the whole state and publishes it, if the [`LoadGuard`] allows that. Returns the
+    /// revision of the state. Blocks, so it must run on a blocking thread of the control runtime.
     pub fn load_all(&self) -> Result<Revision, ViewError> {
         let started = Instant::now();
         let mut with_secrets = Vec::new();
-        let (mut builder, plugins, revision) = read(&*self.store, |view| {
+        let (builder, plugins, revision) = read(&*self.store, |view| {
             let plugins = self.plugins.load(view)?;
+            if !self.guard.begin_load(view)? {
+                return Ok((None, plugins, view.revision()));
+            }
             let mut builder =
                 ConfigBuilder::new(CompiledConfig::default(), self.plugin_registry_of(&plugins));
             for schema in CONFIG_ENTITIES {
@@ -145,8 +154,13 @@ impl ConfigWatcher {
                     }
                 }
             }
-            Ok::<_, ViewError>((builder, plugins, view.revision()))
+            Ok::<_, ViewError>((Some(builder), plugins, view.revision()))
         })?;
+        let Some(mut builder) = builder else {
+            self.lookup_cache.invalidate_all();
+            self.plugins.publish(&plugins);
+            return Ok(revision);
+        };
         let reads =
             FirstReads::of_records(builder.vaults(), with_secrets.iter().map(|(_, bytes)| &bytes[..]));
         Handle::current().block_on(reads.wait());
@@ -156,6 +170,7 @@ impl ConfigWatcher {
         self.lookup_cache.invalidate_all();
         self.publish(builder, revision);
         self.plugins.publish(&plugins);
+        self.guard.end_load();
         self.served.send_replace(revision);
         self.metrics.build.observe(started.elapsed());
         Ok(revision)
@@ -172,33 +187,77 @@ impl ConfigWatcher {
 
     /// Applies the events after `from` until the store closes.
     pub async fn follow(self: Arc<Self>, from: Revision) {
+        tokio::select! {
+            () = self.follow_events(from) => {}
+            () = self.guard.keep_reporting() => {}
+        }
+    }
+
+    async fn follow_events(self: &Arc<Self>, from: Revision) {
         let mut subscription = Subscription::new(Arc::clone(&self.store), from);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut secrets = self.secrets().map(|secrets| secrets.changes());
         // Some may have arrived since the start.
         secrets.iter_mut().for_each(watch::Receiver::mark_changed);
         loop {
-            match self.rotating_secrets(&mut secrets, subscription.next()).await {
-                Ok(Some(page)) => {
-                    let reads = FirstReads::of_events(&self.config.load().vaults, &page);
-                    reads.wait().await;
-                    let plugins = self.compile_plugins(&page).await;
-                    self.apply_events(page, plugins);
+            let next = async {
+                tokio::select! {
+                    next = subscription.next() => Some(next),
+                    () = self.guard.retry_due() => None,
+                }
+            };
+            let next = self.rotating_secrets(&mut secrets, next).await;
+            let step = match next {
+                None => Step::Reload,
+                Some(Ok(Some(page))) => {
                     backoff.reset();
+                    self.take_events(page).await
                 }
-                Ok(None) => return,
-                Err(EventsError::Compacted { after, floor }) => {
+                Some(Ok(None)) => return,
+                Some(Err(EventsError::Compacted { after, floor })) => {
                     tracing::warn!(%after, %floor, "events compacted; rebuilding the configuration");
-                    self.plugins.messages_lost();
-                    // It takes seconds if the configuration is large.
-                    let watcher = Arc::clone(&self);
-                    match tokio::task::spawn_blocking(move || watcher.load_all()).await {
-                        Ok(Ok(revision)) => subscription.skip_to(revision),
-                        Ok(Err(error)) => self.back_off(&error, &mut backoff).await,
-                        Err(error) => self.back_off(&error, &mut backoff).await,
-                    }
+                    Step::Reload
                 }
-                Err(EventsError::View(error)) => self.back_off(&error, &mut backoff).await,
+                Some(Err(EventsError::View(error))) => {
+                    self.back_off(&error, &mut backoff).await;
+                    continue;
+                }
+            };
+            if step == Step::Reload {
+                subscription.skip_to(self.reload(&mut backoff).await);
+            }
+        }
+    }
+
+    async fn take_events(&self, page: EventPage) -> Step {
+        let step = self.guard.step(&page);
+        if step == Step::Compile {
+            let reads = FirstReads::of_events(&self.config.load().vaults, &page);
+            reads.wait().await;
+            let plugins = self.compile_plugins(&page).await;
+            self.apply_events(page, plugins);
+            return step;
+        }
+        // Credentials are still revoked, and the Admin API needs the current schemas to accept a write.
+        for event in &page.events {
+            self.lookup_cache.invalidate_after(&event.body);
+            self.handle_broadcast(&event.body);
+        }
+        if let Some(plugins) = self.compile_plugins(&page).await {
+            self.plugins.publish(&plugins);
+        }
+        step
+    }
+
+    /// Tries until the store can be read. It takes seconds if the configuration is large.
+    async fn reload(self: &Arc<Self>, backoff: &mut Backoff) -> Revision {
+        loop {
+            self.plugins.messages_lost();
+            let watcher = Arc::clone(self);
+            match tokio::task::spawn_blocking(move || watcher.load_all()).await {
+                Ok(Ok(revision)) => return revision,
+                Ok(Err(error)) => self.back_off(&error, backoff).await,
+                Err(error) => self.back_off(&error, backoff).await,
             }
         }
     }

@@ -2,7 +2,10 @@
 
 use crate::{
     config::{CompiledConfig, compile::Route},
-    http::{client_request::ClientRequest, error::ProxyError},
+    http::{
+        client_request::ClientRequest,
+        error::{ProxyError, Refusal},
+    },
     proxy::{
         RequestState,
         exchange_log::MatchedEntity,
@@ -142,6 +145,9 @@ impl RequestState<'_> {
         request: &ClientRequest,
         target: &RequestTarget<'_>,
     ) -> ProxyError {
+        if config.is_missing {
+            return ProxyError::Refused(Refusal::MemoryShort);
+        }
         if let Some(port) = &self.client.cache.port
             && let Err(reason) = self.router_of_listener(config, port, target)
         {
