@@ -339,7 +339,7 @@ impl Plugin for InstalledPlugin {
             return;
         }
         let vm = Vm::with_trust(&self.runtime, self.installation.trust);
-        let started = vm.and_then(|vm| worker::start(&vm, &self.installation));
+        let started = vm.and_then(|vm| vm.limited(|| worker::start(&vm, &self.installation)));
         if let Err(error) = started {
             let error = error_text(&error);
             tracing::error!(plugin = self.name(), error, "the plugin cannot start on a worker");

@@ -24,7 +24,7 @@ thread_local! {
     static IS_OVER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Every run of a script on this VM must be between [`begin`] and [`end`].
+/// Every run of a script on this VM must be [`within`] the limit.
 pub(crate) fn install(lua: &Lua, cpu_time: Duration) -> Result<()> {
     let native = lua.create_table()?;
     native.raw_set(
@@ -93,12 +93,17 @@ fn thread_time() -> Duration {
     )
 }
 
-pub(crate) fn begin() {
+/// Gives `call` its own time: neither does the time before it count against it, nor its time against what follows.
+pub(crate) fn within<R>(lua: &Lua, cpu_time: Duration, call: impl FnOnce() -> R) -> R {
     BEGAN.set(None);
+    let result = call();
+    end(lua, cpu_time);
+    result
 }
 
 /// Lets the next script run if this one was ended.
-pub(crate) fn end(lua: &Lua, cpu_time: Duration) {
+fn end(lua: &Lua, cpu_time: Duration) {
+    BEGAN.set(None);
     if !IS_OVER.replace(false) {
         return;
     }

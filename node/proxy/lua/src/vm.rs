@@ -264,12 +264,15 @@ impl Vm {
         }
         let used_before = self.lua.used_memory();
         self.run.begin(self.runs.get());
-        limits::begin();
-        let result = stage::enter(stage, call);
-        limits::end(&self.lua, self.runtime.options.limits.cpu_time);
+        let result = self.limited(|| stage::enter(stage, call));
         self.run.end();
         self.collect_large_texts(used_before);
         result
+    }
+
+    /// Runs Lua within the limit of time. Preparing a script needs it too.
+    pub fn limited<R>(&self, call: impl FnOnce() -> R) -> R {
+        limits::within(&self.lua, self.runtime.options.limits.cpu_time, call)
     }
 
     /// Frees the large texts of this run and of those before it, if they take much of the memory.
@@ -347,7 +350,7 @@ impl Vm {
         {
             return Ok(function);
         }
-        let function = make(&self.lua)?;
+        let function = self.limited(|| make(&self.lua))?;
         let mut functions = self.functions.borrow_mut();
         if functions.len() == functions.capacity() {
             functions.retain(|_, kept| kept.origin.strong_count() > 0);

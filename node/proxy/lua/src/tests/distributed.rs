@@ -50,6 +50,34 @@ fn a_plugin_runs_without_files() {
     assert_eq!(body(&result), "b");
 }
 
+fn runtime_with_little_time() -> Arc<Runtime> {
+    Runtime::new(Options {
+        limits: crate::Limits {
+            cpu_time: Duration::from_millis(300),
+            ..crate::Limits::default()
+        },
+        ..Options::default()
+    })
+}
+
+#[test]
+fn a_plugin_that_loops_at_its_start_harms_neither_other_scripts_nor_its_next_version() {
+    for function in ["init_worker", "configure"] {
+        on_worker(async {
+            // A new VM, as after a restart: its sandbox is made after the loop.
+            let runtime = runtime_with_little_time();
+            let looping = format!(
+                "return {{ PRIORITY = 7, VERSION = '1.0.0', {function} = function() while true do end end }}"
+            );
+            load(&runtime, &files(&looping)).unwrap().start_worker();
+            assert_eq!(evaluate_on(&runtime, "1 + 1"), "2", "{function}");
+            let fixed = load(&runtime, &files(&answering("", "conf.text"))).unwrap();
+            let result = TestExchange::default().run(&*configured(&*fixed, json!({})));
+            assert_eq!(body(&result), "a", "{function}");
+        });
+    }
+}
+
 #[test]
 fn a_plugin_for_kong_2_runs() {
     let runtime = Runtime::new(Options::default());
