@@ -4,7 +4,7 @@ local type, select, error, getmetatable, rawget = type, select, error, getmetata
 local sub, concat, tonumber = string.sub, table.concat, tonumber
 
 -- Patterns. The originals are used where they take little time at the worst: for each repeated part of a pattern,
--- that is as often as the text has characters.
+-- that is as often as the text has characters. `%b` and `%1` count as repeated, and each optional part doubles it.
 local raw_find, raw_match, raw_gmatch, raw_gsub = string.find, string.match, string.gmatch, string.gsub
 local slow_find = native.find
 local WORK_MAX = 1e7
@@ -14,7 +14,11 @@ local length_max, known = {}, 0
 
 local function classify(pattern)
   local _, repeated = raw_gsub(pattern, "[*+%-]", "")
-  local longest = repeated == 0 and 1 / 0 or WORK_MAX ^ (1 / (repeated + 1))
+  local _, scanning = raw_gsub(pattern, "%%[b1-9]", "")
+  local _, optional = raw_gsub(pattern, "%?", "")
+  repeated = repeated + scanning
+  local is_linear = repeated == 0 and optional <= 3
+  local longest = is_linear and 1 / 0 or (WORK_MAX / 2 ^ optional) ^ (1 / (repeated + 1))
   -- Patterns that are made for each request would fill the memory.
   if known >= 1000 then
     length_max, known = {}, 0
@@ -51,6 +55,10 @@ end
 function string.gmatch(text, pattern)
   if type(text) ~= "string" or #text <= (length_max[pattern] or classify(pattern)) then
     return raw_gmatch(text, pattern)
+  end
+  -- Here it is no anchor.
+  if sub(pattern, 1, 1) == "^" then
+    pattern = "%" .. pattern
   end
   raw_find("", pattern)
   local at = 1

@@ -34,7 +34,7 @@ struct Matcher<'a> {
     check_time: &'a dyn Fn() -> Result<()>,
 }
 
-/// First and last position of the first match from `init` on, and its captures; nothing if there is none. The
+/// First and last position of the first match from `init` on, and its captures; nil if there is none. The
 /// pattern must have been accepted by the original.
 pub(super) fn find(
     lua: &Lua,
@@ -75,7 +75,7 @@ pub(super) fn find(
             return Ok(found.into_iter().collect());
         }
         if is_anchored || start == text.len() {
-            return Ok(MultiValue::new());
+            return Ok([Value::Nil].into_iter().collect());
         }
         start += 1;
     }

@@ -47,6 +47,8 @@ fn an_endless_script_is_ended_whatever_it_catches() {
         "return ('a'):rep(1e6):find('a*b')",
         "while true do pcall(string.match, ('a'):rep(1e5), '(a*)(a*)(a*)b') end",
         "return ('a'):rep(1000):find('.-.-.-.-b')",
+        "return ('a'):rep(40):find(('a?'):rep(40) .. 'b')",
+        "return ('('):rep(1e6):find('%b()')",
         "for _ in ('a'):rep(1e6):gmatch('a-b') do end",
         "return ('a'):rep(1e6):gsub('a*b', 'x')",
         "while true do pcall(table.insert, {}, -2 ^ 31, 1) pcall(table.insert, {}, 0 / 0, 1) end",
@@ -248,6 +250,7 @@ fn patterns_on_large_texts_give_the_results_of_the_original() {
                 assert(b:sub(1, #a) == a, pattern)
             end
         end
+        assert(tostring(rest:find("x+")) == "nil" and ("a^b" .. rest):gmatch("^%a+")() == "^b")
         assert(not pcall(string.find, rest, "[a*"))
         kong.response.exit(200)"#;
     let result = TestExchange::default().run(&*handler_with(options, json!({ "access": [script] })));
