@@ -42,7 +42,10 @@ const ABANDONED_MAX: u32 = 64;
 
 /// A run that adds more to the memory has made large texts, such as bodies. The collector does a little work for
 /// each value, however large it is, so a few of them would fill the memory before it has come round.
-const LARGE_TEXTS_BYTES: usize = 1 << 20;
+const LARGE_TEXTS_BYTES: usize = 64 << 10;
+
+/// So much garbage of such texts may stay on each worker. Less would collect a small VM after nearly every body.
+const GARBAGE_BYTES: usize = 4 << 20;
 
 /// Scripts that wait on one worker at the same time, with timers. Each takes one of the 8,000 references that
 /// a VM has room for, and the others need some to run.
@@ -79,8 +82,8 @@ pub(crate) struct Vm {
     coroutines: RefCell<Vec<Thread>>,
     functions: RefCell<FxHashMap<FunctionKey, KeptFunction>>,
     abandoned: Cell<u32>,
-    /// Used memory from which on large texts are collected.
-    collects_from: Cell<usize>,
+    /// What scripts keep at most: the least used memory that was seen since large texts were collected.
+    kept_bytes: Cell<usize>,
     waiting: Rc<Cell<usize>>,
 }
 
@@ -208,7 +211,7 @@ impl Vm {
             coroutines: RefCell::default(),
             functions: RefCell::default(),
             abandoned: Cell::new(0),
-            collects_from: Cell::new(limits.memory_bytes / 2),
+            kept_bytes: Cell::new(0),
             waiting: Rc::default(),
         })
     }
@@ -278,13 +281,17 @@ impl Vm {
     /// Frees the large texts of this run and of those before it, if they take much of the memory.
     fn collect_large_texts(&self, used_before: usize) {
         let used = self.lua.used_memory();
-        if used < self.collects_from.get() || used.saturating_sub(used_before) < LARGE_TEXTS_BYTES {
+        if used.saturating_sub(used_before) < LARGE_TEXTS_BYTES {
             return;
         }
-        _ = self.lua.gc_collect();
-        // Not again before half of the rest is used: what scripts keep may be large, and is looked at each time.
-        let (used, limit) = (self.lua.used_memory(), self.runtime.options.limits.memory_bytes);
-        self.collects_from.set(used + limit.saturating_sub(used) / 2);
+        let kept = self.kept_bytes.get().min(used_before);
+        self.kept_bytes.set(kept);
+        // What scripts keep may be large, and is looked at each time. So garbage may grow with it.
+        let rest = self.runtime.options.limits.memory_bytes.saturating_sub(kept);
+        if used >= kept + kept.max(GARBAGE_BYTES).min(rest / 2) {
+            _ = self.lua.gc_collect();
+            self.kept_bytes.set(self.lua.used_memory());
+        }
     }
 
     /// Runs a script without a request, which must not wait.

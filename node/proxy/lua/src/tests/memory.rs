@@ -58,6 +58,21 @@ fn large_texts_of_earlier_requests_do_not_fill_the_memory() {
 }
 
 #[test]
+fn large_texts_do_not_pile_up_below_the_limit() {
+    let runtime = Runtime::new(Options::default());
+    let (vm, origin) = (
+        Vm::current(&runtime).unwrap(),
+        crate::stage::Origin::new("x", uuid::Uuid::nil()),
+    );
+    for byte in 0..12_u8 {
+        vm.run_alone(&origin, || {
+            drop(vm.lua.create_string(vec![byte; 7 << 20]).unwrap())
+        });
+        assert!(vm.lua.used_memory() < 12 << 20, "{}", vm.lua.used_memory());
+    }
+}
+
+#[test]
 fn a_vm_has_room_for_more_instances_than_references() {
     // A VM has 8,000 references.
     const INSTANCES: usize = 10_000;
