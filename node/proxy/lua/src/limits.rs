@@ -50,6 +50,15 @@ pub(crate) fn install(lua: &Lua, cpu_time: Duration) -> Result<()> {
         })
     };
     native.raw_set("find", lua.create_function(find)?)?;
+    let write = |_: &Lua, (is_error, text): (bool, LuaString)| {
+        if is_error {
+            troop_telemetry::write_stderr(&text.as_bytes());
+        } else {
+            troop_telemetry::write_stdout(&text.as_bytes());
+        }
+        Ok(())
+    };
+    native.raw_set("write", lua.create_function(write)?)?;
     native.raw_set("is_confined", !is_native(lua))?;
     native.raw_set("metafield", lua.create_function(metafield)?)?;
     lua.load(include_str!("limits/library.lua"))

@@ -312,6 +312,31 @@ end
 
 io.read, io.input, io.stdin = nil, nil, nil
 
+-- So could the standard streams if nobody reads them. They are written through the queues of the node.
+local stdout, stderr, output = io.stdout, io.stderr, io.output
+local file_methods = getmetatable(stdout).__index
+local raw_write = file_methods.write
+
+function file_methods.write(file, ...)
+  if file ~= stdout and file ~= stderr then
+    return raw_write(file, ...)
+  end
+  native.write(file == stderr, concat({ ... }, "", 1, select("#", ...)))
+  return file
+end
+
+function io.write(...)
+  return output():write(...)
+end
+
+function io.output(file)
+  file = file == "/dev/stdout" and stdout or file == "/dev/stderr" and stderr or file
+  if type(file) == "string" and file ~= "/dev/null" and may_block(file) then
+    error(file .. ": not a regular file", 2)
+  end
+  return output(file)
+end
+
 -- There is no compiler, see `limits.rs`. Libraries ask for it to choose between two ways.
 local function nothing() end
 jit = {

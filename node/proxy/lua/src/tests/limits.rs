@@ -158,6 +158,21 @@ fn dangerous_functions_are_missing() {
     }
 }
 
+#[test]
+fn the_standard_streams_are_files_that_the_c_library_does_not_write() {
+    let options = Options {
+        untrusted_lua: crate::UntrustedLua::On,
+        ..Options::default()
+    };
+    // Only functions in Lua can be dumped.
+    let script = "string.dump(io.write) string.dump(io.stderr.write)
+        assert(io.write('') == io.stdout and io.stderr:write(''):flush() and not pcall(io.write, nil))
+        local file = io.tmpfile() io.output(file) io.write('a', 1) file:seek('set')
+        kong.response.exit(200, file:read('*a'))";
+    let result = TestExchange::default().run(&*handler_with(options, json!({ "access": [script] })));
+    assert_eq!(body(&result), "a1");
+}
+
 /// LuaJIT gives its own `ffi` to every script as soon as one has such a number.
 #[test]
 fn a_number_of_64_bits_does_not_open_the_memory() {
