@@ -8,9 +8,11 @@
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
+//! * [`Activity`] shows a watchdog what a thread does.
 //! * [`is_http_2`] detects HTTP/2 on a connection without TLS.
 //! * [`hostname()`] is the name of this machine.
 
+mod activity;
 mod disk_reads;
 mod disk_space;
 mod hostname;
@@ -25,6 +27,7 @@ mod socket;
 mod task_set;
 mod unix_socket;
 
+pub use activity::{Activity, Calls};
 pub use disk_reads::{DiskReadError, DiskReads};
 pub use disk_space::free_disk_bytes;
 pub use hostname::hostname;

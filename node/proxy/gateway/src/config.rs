@@ -19,6 +19,7 @@ mod precedence;
 mod preview;
 pub(crate) mod recorder;
 mod route_backends;
+pub(crate) mod sites;
 pub(crate) mod size;
 pub(crate) mod stream_routes;
 mod tls_clients;

@@ -46,6 +46,7 @@ use crate::{
     },
     tls::{certified_keys::CurrentKeys, verification::DefaultTls},
     trial::{TrialError, Trials},
+    watchdog::Watchdog,
     worker::{self, WorkerSockets},
 };
 use std::{
@@ -279,6 +280,7 @@ impl Gateway {
     ) -> Result<(), StartError> {
         let mut waiting = Vec::new();
         let config = Arc::clone(&self.config_watcher.config);
+        let watchdog = Watchdog::start(&config, sockets.len()).map_err(StartError::Worker)?;
         let upstreams: Arc<HasUpstream> = Arc::new(move |name| config.load().upstreams.contains_key(name));
         for (worker_metrics, sockets) in self.metrics.iter().zip(sockets) {
             let parts = WorkerParts {
@@ -302,10 +304,11 @@ impl Gateway {
                 recent_requests: self.recent_requests.clone(),
             };
             let (client_tls, plugins) = (shared.client_tls.clone(), shared.plugins.running());
+            let watchdog = watchdog.clone();
             let (ready, started) = oneshot::channel();
             let thread = std::thread::Builder::new()
                 .name(format!("worker-{}", self.workers.len()))
-                .spawn(move || worker::run(parts, plugins, sockets, client_tls, ready))
+                .spawn(move || worker::run(parts, plugins, sockets, client_tls, watchdog, ready))
                 .map_err(StartError::Worker)?;
             self.workers.push(thread);
             waiting.push(started);

@@ -7,6 +7,7 @@
 //! | `gateway` | start, drain and stop of the data plane |
 //! | `open_ports` | opens and closes the ports of the entities `listeners` |
 //! | `worker` | one thread with its runtime: accept loop and sockets |
+//! | `watchdog` | notices stuck workers, and sheds routes whose plugins hold them up |
 //! | `trial` | requests that people try, with a record of each step |
 //! | `subrequests` | requests that plugins send through the routes |
 //! | `stream` | TCP, TLS passthrough and UDP proxying |
@@ -50,6 +51,7 @@ mod timer;
 mod tls;
 mod trial;
 mod upstream;
+mod watchdog;
 mod worker;
 
 pub use crate::{

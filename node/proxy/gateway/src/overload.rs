@@ -2,13 +2,15 @@
 //!
 //! One late tick is a pause of the process. After ten in a row the worker counts as overloaded and answers
 //! new requests with 503, until a tick is on time. The tick waits in the same task queue as requests, so its
-//! delay is theirs.
+//! delay is theirs. A delay that the watchdog traces to long calls of plugins does not count: it sheds their routes.
 
 use crate::timer::TICK;
 use std::{
     cell::Cell,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
+use troop_runtime::Activity;
 
 /// Late ticks in a row that make an overload. One is a pause of the process; ten take seconds.
 const LATE_TICKS: u32 = 10;
@@ -17,6 +19,7 @@ pub(crate) struct OverloadDetector {
     lag_max: Option<Duration>,
     last: Cell<Option<Instant>>,
     late: Cell<u32>,
+    activity: Arc<Activity>,
 }
 
 impl OverloadDetector {
@@ -26,13 +29,15 @@ impl OverloadDetector {
             lag_max,
             last: Cell::new(None),
             late: Cell::new(0),
+            activity: Activity::of_thread(),
         }
     }
 
     pub fn tick(&self, now: Instant) {
+        self.activity.ticks.fetch_add(1, Relaxed);
         let Some(lag_max) = self.lag_max else { return };
         let since = self.last.replace(Some(now)).map(|last| now.duration_since(last));
-        let late = since.is_some_and(|since| since > TICK + lag_max);
+        let late = since.is_some_and(|since| since > TICK + lag_max) && !self.activity.is_held.load(Relaxed);
         let before = self.late.get();
         self.late.set(if late { before.saturating_add(1) } else { 0 });
         if self.late.get() == LATE_TICKS {
@@ -67,6 +72,8 @@ mod tests {
         assert!(round(700) && round(700));
         assert!(!round(100), "no longer overloaded");
         assert!(!round(700));
+        detector.activity.is_held.store(true, Relaxed);
+        assert!((0..2 * LATE_TICKS).all(|_| !round(700)), "held by a plugin");
     }
 
     #[test]

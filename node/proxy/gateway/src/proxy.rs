@@ -312,7 +312,7 @@ impl<'c> RequestState<'c> {
         for plugin in chain.of(Phases::REWRITE) {
             let result = match plugin.handler.rewrite(&mut exchange) {
                 AccessResult::Done(result) => result,
-                AccessResult::Later(result) => result.await,
+                AccessResult::Later(result) => chain.watched(plugin, result).await,
             };
             outcome = match result {
                 Ok(Action::Continue) => continue,
@@ -407,6 +407,7 @@ impl<'c> RequestState<'c> {
         match result {
             Ok(None) => Ok(()),
             Ok(Some((plugin, reply))) => Err(ProxyOutcome::PluginResponse(plugin, reply)),
+            Err((plugins::SHED, _)) => Err(ProxyError::Refused(Refusal::RouteShed).into()),
             Err((plugin, failure)) => Err(plugin_failed(plugin, &id, &failure)),
         }
     }

@@ -12,6 +12,7 @@ use crate::{
     stream::udp,
     subrequests,
     trial::{self, Trial},
+    watchdog::Watchdog,
     worker::{
         accept::{ListenerProtocol, accept_all},
         listeners::PortSocket,
@@ -30,6 +31,7 @@ pub(crate) fn run(
     mut plugins: watch::Receiver<PluginList>,
     sockets: WorkerSockets,
     client_tls: Option<Arc<TlsAcceptors>>,
+    watchdog: Watchdog,
     ready: oneshot::Sender<()>,
 ) -> std::io::Result<u64> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -37,6 +39,7 @@ pub(crate) fn run(
         .build()?;
     let local = tokio::task::LocalSet::new();
     let cut = local.block_on(&runtime, async move {
+        let watched = watchdog.watch();
         let latest_plugins = plugins.clone();
         let started = start_new(&mut plugins, &Arc::default());
         tokio::task::spawn_local(start_later(plugins, started));
@@ -77,6 +80,7 @@ pub(crate) fn run(
         // The receiver is gone if the start was cancelled; `drop` stops the worker then.
         let _ = ready.send(());
         worker.run_ticks().await;
+        drop(watched);
         let plugins = Arc::clone(&latest_plugins.borrow());
         join_all(plugins.iter().map(|plugin| plugin.stop_worker())).await;
         Ok::<_, std::io::Error>(worker.metrics.open())

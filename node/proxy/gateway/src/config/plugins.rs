@@ -444,6 +444,10 @@ impl PluginInstances {
         self.by_id.is_empty()
     }
 
+    pub fn all(&self) -> impl Iterator<Item = &Arc<PluginInstance>> {
+        self.by_id.values()
+    }
+
     /// The same instances for one request, whose steps are recorded.
     pub fn recorded(&self, recorder: Recorder) -> Self {
         let mut recorded = self.clone();

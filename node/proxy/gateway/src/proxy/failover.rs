@@ -99,7 +99,8 @@ impl RequestState<'_> {
         exchange.secrets = &chain.secrets;
         let mut is_changed = false;
         for plugin in chain.of(Phases::FAIL_OVER) {
-            is_changed = plugin.handler.fail_over(&mut exchange, failure).await;
+            let call = plugin.handler.fail_over(&mut exchange, failure);
+            is_changed = chain.watched(plugin, call).await;
             if is_changed {
                 client.worker.metrics.retries.increment();
                 break;

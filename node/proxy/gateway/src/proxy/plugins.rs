@@ -2,21 +2,29 @@
 //! cached per worker until plugin instances change.
 
 use crate::{
-    config::plugins::{PluginEntry, PluginInstances, Position},
+    config::{
+        plugins::{PluginEntry, PluginInstances, Position},
+        sites::{NO_ROUTE, route_tag, site_id},
+    },
     http::header_table::HeaderTable,
     in_place::boxed,
     proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
 };
 use rustc_hash::FxHashMap;
-use std::{cell::RefCell, rc::Rc, sync::Arc};
+use std::{cell::RefCell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc};
 use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope};
+use troop_runtime::Activity;
 use uuid::Uuid;
 
 /// Stands for the name of a plugin when the groups of a consumer cannot be read.
 const GROUPS: &str = "consumer groups";
+/// The same when the watchdog sheds the route.
+pub(crate) const SHED: &str = "shed route";
 
-#[derive(Default)]
 pub(crate) struct PluginChain {
+    /// Of this worker.
+    activity: Arc<Activity>,
+    route_tag: u64,
     /// Sorted by position.
     entries: Vec<PluginEntry>,
     phases: Phases,
@@ -33,11 +41,13 @@ pub(crate) struct PluginChain {
 }
 
 impl PluginChain {
-    fn new(entries: Vec<PluginEntry>, compresses: bool) -> Self {
+    fn new(entries: Vec<PluginEntry>, route_tag: u64, compresses: bool) -> Self {
         let phases = entries.iter().fold(Phases::NONE, |all, entry| all | entry.phases);
         let secrets = entries.iter().flat_map(|entry| entry.handler.secrets());
         let secrets: Vec<String> = secrets.cloned().collect();
         PluginChain {
+            activity: Activity::of_thread(),
+            route_tag,
             identity_headers: IdentityHeaders::of(&entries, &secrets),
             logs_details: entries
                 .iter()
@@ -52,18 +62,15 @@ impl PluginChain {
     }
 
     fn compile(instances: &PluginInstances, scope: Scope, groups: &[Uuid], compresses: bool) -> Rc<Self> {
+        let tag = scope.route.map_or(NO_ROUTE, route_tag);
         Rc::new(PluginChain {
             depends_on_groups: instances.depend_on_groups(scope),
-            ..PluginChain::new(instances.chain(scope, groups), compresses)
+            ..PluginChain::new(instances.chain(scope, groups), tag, compresses)
         })
     }
 
     pub fn empty(compresses: bool) -> Rc<Self> {
-        Rc::new(PluginChain {
-            compresses,
-            handles_body: compresses,
-            ..PluginChain::default()
-        })
+        Rc::new(PluginChain::new(Vec::new(), NO_ROUTE, compresses))
     }
 
     pub fn has(&self, phase: Phases) -> bool {
@@ -74,8 +81,51 @@ impl PluginChain {
         self.phases.has_any(phases)
     }
 
+    /// For the watchdog, each entry runs until the next one is taken. So a loop that waits must do that through
+    /// [`watched`](Self::watched).
     pub fn of(&self, phase: Phases) -> impl Iterator<Item = &PluginEntry> {
-        self.entries.iter().filter(move |entry| entry.phases.has(phase))
+        let calls = self.activity.calls();
+        let entries = self.entries.iter().filter(move |entry| entry.phases.has(phase));
+        entries.inspect(move |entry| calls.begin(self.site(entry)))
+    }
+
+    /// Shows the watchdog each poll as a call of the entry.
+    pub fn watched<F: Future + Unpin>(
+        &self,
+        entry: &PluginEntry,
+        mut call: F,
+    ) -> impl Future<Output = F::Output> {
+        poll_fn(move |cx| {
+            let calls = self.activity.calls();
+            calls.begin(self.site(entry));
+            Pin::new(&mut call).poll(cx)
+        })
+    }
+
+    #[inline]
+    fn begin_access<'a>(&self, entry: &'a PluginEntry, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let calls = self.activity.calls();
+        calls.begin(self.site(entry));
+        entry.handler.access(exchange)
+    }
+
+    #[inline]
+    fn site(&self, entry: &PluginEntry) -> u64 {
+        site_id(self.route_tag, &entry.handler)
+    }
+
+    /// If a plugin is shed: the others, which still filter and log the refusal.
+    #[cold]
+    fn without_shed(&self) -> Option<Rc<PluginChain>> {
+        let is_shed = |entry: &PluginEntry| self.activity.is_shed(self.site(entry));
+        self.entries.iter().any(is_shed).then(|| {
+            let others = self.entries.iter().filter(|entry| !is_shed(entry)).cloned();
+            Rc::new(PluginChain::new(
+                others.collect(),
+                self.route_tag,
+                self.compresses,
+            ))
+        })
     }
 
     /// Removes the identity headers that no plugin reads. `false` if the client has certainly sent none at all.
@@ -109,7 +159,7 @@ impl PluginChain {
         let tail = &rest.entries[rest.index_after(position)..];
         PluginChain {
             depends_on_groups: rest.depends_on_groups,
-            ..PluginChain::new([head, tail].concat(), self.compresses)
+            ..PluginChain::new([head, tail].concat(), self.route_tag, self.compresses)
         }
     }
 
@@ -252,6 +302,13 @@ impl PluginChains {
         let mut authenticated = scope.consumer;
         let mut at = 0;
         let result = loop {
+            // In each turn, because the chain may have become that of a consumer.
+            if chain.activity.sheds_any()
+                && let Some(others) = chain.without_shed()
+            {
+                chain = others;
+                break Err((SHED, PluginError::new(SHED)));
+            }
             let Some(entry) = chain.entries.get(at) else {
                 if !chain
                     .phases
@@ -268,9 +325,9 @@ impl PluginChains {
             if !entry.phases.has(Phases::ACCESS) {
                 continue;
             }
-            let result = match entry.handler.access(exchange) {
+            let result = match chain.begin_access(entry, exchange) {
                 AccessResult::Done(result) => result,
-                AccessResult::Later(result) => result.await,
+                AccessResult::Later(result) => chain.watched(entry, result).await,
             };
             if may_be_forged {
                 chain.identity_headers.remove_after(entry, &mut exchange.request);
@@ -307,7 +364,7 @@ impl PluginChains {
         if chain.has(Phases::PREPARE_FILTERS) {
             for entry in chain.of(Phases::PREPARE_FILTERS) {
                 if let Some(preparing) = entry.handler.prepare_filters(exchange) {
-                    preparing.await;
+                    chain.watched(entry, preparing).await;
                 }
             }
         }
@@ -339,7 +396,7 @@ mod tests {
             phases: Phases::LOG,
             handler: Arc::new(TestPlugin(Phases::LOG)),
         };
-        PluginChain::new(numbers.iter().map(entry).collect(), false)
+        PluginChain::new(numbers.iter().map(entry).collect(), NO_ROUTE, false)
     }
 
     fn check(before: &[i32], at: i32, after: &[i32], expected: &[i32]) {

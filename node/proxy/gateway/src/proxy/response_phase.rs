@@ -94,7 +94,8 @@ impl RequestState<'_> {
                 .with_late_info(&read_info)
                 .with_request_edits(&self.edits.headers)
                 .with_body(body.as_ref());
-            let result = plugin.handler.response(&mut shared, &mut response).await;
+            let call = plugin.handler.response(&mut shared, &mut response);
+            let result = chain.watched(plugin, call).await;
             let edits = response.into_edits();
             self.shared = shared;
             if let Err(failure) = result {

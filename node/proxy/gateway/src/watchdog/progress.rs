@@ -1,0 +1,213 @@
+//! Judges one worker by samples of what it does: whether it is stuck, and which sites hold it up.
+//!
+//! A call *uses* time while it computes or blocks. Waiting for a processor is no use, so a busy machine blames nobody.
+//! Only the time between two samples of one call counts, so short calls use none, however many they are.
+
+use rustc_hash::FxHashMap;
+use std::time::Duration;
+
+/// Without a tick. A request needs several turns of its worker, so it takes a second then.
+const LATE: Duration = Duration::from_millis(300);
+/// A worker still counts as late for so long, because a tick may come between two long calls.
+const LATE_HOLD: Duration = Duration::from_secs(1);
+/// What the calls of a site use on average if they are long. Usual ones take microseconds.
+const LONG_CALL: Duration = Duration::from_millis(10);
+/// A fault is to be named and ended within 10 s, and the requests that have queued up need some of that.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Without a tick. Shedding gets its chance first: a node whose workers are all stuck is taken out of service.
+const STUCK: Duration = Duration::from_secs(8);
+/// Of these times. If less was used, the machine is slow.
+const USED_MIN: Duration = Duration::from_secs(3);
+/// Fewer may be those that load the code, unless they take all of [`PATIENCE`].
+const CALLS_MIN: u32 = 3;
+/// What trials may use in a row. Other requests wait for so long.
+const TRIAL_MAX: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sample {
+    /// Since the sample before.
+    pub elapsed: Duration,
+    /// Of `elapsed`.
+    pub used: Duration,
+    pub ticks: u64,
+    /// Site and number.
+    pub call: Option<(u64, u64)>,
+    pub is_trial: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Progress {
+    last: Sample,
+    since_tick: Duration,
+    used_since_tick: Duration,
+    late_for: Duration,
+    /// Grows while the worker is late and in long calls, and falls half as fast at other times.
+    held: Duration,
+    /// Since `held` was last zero.
+    usage: FxHashMap<u64, Usage>,
+    used_by_call: Duration,
+    used_by_trials: Duration,
+}
+
+#[derive(Default)]
+struct Usage {
+    calls: u32,
+    used: Duration,
+}
+
+impl Usage {
+    fn is_long(&self) -> bool {
+        self.used >= LONG_CALL * self.calls.max(1)
+    }
+}
+
+impl Progress {
+    /// Returns the sites that are to be shed.
+    pub fn add(&mut self, sample: Sample) -> Vec<u64> {
+        let last = std::mem::replace(&mut self.last, sample);
+        if sample.ticks == last.ticks {
+            self.since_tick += sample.elapsed;
+            self.used_since_tick += sample.used;
+        } else {
+            (self.since_tick, self.used_since_tick) = (Duration::ZERO, Duration::ZERO);
+        }
+        self.late_for = self.late_for.saturating_sub(sample.elapsed);
+        if self.since_tick >= LATE {
+            self.late_for = LATE_HOLD;
+        }
+        let goes_on = sample.call.is_some() && sample.call == last.call;
+        let used = if goes_on { sample.used } else { Duration::ZERO };
+        let follows_long_call = !self.used_by_call.is_zero();
+        self.used_by_call = if goes_on { self.used_by_call + used } else { used };
+        let site = sample.call.map(|(site, _)| site);
+
+        let is_long = site.is_some_and(|site| {
+            let usage = self.usage.entry(site).or_default();
+            usage.calls = usage.calls.saturating_add(u32::from(!goes_on));
+            usage.used += used;
+            // One slow call among many short ones keeps their average up for a while.
+            usage.is_long() && (goes_on || follows_long_call)
+        });
+        if is_long && self.is_late() {
+            self.held = PATIENCE.min(self.held + sample.elapsed);
+        } else {
+            self.held = self.held.saturating_sub(sample.elapsed / 2);
+        }
+        if self.held.is_zero() && !goes_on {
+            self.usage.clear();
+        }
+
+        if !(sample.is_trial && goes_on) {
+            self.used_by_trials = self.used_by_trials.saturating_sub(sample.elapsed / 2);
+        } else if self.used_by_trials + used < TRIAL_MAX {
+            self.used_by_trials += used;
+        } else {
+            self.used_by_trials = Duration::ZERO;
+            return site.into_iter().collect();
+        }
+        self.blame()
+    }
+
+    /// The site that has used the most, and those that come near it.
+    fn blame(&mut self) -> Vec<u64> {
+        let long = || self.usage.iter().filter(|(_, usage)| usage.is_long());
+        let used = || long().map(|(_, usage)| usage.used);
+        if self.held < PATIENCE || used().sum::<Duration>() < USED_MIN {
+            return Vec::new();
+        }
+        let most = used().max().unwrap_or_default();
+        let sites: Vec<u64> = long()
+            .filter(|(_, usage)| usage.used >= most / 2)
+            .filter(|(_, usage)| usage.calls >= CALLS_MIN || usage.used >= PATIENCE)
+            .map(|(site, _)| *site)
+            .collect();
+        if !sites.is_empty() {
+            // Others are blamed only if this does not help.
+            self.held -= LATE_HOLD;
+            self.usage.retain(|site, _| !sites.contains(site));
+        }
+        sites
+    }
+
+    /// The site that runs, and what its call has used.
+    pub fn call(&self) -> Option<(u64, Duration)> {
+        self.last.call.map(|(site, _)| (site, self.used_by_call))
+    }
+
+    pub fn is_late(&self) -> bool {
+        !self.late_for.is_zero()
+    }
+
+    pub fn is_held(&self) -> bool {
+        self.held >= LATE_HOLD
+    }
+
+    pub fn is_stuck(&self) -> bool {
+        self.since_tick >= STUCK && self.used_since_tick >= USED_MIN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A worker without ticks that gets `percent` of a processor. `call` is what runs at a millisecond.
+    fn blamed(for_ms: u64, percent: u32, is_trial: bool, call: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
+        let (mut progress, elapsed) = (Progress::default(), Duration::from_millis(10));
+        let sample = |ms| Sample {
+            elapsed,
+            used: elapsed * percent / 100,
+            ticks: 0,
+            call: Some(call(ms)),
+            is_trial,
+        };
+        let mut sites: Vec<u64> = (0..for_ms)
+            .step_by(10)
+            .flat_map(|ms| progress.add(sample(ms)))
+            .collect();
+        sites.sort_unstable();
+        sites.dedup();
+        sites
+    }
+
+    #[test]
+    fn sites_whose_long_calls_hold_the_worker_are_blamed() {
+        assert_eq!(blamed(6_000, 100, false, |_| (7, 1)), [7]);
+        assert_eq!(blamed(6_000, 100, false, |ms| (7, ms / 50)), [7]);
+        assert_eq!(blamed(7_000, 50, false, |ms| (7, ms / 2_000)), [7]);
+        assert_eq!(blamed(6_000, 100, false, |ms| (7 + ms / 50 % 2, ms / 50)), [7, 8]);
+        let seldom_another = |ms: u64| (if ms % 1_000 < 50 { 8 } else { 7 }, ms / 50);
+        assert_eq!(blamed(20_000, 100, false, seldom_another), [7]);
+    }
+
+    #[test]
+    fn short_calls_a_busy_machine_and_a_slow_first_call_are_not_blamed() {
+        assert!(blamed(60_000, 100, false, |ms| (7, ms / 5)).is_empty());
+        assert!(blamed(60_000, 1, false, |ms| (7, ms / 500)).is_empty());
+        assert!(blamed(60_000, 0, false, |_| (7, 1)).is_empty());
+        assert!(blamed(60_000, 100, false, |ms| (7, ms.max(4_000))).is_empty());
+    }
+
+    #[test]
+    fn a_trial_with_long_calls_fails_at_once() {
+        assert_eq!(blamed(500, 100, true, |ms| (7, ms / 50)), [7]);
+        assert!(blamed(20_000, 100, true, |ms| (7, ms)).is_empty());
+    }
+
+    #[test]
+    fn a_worker_is_stuck_from_some_used_time_without_a_tick_until_the_next_one() {
+        let mut progress = Progress::default();
+        let mut is_stuck = |used, ticks| {
+            progress.add(Sample {
+                elapsed: STUCK,
+                used,
+                ticks,
+                ..Sample::default()
+            });
+            progress.is_stuck()
+        };
+        assert!(!is_stuck(Duration::ZERO, 0));
+        assert!(is_stuck(PATIENCE, 0));
+        assert!(!is_stuck(PATIENCE, 1));
+    }
+}
