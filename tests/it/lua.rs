@@ -15,6 +15,7 @@ mod own_entities;
 mod own_files;
 mod runaway_scripts;
 mod schemas;
+mod slow_scripts;
 
 use crate::one_route::wait_logged;
 use serde_json::{Value, json};

@@ -4,24 +4,44 @@
 
 mod patterns;
 
-use crate::{modules::base, trust::is_native};
-use mlua::{Error, HookTriggers, Lua, LuaString, Result, Value, VmState, debug::Debug};
+use crate::{modules::base, phase::Phase, stage::Origin, trust::is_native};
+use mlua::{Error, HookTriggers, Lua, LuaString, Result, Table, Value, VmState, debug::Debug};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
     cell::Cell,
     fs,
     path::PathBuf,
+    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
+use troop_runtime::Activity;
+use troop_stdx::clock::now_s;
+use troop_telemetry::incident::{self, IncidentKind};
 
 /// Usually they take some microseconds. But one instruction can join texts of many megabytes, so it must not be
 /// more, or a script with such a loop would run for minutes.
 const INSTRUCTIONS: u32 = 1_000;
 
+/// The limit for code that has held up a worker. Hundreds of its requests or timers may be under way already.
+const SHORT_TIME: Duration = Duration::from_millis(2);
+
+/// How long that holds for the timers of a plugin. Then one of them may take the whole time again.
+const SHORT_TIMERS_S: u64 = 600;
+
+/// When a run has only [`SHORT_TIME`].
+#[derive(Clone, Copy)]
+enum Shortened {
+    Never,
+    WhileShed,
+    Always,
+}
+
 thread_local! {
+    static SHORTENED: Cell<Shortened> = const { Cell::new(Shortened::Never) };
     /// The time, and that of the thread's processor, at the first hook of this run.
     static BEGAN: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
-    static IS_OVER: Cell<bool> = const { Cell::new(false) };
+    /// The limit that this run has reached.
+    static REACHED: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
 /// Every run of a script on this VM must be [`within`] the limit.
@@ -80,14 +100,19 @@ fn check(lua: &Lua, cpu_time: Duration) -> Result<()> {
         BEGAN.set(Some((Instant::now(), thread_time())));
         return Ok(());
     };
+    let limit = REACHED.get().unwrap_or_else(|| match SHORTENED.get() {
+        Shortened::Always => SHORT_TIME,
+        Shortened::WhileShed if Activity::runs_shed_site() => SHORT_TIME,
+        _ => cpu_time,
+    });
     // The first clock is the cheaper one.
-    if began.elapsed() < cpu_time || thread_time().saturating_sub(thread_began) < cpu_time {
+    if began.elapsed() < limit || thread_time().saturating_sub(thread_began) < limit {
         return Ok(());
     }
-    if !IS_OVER.replace(true) {
+    if REACHED.replace(Some(limit)).is_none() {
         set_hook(lua, 1, cpu_time)?;
     }
-    let limit = cpu_time.as_millis();
+    let limit = limit.as_millis();
     Err(Error::runtime(format!(
         "ended: it ran for {limit} ms without waiting"
     )))
@@ -110,14 +135,52 @@ pub(crate) fn within<R>(lua: &Lua, cpu_time: Duration, call: impl FnOnce() -> R)
     result
 }
 
+/// Chooses the limit for a script, [`within`] its run.
+pub(crate) fn before_script(phase: Phase, origin: &Origin) {
+    SHORTENED.set(if phase == Phase::INIT_WORKER {
+        // It runs once, and the plugin is of no use without it.
+        Shortened::Never
+    } else if phase == Phase::TIMER && now_s() < origin.short_timers_until_s.load(Relaxed) {
+        Shortened::Always
+    } else {
+        Shortened::WhileShed
+    });
+}
+
+/// Timers have no route that could be shed. After one was ended, the others of its plugin get little time.
+pub(crate) fn after_timer(origin: &Origin) {
+    let Some(limit) = REACHED.get() else { return };
+    if limit > SHORT_TIME {
+        origin
+            .short_timers_until_s
+            .store(now_s() + SHORT_TIMERS_S, Relaxed);
+    }
+    incident::report(IncidentKind::WorkerStuck, origin.plugin, || {
+        format!("timers of plugin {} run until they are ended", origin.plugin)
+    });
+}
+
 /// Lets the next script run if this one was ended.
 fn end(lua: &Lua, cpu_time: Duration) {
     BEGAN.set(None);
-    if !IS_OVER.replace(false) {
-        return;
-    }
+    SHORTENED.set(Shortened::Never);
+    let Some(limit) = REACHED.take() else { return };
     base::reset_nested(lua);
     if let Err(error) = set_hook(lua, INSTRUCTIONS, cpu_time) {
         tracing::error!(%error, "the time limit of Lua scripts cannot be restored");
     }
+    if limit == SHORT_TIME {
+        // It fails only if a script has replaced `package`.
+        _ = forget_unfinished_modules(lua);
+    }
+}
+
+/// LuaJIT marks a module that is being loaded with a tiny negative number. If that stayed, no other script could load
+/// a sound module in which this one was ended.
+fn forget_unfinished_modules(lua: &Lua) -> Result<()> {
+    let loaded: Table = lua.globals().raw_get::<Table>("package")?.raw_get("loaded")?;
+    loaded.for_each(|name: Value, module: Value| match module {
+        Value::Number(mark) if (-1e-300..0.0).contains(&mark) => loaded.raw_set(name, Value::Nil),
+        _ => Ok(()),
+    })
 }

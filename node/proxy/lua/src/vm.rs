@@ -267,7 +267,15 @@ impl Vm {
         }
         let used_before = self.lua.used_memory();
         self.run.begin(self.runs.get());
-        let result = self.limited(|| stage::enter(stage, call));
+        let result = self.limited(|| {
+            let phase = stage.phase();
+            limits::before_script(phase, stage.origin());
+            let result = stage::enter(&mut *stage, call);
+            if phase == Phase::TIMER {
+                limits::after_timer(stage.origin());
+            }
+            result
+        });
         self.run.end();
         self.collect_large_texts(used_before);
         result

@@ -28,6 +28,9 @@ const RUNNING_MAX: usize = 4096;
 /// them.
 const TURN: Duration = Duration::from_millis(10);
 
+/// A script computes no longer. If a timer took more time, the process was paused.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// Longer delays are mistakes in a unit; beyond it clocks could overflow.
 const DELAY_MAX_S: f64 = 86_400.0 * 365.0;
 
@@ -57,8 +60,8 @@ impl Timers {
     async fn wait_for_turn(&self) {
         let (started, used) = self.turn.get();
         let since = started.elapsed();
-        if since < 2 * TURN && used >= TURN {
-            sleep(2 * TURN - since).await;
+        if since < 2 * used && used >= TURN {
+            sleep(PAUSE_MAX.min(2 * used - since)).await;
         }
         if since >= 2 * TURN || used >= TURN {
             self.turn.set((Instant::now(), Duration::ZERO));

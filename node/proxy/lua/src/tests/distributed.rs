@@ -79,6 +79,23 @@ fn a_plugin_that_loops_at_its_start_harms_neither_other_scripts_nor_its_next_ver
 }
 
 #[test]
+fn after_a_timer_that_loops_only_the_timers_of_its_plugin_get_little_time() {
+    use crate::{
+        phase::Phase,
+        stage::{BackgroundStage, Origin},
+        vm::Vm,
+    };
+    let vm = Vm::current(&runtime_with_little_time()).unwrap();
+    let [one, other] = ["one", "other"].map(|name| Origin::new(name, uuid::Uuid::nil()));
+    for (origin, expected) in [(&one, "for 300 ms"), (&one, "for 2 ms"), (&other, "for 300 ms")] {
+        let mut stage = BackgroundStage::new(Phase::TIMER, Some(Arc::clone(origin)));
+        let result = vm.run(&mut stage, || vm.lua.load("while true do end").exec());
+        let error = vm.failed(&result.unwrap_err());
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
 fn a_plugin_for_kong_2_runs() {
     let runtime = Runtime::new(Options::default());
     let handler = "

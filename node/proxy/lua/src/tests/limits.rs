@@ -65,6 +65,23 @@ fn an_endless_script_is_ended_whatever_it_catches() {
 }
 
 #[test]
+fn a_script_of_a_shed_route_is_ended_early_and_leaves_its_modules_to_others() {
+    let runtime = Runtime::new(Options {
+        untrusted_lua: crate::UntrustedLua::On,
+        ..Options::default()
+    });
+    let activity = troop_runtime::Activity::of_thread();
+    activity.set_shed([7].into_iter());
+    let calls = activity.calls();
+    calls.begin(7);
+    let script = "package.preload.m = function() while not done do end return 'on' end require('m')";
+    check(&*limited(&runtime, script), script, "it ran for 2 ms");
+    calls.begin(8);
+    let other = limited(&runtime, "done = true kong.response.exit(200, (require('m')))");
+    assert_eq!(body(&TestExchange::default().run(&*other)), "on");
+}
+
+#[test]
 fn a_script_that_fills_the_memory_fails_alone() {
     let runtime = Runtime::new(Options {
         limits: Limits {
