@@ -53,6 +53,10 @@ impl Metrics {
         }
         crate::vaults::write_metrics(self.gateway.secret_counts(), &mut text);
         write_proxy(&counters, &mut text);
+        let bodies = &self.gateway.body_budget;
+        text.number(metric::BODY_MEMORY_BYTES, bodies.used_bytes() as u64);
+        text.number(metric::BODY_MEMORY_MAX_BYTES, bodies.max_bytes() as u64);
+        text.number(metric::BODIES_WAITING, bodies.waiters() as u64);
         write_response_times(&self.gateway.response_times(), &mut text);
         text.number(metric::TASK_PANICS_TOTAL, self.tasks.panics());
         if let Some(exporter) = &self.exporter {

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `backoff.rs` | [`Backoff`]: exponential backoff with jitter |
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
+//! | `budget.rs` | [`budget`]: bytes that threads draw on, with a share for each owner |
 //! | `clock.rs` | [`clock`]: the time since 1970 |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
@@ -13,6 +14,7 @@
 
 mod addr;
 mod backoff;
+pub mod budget;
 pub mod clock;
 mod escape;
 mod pem;

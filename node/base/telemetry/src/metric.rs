@@ -151,6 +151,12 @@ metrics! {
     RESPONSE_SECONDS: Histogram = "troop_response_seconds";
     /// Open client connections.
     CLIENT_CONNECTIONS: Gauge = "troop_client_connections";
+    /// Memory that is reserved for buffered bodies and their copies.
+    BODY_MEMORY_BYTES: Gauge = "troop_body_memory_bytes";
+    /// The part of `memory_limit` that buffered bodies may have.
+    BODY_MEMORY_MAX_BYTES: Gauge = "troop_body_memory_max_bytes";
+    /// Bodies that wait for memory.
+    BODIES_WAITING: Gauge = "troop_bodies_waiting";
     /// Idle upstream connections that can be reused.
     UPSTREAM_CONNECTIONS_IDLE: Gauge = "troop_upstream_connections_idle";
     /// Upstream connections opened because none was idle.

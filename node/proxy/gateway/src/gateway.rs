@@ -70,6 +70,7 @@ use troop_impact::{Change, RecentRequests, Routing};
 use troop_plugin_api::{BackgroundTasks, HostNames};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_runtime::{DiskReads, SocketFile, TaskSet};
+use troop_stdx::budget::Budget;
 use troop_store::{Revision, Store, ViewError};
 use uuid::Uuid;
 
@@ -112,6 +113,8 @@ pub struct GatewayStatus {
     trials: Trials,
     open_ports: Arc<OpenPorts>,
     pub traffic: Arc<TrafficCollector>,
+    /// The memory for buffered bodies.
+    pub body_budget: Arc<Budget>,
 }
 
 impl GatewayStatus {
@@ -188,6 +191,7 @@ pub struct Gateway {
     trials: Trials,
     open_ports: Arc<OpenPorts>,
     traffic: Arc<TrafficCollector>,
+    body_budget: Arc<Budget>,
     /// That for clients, if a listener has TLS, and that for upstreams.
     pub own_certificates: Vec<Arc<OwnCertificates>>,
     /// `None` if requests are not sampled.
@@ -248,6 +252,7 @@ impl Gateway {
         let own_certificates = acceptors.map(|tls| Arc::clone(&tls.own_certificates));
         let samples_requests = shared.options.samples_requests;
         let mut gateway = Gateway {
+            body_budget: crate::proxy::body_budget::new(&shared.options.limits, &config_watcher.config),
             config_watcher,
             bound: addresses,
             metrics,
@@ -298,6 +303,7 @@ impl Gateway {
                     .unwrap_or_default(),
                 connection_limiter: shared.connection_limiter.clone(),
                 body_files: shared.body_files.clone(),
+                body_budget: Arc::clone(&self.body_budget),
                 connections: Arc::clone(&shared.connections),
                 commands: self.commands.subscribe(),
                 seed: rand::random(),
@@ -357,6 +363,7 @@ impl Gateway {
             trials: self.trials.clone(),
             open_ports: Arc::clone(&self.open_ports),
             traffic: Arc::clone(&self.traffic),
+            body_budget: Arc::clone(&self.body_budget),
         }
     }
 

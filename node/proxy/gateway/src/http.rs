@@ -2,6 +2,7 @@
 //! request ids.
 
 pub(crate) mod body_files;
+pub(crate) mod body_memory;
 pub(crate) mod chunked;
 pub(crate) mod client_request;
 pub(crate) mod compression;

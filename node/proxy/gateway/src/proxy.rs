@@ -18,6 +18,7 @@
 //! Each phase may end the request with a response; the last three run in any case. No phase takes a lock.
 
 mod attempts;
+pub(crate) mod body_budget;
 mod body_filters;
 pub(crate) mod certificate_phase;
 pub(crate) mod client;
@@ -249,6 +250,7 @@ impl<'c> RequestState<'c> {
             self.sample(&config, request, &target);
         }
         let found = self.route(&config, request, &target, host)?;
+        self.set_body_owner();
         let routed = RoutedRequest {
             config: &config,
             request,
@@ -302,6 +304,7 @@ impl<'c> RequestState<'c> {
         body: &mut OptionalBody,
     ) -> Result<(), ProxyOutcome> {
         let id = self.id;
+        self.set_body_owner();
         let info = self.request_info(&id, request.version, host, None, &Vec::new);
         let mut exchange = Exchange::new(
             PluginRequest::new(request, body),
@@ -329,6 +332,7 @@ impl<'c> RequestState<'c> {
         let (request, shared, identity) = exchange.into_parts();
         (self.shared, self.identity) = (shared, identity);
         self.edits = request.into_edits();
+        body.check_memory()?;
         outcome
     }
 
@@ -404,9 +408,10 @@ impl<'c> RequestState<'c> {
         if !matches!(result, Ok(None)) && self.chain.has(Phases::LOG) {
             self.keep_unused_target(routed);
         }
+        body.check_memory()?;
         match result {
             Ok(None) => Ok(()),
-            Ok(Some((plugin, reply))) => Err(ProxyOutcome::PluginResponse(plugin, reply)),
+            Ok(Some((plugin, reply))) => Err(self.charged_reply(plugin, reply, body)),
             Err((plugins::SHED, _)) => Err(ProxyError::Refused(Refusal::RouteShed).into()),
             Err((plugin, failure)) => Err(plugin_failed(plugin, &id, &failure)),
         }

@@ -4,6 +4,7 @@
 use crate::{
     config::listeners::ports::PortNumber,
     downstream::{client_io::ClientIo, http1},
+    http::body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
     proxy::{
         client::{Client, ClientSource},
         client_tls::TlsInfo,
@@ -14,6 +15,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::future::{join, ready};
 use http::{Request, Response, header, uri::Authority};
+use http_body::Body as _;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
@@ -30,6 +32,7 @@ use troop_plugin_api::{
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError, SubrequestFuture},
 };
 use troop_runtime::Socket;
+use troop_stdx::budget::Charge;
 use uuid::Uuid;
 
 /// Of one worker. Each takes two file descriptors, and memory for its response.
@@ -66,11 +69,15 @@ pub(crate) fn enable(worker: &Rc<Worker>) {
 
 impl Gateway for Subrequests {
     fn send(&self, parent: &RequestInfo<'_>, subrequest: Subrequest) -> SubrequestFuture {
+        let Some(charge) = self.body_charge(parent) else {
+            return Box::pin(ready(Err(broken("the worker has ended"))));
+        };
         match self.connect(parent, &subrequest) {
             Ok(stream) => Box::pin(exchange(
                 stream,
                 subrequest.request,
                 subrequest.response_max_bytes,
+                BodyMemory::new(Rc::new(charge)),
             )),
             Err(error) => Box::pin(ready(Err(error))),
         }
@@ -83,6 +90,16 @@ impl Gateway for Subrequests {
     fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
         let worker = self.worker.upgrade();
         worker.map_or_else(Vec::new, |worker| worker.config().instances.offers(plugin, tag))
+    }
+
+    fn body_charge(&self, request: &RequestInfo<'_>) -> Option<Charge> {
+        let owner = request.service.as_ref().or(request.route.as_ref());
+        let worker = self.worker.upgrade()?;
+        Some(
+            worker
+                .body_budget
+                .charge(owner.map_or(0, |owner| owner.id.as_u128())),
+        )
     }
 
     fn is_upstream_healthy(&self, name: &str) -> Option<bool> {
@@ -168,20 +185,31 @@ async fn exchange(
     stream: UnixStream,
     request: Request<Bytes>,
     max_bytes: usize,
+    mut memory: BodyMemory,
 ) -> Result<Response<Bytes>, SubrequestError> {
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(broken)?;
     let receiving = async move {
         let response = sender.send_request(request.map(Full::new)).await;
         let (head, mut body) = response.map_err(broken)?.into_parts();
         let mut whole = Vec::new();
+        let length = length_up_to(body.size_hint().exact(), max_bytes);
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(broken)?.into_data().unwrap_or_default();
             if whole.len() + data.len() > max_bytes {
                 return Err(SubrequestError::TooLarge(max_bytes));
             }
+            let demand = Demand {
+                bytes: whole.len() + data.len(),
+                length,
+                copies: RESPONSE_COPIES,
+                wait_max: WAIT_MAX,
+            };
+            if !memory.reserve(demand).await {
+                return Err(broken("the node is short of memory"));
+            }
             whole.extend_from_slice(&data);
         }
-        Ok(Response::from_parts(head, Bytes::from(whole)))
+        Ok(Response::from_parts(head, memory.attach(Bytes::from(whole))))
     };
     // The connection ends when sender and body are dropped.
     join(receiving, connection).await.0

@@ -14,6 +14,8 @@ mod balancing;
 mod balancing_algorithms;
 #[path = "it/bodies.rs"]
 mod bodies;
+#[path = "it/body_memory.rs"]
+mod body_memory;
 #[path = "it/certificates.rs"]
 mod certificates;
 #[path = "it/client_limits.rs"]

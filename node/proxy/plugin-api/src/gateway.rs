@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use std::{any::Any, cell::RefCell, rc::Rc, sync::Arc};
 use thiserror::Error;
+use troop_stdx::budget::Charge;
 use uuid::Uuid;
 
 thread_local! {
@@ -78,6 +79,12 @@ pub trait Gateway {
 
     /// What the enabled instances of a plugin with this tag offer, in any order.
     fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer>;
+
+    /// An empty charge on the memory for bodies, in the share of the request's service. The gateway itself charges for
+    /// bodies that handlers read or hold back; this is for what they keep or unpack beside that.
+    fn body_charge(&self, _request: &RequestInfo<'_>) -> Option<Charge> {
+        None
+    }
 
     /// Whether the upstream with this name has enough healthy targets to serve; `None` if there is no such upstream.
     fn is_upstream_healthy(&self, _name: &str) -> Option<bool> {

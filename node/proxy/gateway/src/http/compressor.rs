@@ -20,6 +20,7 @@ use std::{
     rc::Rc,
     task::{Context, Poll},
 };
+use troop_stdx::budget::{Charge, Need};
 use zstd::stream::raw::{CParameter, Encoder as ZstdEncoder, InBuffer, Operation, OutBuffer};
 
 /// Of one worker. Each holds up to some megabytes for as long as its client or service takes.
@@ -54,6 +55,7 @@ pub(crate) struct Compressor {
     /// The encoder may hold input that the client cannot decode yet.
     needs_flush: bool,
     turn_bytes: usize,
+    _charge: Option<Charge>,
 }
 
 enum Encoder {
@@ -89,11 +91,23 @@ impl Compressors {
             is_last: false,
             needs_flush: false,
             turn_bytes: 0,
+            _charge: None,
         })
     }
 }
 
 impl Compressor {
+    /// `None` if the memory budget has no room for its window and tables, whose size is an estimate.
+    pub fn charged(mut self, mut charge: Charge) -> Option<Self> {
+        let bytes: usize = match self.encoder {
+            Some(Encoder::Gzip(_)) => 512 << 10,
+            _ => 4 << WINDOW_BITS,
+        };
+        let fits = charge.grow(bytes, Need::Optional);
+        self._charge = Some(charge);
+        fits.then_some(self)
+    }
+
     pub fn needs_input(&self) -> bool {
         self.input.is_empty() && !self.is_last
     }

@@ -43,6 +43,15 @@ impl OptionalBody {
         }
     }
 
+    /// See [`RequestBody::check_memory`].
+    #[inline]
+    pub fn check_memory(&mut self) -> Result<(), ProxyError> {
+        match &mut self.body {
+            Some(body) => body.check_memory(),
+            None => Ok(()),
+        }
+    }
+
     /// See [`RequestBody::buffer_body`].
     pub async fn buffer(&mut self, wait: bool) -> Result<(), ProxyError> {
         match &mut self.body {

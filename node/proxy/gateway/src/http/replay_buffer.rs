@@ -87,6 +87,16 @@ impl ReplayBuffer {
         }
     }
 
+    /// What is in memory, as one chunk.
+    pub fn joined(&mut self) -> Bytes {
+        self.end_small();
+        if let [(_, only)] = &self.chunks[..] {
+            return only.clone();
+        }
+        let chunks: Vec<&[u8]> = self.chunks.iter().map(|(_, chunk)| &chunk[..]).collect();
+        Bytes::from(chunks.concat())
+    }
+
     pub fn has_overflowed(&self) -> bool {
         self.overflowed
     }

@@ -11,7 +11,8 @@ pub(crate) use connection::ClientConnection;
 
 use crate::{
     http::{
-        error::ProxyError,
+        body_memory::{BodyMemory, Demand, REQUEST_COPIES, WAIT_MAX, length_up_to},
+        error::{ProxyError, Refusal},
         replay_buffer::{PART_BYTES, ReplayBuffer},
         trailers::{Trailers, TrailersError},
     },
@@ -19,7 +20,7 @@ use crate::{
     slow_bodies::SlowBody,
     timer::ConnectionState,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http_body::Body as _;
 use hyper::body::Incoming;
@@ -45,7 +46,7 @@ pub(crate) enum RequestBodyError {
     /// The client closed the connection, or the body is malformed.
     #[error("request body incomplete or malformed")]
     Broken,
-    /// The disk failed, not the client.
+    /// The disk failed or memory is short; the client is not to blame.
     #[error("request body lost by the gateway")]
     Lost,
     #[error(transparent)]
@@ -78,6 +79,10 @@ pub(crate) struct RequestBody {
     input: Option<BodyInput>,
     declared: Option<u64>,
     replay_buffer: ReplayBuffer,
+    /// For the replay buffer, and for the copies that plugins make.
+    memory: BodyMemory,
+    /// A plugin could not read it for lack of memory.
+    is_refused: bool,
     received: u64,
     /// Why no more can be read. A plugin may have ignored it.
     failed: Option<RequestBodyError>,
@@ -127,6 +132,8 @@ impl RequestBody {
             declared,
             input,
             replay_buffer: ReplayBuffer::default(),
+            memory: BodyMemory::new(Rc::<dyn ClientConnection>::clone(&client)),
+            is_refused: false,
             received: 0,
             failed: None,
             started_ms: None,
@@ -230,6 +237,14 @@ impl RequestBody {
         }
     }
 
+    /// Refuses a body that plugins had no memory for, whatever they made of that.
+    pub fn check_memory(&mut self) -> Result<(), ProxyError> {
+        if self.is_refused || !self.memory.move_to_service() {
+            return Err(ProxyError::Refused(Refusal::MemoryShort));
+        }
+        Ok(())
+    }
+
     /// Whether it can be sent again from the start.
     pub fn can_replay(&self) -> bool {
         !self.replay_buffer.has_overflowed()
@@ -257,6 +272,11 @@ impl RequestBody {
             Poll::Ready(Some(Ok(chunk))) => chunk,
             other => return other,
         };
+        let bytes = self.replay_buffer.memory_bytes() + chunk.len();
+        if bytes > self.rules.replay_max_bytes || !self.memory.may_keep(bytes) {
+            self.stop_keeping();
+            self.memory.release();
+        }
         self.replay_buffer.keep(&chunk, self.rules.replay_max_bytes);
         *position += chunk.len();
         Poll::Ready(Some(Ok(chunk)))
@@ -314,6 +334,7 @@ impl RequestBody {
                 return Ok(());
             }
             memory_max_bytes = PART_BYTES;
+            self.memory.shrink(PART_BYTES);
         }
     }
 
@@ -342,7 +363,9 @@ impl RequestBody {
 
     /// Pending while the client has to send more.
     fn poll_buffer(&mut self, cx: &mut Context<'_>, max_bytes: usize) -> Poll<Result<(), RequestBodyError>> {
-        while self.replay_buffer.memory_bytes() < max_bytes {
+        while self.replay_buffer.memory_bytes() < max_bytes
+            && self.memory.may_keep(self.replay_buffer.memory_bytes())
+        {
             match ready!(self.poll_incoming(cx)) {
                 Some(Ok(chunk)) => {
                     self.client.timer().extend(self.limits().body_pause_timeout);
@@ -358,40 +381,62 @@ impl RequestBody {
         Poll::Ready(Ok(()))
     }
 
-    /// Buffers the whole body as one chunk.
+    /// Buffers the whole body as one chunk. After an error the plugin may go on, so what has arrived is kept.
     async fn collect(&mut self) -> Result<Bytes, BodyError> {
         let limit_bytes = self.limits().plugin_body_max_bytes;
-        let mut whole = BytesMut::new();
-        let mut position = 0;
-        self.rules.replay_max_bytes = limit_bytes;
-        self.client
-            .timer()
-            .wait(ConnectionState::Exchange, self.limits().body_pause_timeout);
-        while let Some(chunk) = poll_fn(|cx| self.poll_chunk_in_time(cx, &mut position)).await {
-            let chunk = chunk.map_err(|error| match error {
-                RequestBodyError::TooLarge | RequestBodyError::OverPluginLimit(_) => BodyError::TooLarge {
-                    limit_bytes: usize::try_from(self.rules.max_bytes).unwrap_or(usize::MAX),
-                },
-                other => BodyError::Broken(other.to_string()),
-            })?;
-            whole.extend_from_slice(&chunk);
-            if whole.len() > limit_bytes {
-                // The plugin may go on without the body, but the upstream needs all of it.
-                self.replay_buffer = ReplayBuffer::of(whole.freeze());
-                self.client
-                    .timer()
-                    .wait_without_timeout(ConnectionState::Exchange);
-                return Err(BodyError::TooLarge { limit_bytes });
-            }
-            self.client.timer().extend(self.limits().body_pause_timeout);
+        let is_new = self.input.is_some();
+        while self.input.is_some() && !self.is_refused && self.replay_buffer.memory_bytes() <= limit_bytes {
+            self.collect_chunk(limit_bytes)
+                .await
+                .map_err(|error| match error {
+                    RequestBodyError::TooLarge | RequestBodyError::OverPluginLimit(_) => {
+                        BodyError::TooLarge {
+                            limit_bytes: usize::try_from(self.rules.max_bytes).unwrap_or(usize::MAX),
+                        }
+                    }
+                    other => BodyError::Broken(other.to_string()),
+                })?;
         }
+        if self.is_refused {
+            return Err(BodyError::Broken("the node is short of memory".to_owned()));
+        }
+        let bytes = self.replay_buffer.memory_bytes();
+        if bytes > limit_bytes {
+            self.memory.shrink(bytes);
+            return Err(BodyError::TooLarge { limit_bytes });
+        }
+        let mut whole = self.replay_buffer.joined();
+        if is_new {
+            self.memory.shrink(bytes * REQUEST_COPIES);
+            whole = self.memory.attach(whole);
+            self.replay_buffer = ReplayBuffer::of(whole.clone());
+        }
+        Ok(whole)
+    }
+
+    async fn collect_chunk(&mut self, limit_bytes: usize) -> Result<(), RequestBodyError> {
+        let demand = Demand {
+            bytes: self.replay_buffer.memory_bytes(),
+            length: length_up_to(self.declared, limit_bytes),
+            copies: REQUEST_COPIES,
+            // A stream that waits uses up the window of its connection, and stops those that it waits for.
+            wait_max: if self.client.is_stream() {
+                Duration::ZERO
+            } else {
+                WAIT_MAX
+            },
+        };
+        if !self.memory.reserve(demand).await {
+            (self.is_refused, self.failed) = (true, Some(RequestBodyError::Lost));
+            self.replay_buffer = ReplayBuffer::default();
+            self.memory.release();
+            return Ok(());
+        }
+        let buffered = self.buffer_in_memory(true, demand.bytes + 1).await;
         self.client
             .timer()
             .wait_without_timeout(ConnectionState::Exchange);
-        let whole = whole.freeze();
-        self.replay_buffer = ReplayBuffer::of(whole.clone());
-        self.declared = Some(whole.len() as u64);
-        Ok(whole)
+        buffered
     }
 
     /// Counts the bytes, and checks size and rate.
@@ -429,19 +474,6 @@ impl RequestBody {
             self.slow = self.client.admit_slow_body();
         }
         self.slow.is_none()
-    }
-
-    fn poll_chunk_in_time(
-        &mut self,
-        cx: &mut Context<'_>,
-        position: &mut usize,
-    ) -> Poll<Option<Result<Bytes, RequestBodyError>>> {
-        match self.poll_chunk(cx, position) {
-            Poll::Pending if self.client.timer().is_overdue() => {
-                Poll::Ready(Some(Err(RequestBodyError::TooSlow)))
-            }
-            other => other,
-        }
     }
 }
 
@@ -490,7 +522,7 @@ impl BodySource for RequestBody {
         self.discard_rest();
         self.trailers = None;
         self.declared = Some(body.len() as u64);
-        self.replay_buffer = ReplayBuffer::of(body);
+        self.replay_buffer = ReplayBuffer::of(self.memory.attach(body));
     }
 }
 

@@ -1,14 +1,26 @@
 //! The `body_filter` phase: each chunk of a response passes the plugins in their order, and then the compressor.
 //! A filter that fails aborts the response. It may hold data, or be there to remove some, so neither the rest of the
-//! body nor a regular end is sent.
+//! body nor a regular end is sent. The same holds if there is no memory for what filters hold back.
 
 use crate::{
-    http::compressor::Compressor, proxy::plugins::PluginChain,
+    http::{
+        body_memory::{BodyMemory, Demand, RESPONSE_COPIES, USUAL_MAX_BYTES, length_up_to},
+        compressor::Compressor,
+    },
+    proxy::{client::Client, plugins::PluginChain},
     upstream::http1::response_body::ResponseBodyError,
 };
 use bytes::Bytes;
-use std::rc::Rc;
+use std::{
+    rc::Rc,
+    task::{Context, Poll},
+    time::Duration,
+};
 use troop_plugin_api::{Chunk, Phases, Shared, Source};
+use troop_stdx::budget::UNCHARGED_MAX_BYTES;
+
+/// The head is sent, so it is too late for a 503. Half of the time for which servers usually wait for a reader.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Plugins that filter or read the body.
 pub(crate) struct BodyFilters {
@@ -20,11 +32,16 @@ pub(crate) struct BodyFilters {
     is_read_unfiltered: bool,
     /// `None` after its last output.
     pub compressor: Option<Compressor>,
+    /// What the plugins got since their last output. They are taken to hold it.
+    held_bytes: usize,
+    copies: usize,
+    memory: BodyMemory,
 }
 
 impl BodyFilters {
     /// `None` if there is nothing to do.
     pub fn of(
+        client: &Rc<Client>,
         chain: &Rc<PluginChain>,
         shared: &Shared,
         source: Source,
@@ -37,6 +54,9 @@ impl BodyFilters {
                 ended: false,
                 is_read_unfiltered: chain.has(Phases::UNFILTERED) && source == Source::Upstream,
                 compressor,
+                held_bytes: 0,
+                copies: RESPONSE_COPIES,
+                memory: BodyMemory::new(Rc::<Client>::clone(client)),
             })
         })
     }
@@ -49,8 +69,38 @@ impl BodyFilters {
         self.chain.has(Phases::BODY_FILTER)
     }
 
+    /// Waits until the plugins may get the next chunk. `buffered` is its size if it is in memory already, and `left`
+    /// tells the length of the rest of the body.
+    #[inline]
+    pub fn poll_memory(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffered: usize,
+        left: impl FnOnce() -> Option<u64>,
+    ) -> Poll<Result<(), ResponseBodyError>> {
+        let bytes = self.held_bytes.saturating_add(buffered);
+        if bytes <= UNCHARGED_MAX_BYTES || !self.has_filtering_plugin() {
+            return Poll::Ready(Ok(()));
+        }
+        if buffered > 0 {
+            // The body itself is charged already.
+            self.copies = RESPONSE_COPIES - 1;
+        }
+        // A filter that takes more than the usual without output drops it, or is a script, whose VM has a limit.
+        let length = left().map(|left| left.saturating_add(self.held_bytes as u64));
+        let demand = Demand {
+            bytes: bytes.min(USUAL_MAX_BYTES),
+            length: length_up_to(length, USUAL_MAX_BYTES),
+            copies: self.copies,
+            wait_max: MEMORY_WAIT_MAX,
+        };
+        let reserved = self.memory.poll_reserve(cx, demand);
+        reserved.map(|fits| fits.then_some(()).ok_or(ResponseBodyError::Filter))
+    }
+
     /// What the plugins make of a chunk. Kong: a filter gets data and end as the one before it left them, also both at once.
     pub fn apply(&mut self, data: Bytes, last: bool) -> Result<Bytes, ResponseBodyError> {
+        let (input, input_bytes) = (data.as_ptr(), data.len());
         let mut chunk = Chunk { data, last };
         if self.is_read_unfiltered {
             for plugin in self.chain.of(Phases::UNFILTERED) {
@@ -70,6 +120,15 @@ impl BodyFilters {
             }
         }
         self.ended = chunk.last;
+        if chunk.data.is_empty() {
+            self.held_bytes = self.held_bytes.saturating_add(input_bytes);
+            return Ok(chunk.data);
+        }
+        // New data stays in memory until the client has read it.
+        if std::mem::take(&mut self.held_bytes) > 0 || !std::ptr::eq(chunk.data.as_ptr(), input) {
+            chunk.data = self.memory.attach(chunk.data);
+        }
+        self.memory.release();
         Ok(chunk.data)
     }
 }

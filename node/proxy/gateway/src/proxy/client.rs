@@ -61,6 +61,8 @@ pub(crate) struct Client {
     pub tunnel: RefCell<Option<Tunnel>>,
     /// The client is still sending a body that is not read, so its connection has to end.
     pub has_unread_body: Cell<bool>,
+    /// Service and route of the current request, whose share of the memory its bodies take.
+    pub body_owner: Cell<(uuid::Uuid, uuid::Uuid)>,
     /// A response head exists. A stream that is reset before counts towards the limit of resets.
     pub responded: Cell<bool>,
     /// How fast the client reads the response.
@@ -151,6 +153,7 @@ impl Client {
             requests: Cell::new(0),
             tunnel: RefCell::default(),
             has_unread_body: Cell::new(false),
+            body_owner: Cell::default(),
             responded: Cell::new(false),
             counted_state: Cell::new(CountedState::Waiting),
         }
@@ -194,6 +197,7 @@ impl Client {
             requests: Cell::new(self.requests.get().saturating_sub(1)),
             tunnel: RefCell::default(),
             has_unread_body: Cell::new(false),
+            body_owner: Cell::default(),
             responded: Cell::new(false),
             min_rate: MinRate::new(&self.worker.options.limits),
             flushed: self.flushed.clone(),

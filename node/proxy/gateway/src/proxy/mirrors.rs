@@ -8,6 +8,7 @@ use crate::{
     config::compile::Service,
     http::{
         body_files::BodyFiles,
+        body_memory::MemorySource,
         error::ProxyError,
         header_overlay::HeaderOverlay,
         header_scan::HeaderScan,
@@ -47,7 +48,7 @@ use http::{HeaderValue, Method};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
 use troop_plugin_api::{Edits, UpstreamEdits};
-use troop_stdx::ClientAddr;
+use troop_stdx::{ClientAddr, budget::Charge};
 
 /// A response is read so that its connection can be used again, which is not worth more than this.
 const RESPONSE_MAX_BYTES: usize = 1 << 20;
@@ -299,6 +300,12 @@ impl RequestCopy {
             timeouts,
             Rc::clone(&self.timer),
         )))
+    }
+}
+
+impl MemorySource for RequestCopy {
+    fn charge(&self) -> Charge {
+        self.worker.body_budget.charge(self.service.id.as_u128())
     }
 }
 

@@ -4,6 +4,7 @@
 use crate::{
     config::plugins::PluginEntry,
     http::{
+        body_memory::MemorySource as _,
         client_request::ClientRequest,
         compression,
         compressor::Compressor,
@@ -123,7 +124,7 @@ impl RequestState<'_> {
     #[inline(never)]
     fn body_filters(&self, request: &ClientRequest, parts: &mut ResponseParts) -> Option<Box<BodyFilters>> {
         let compressor = self.start_compression(request, parts);
-        BodyFilters::of(&self.chain, &self.shared, parts.source, compressor)
+        BodyFilters::of(self.client, &self.chain, &self.shared, parts.source, compressor)
     }
 
     /// The response to `HEAD` gets the headers that `GET` would have.
@@ -139,7 +140,10 @@ impl RequestState<'_> {
         let (coding, level) = options.negotiate(request, parts.status, &mut parts.headers, length)?;
         let compressor = match is_head {
             true => None,
-            false => Some(worker.compressors.take(coding, level)?),
+            false => {
+                let compressor = worker.compressors.take(coding, level)?;
+                Some(compressor.charged(self.client.charge())?)
+            }
         };
         compression::mark_encoded(&mut parts.headers, coding);
         compressor

@@ -316,6 +316,12 @@ fn poll_compressed(
 
 fn poll_plugins(source: &mut ResponseSource, filters: &mut BodyFilters, cx: &mut Context<'_>) -> PollChunk {
     while !filters.ended {
+        let buffered = match &*source {
+            ResponseSource::Memory(bytes) => bytes.len(),
+            ResponseSource::ReadAhead(body) => body.front.len(),
+            ResponseSource::Http1(_) | ResponseSource::Http2(_) => 0,
+        };
+        ready!(filters.poll_memory(cx, buffered, || source.length()))?;
         let chunk = ready!(source.poll_chunk(cx));
         // nginx: the end is an empty chunk of its own, and filters that hold data back rely on it. Without filters
         // the body may have a length, and then nobody asks again after its last byte.

@@ -1,9 +1,14 @@
 //! The `response` phase: plugins that need the whole response, before its head is sent.
 
 use crate::{
-    http::{client_request::ClientRequest, error::ProxyError},
+    http::{
+        body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
+        client_request::ClientRequest,
+        error::{ProxyError, Refusal},
+    },
     proxy::{
         ProxyOutcome, RequestState,
+        client::Client,
         late_info::Late,
         plugin_failed,
         response_body::{ReadAhead, ResponseSource},
@@ -29,27 +34,47 @@ impl RequestState<'_> {
         let took = head_at.saturating_duration_since(self.started);
         let mut parts = self.upstream_parts(request, response, head_at, took);
         if parts.tunnel.is_none() {
-            let limits = &self.client.worker.options.limits;
-            let limit = if reads_whole {
-                limits.plugin_response_max_bytes
-            } else {
-                0
-            };
-            if let Err(error) = self.read_ahead(&mut parts, limit).await {
+            let max_bytes = self.client.worker.options.limits.plugin_response_max_bytes;
+            let may_fit = parts
+                .bytes
+                .length()
+                .is_none_or(|length| length <= max_bytes as u64);
+            let limit = if reads_whole && may_fit { max_bytes } else { 0 };
+            let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
+            if let Err(error) = self.read_ahead(&mut parts, limit, &mut memory).await {
                 return error.into();
             }
             if reads_whole && let Err(outcome) = self.run_response_phase(request, &mut parts).await {
                 return outcome;
+            }
+            if let ResponseSource::Memory(replaced) = &mut parts.bytes {
+                *replaced = memory.attach(std::mem::take(replaced));
             }
         }
         ProxyOutcome::Prepared(Box::new(parts))
     }
 
     /// Reads the body until it ends or has more than `limit` bytes.
-    async fn read_ahead(&mut self, parts: &mut ResponseParts, limit: usize) -> Result<(), ProxyError> {
+    async fn read_ahead(
+        &mut self,
+        parts: &mut ResponseParts,
+        limit: usize,
+        memory: &mut BodyMemory,
+    ) -> Result<(), ProxyError> {
         let mut rest = std::mem::replace(&mut parts.bytes, ResponseSource::Memory(Bytes::new()));
         let mut front = BytesMut::new();
+        let length = length_up_to(rest.length(), limit);
         while front.len() <= limit {
+            let demand = Demand {
+                bytes: front.len(),
+                length,
+                copies: RESPONSE_COPIES,
+                wait_max: WAIT_MAX,
+            };
+            if !memory.reserve(demand).await {
+                return Err(ProxyError::Refused(Refusal::MemoryShort));
+            }
+            front.reserve(length.unwrap_or(0).saturating_sub(demand.bytes));
             match poll_fn(|cx| rest.poll_chunk(cx)).await {
                 None => break,
                 Some(Ok(chunk)) => front.extend_from_slice(&chunk),
@@ -65,7 +90,8 @@ impl RequestState<'_> {
         // The plugins that follow have limits of their own.
         self.client.timer.wait_without_timeout(ConnectionState::Exchange);
         self.shared.trailers = rest.trailers().map(|trailers| Box::new(trailers.to_map()));
-        let front = front.freeze();
+        memory.shrink(front.len() * RESPONSE_COPIES);
+        let front = memory.attach(front.freeze());
         parts.bytes = ResponseSource::ReadAhead(Box::new(ReadAhead {
             front,
             rest,

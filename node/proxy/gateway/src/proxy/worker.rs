@@ -41,7 +41,7 @@ use std::{
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_endpoints::Removals;
 use troop_impact::{RecentRequests, Sampler};
-use troop_stdx::clock::now_us;
+use troop_stdx::{budget::Budget, clock::now_us};
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`
 const DATE_LENGTH: usize = 29;
@@ -70,6 +70,7 @@ pub(crate) struct WorkerParts {
     pub connection_limiter: Option<Arc<ConnectionLimiter>>,
     /// Shared by all workers; `None`: request bodies are buffered in memory only.
     pub body_files: Option<Arc<BodyFiles>>,
+    pub body_budget: Arc<Budget>,
     /// Connections of all workers since the start.
     pub connections: Arc<AtomicU64>,
     pub commands: watch::Receiver<WorkerCommand>,
@@ -100,6 +101,7 @@ pub(crate) struct Worker {
     pub mirror_loads: MirrorLoads,
     pub connection_limiter: Option<Arc<ConnectionLimiter>>,
     pub body_files: Option<Arc<BodyFiles>>,
+    pub body_budget: Arc<Budget>,
     pub compressors: Rc<Compressors>,
     /// UDP sessions open now.
     pub datagram_sessions: Cell<u64>,
@@ -168,6 +170,7 @@ impl Worker {
             slow_bodies: SlowBodies::new(parts.options.limits.slow_bodies_max),
             connection_limiter: parts.connection_limiter,
             body_files: parts.body_files,
+            body_budget: parts.body_budget,
             mirror_loads: MirrorLoads::default(),
             compressors: Rc::default(),
             datagram_sessions: Cell::new(0),
@@ -201,6 +204,7 @@ impl Worker {
             access_loggers: AccessLoggers::default(),
             connection_limiter: None,
             body_files: self.body_files.clone(),
+            body_budget: Arc::clone(&self.body_budget),
             connections: Arc::clone(&self.connections),
             commands: self.commands.clone(),
             seed: rand::random(),

@@ -1,10 +1,15 @@
 //! The client's connection, as a request body sees it.
 
-use crate::{http::body_files::BodyFiles, limits::Limits, slow_bodies::SlowBody, timer::ConnectionTimer};
+use crate::{
+    http::{body_files::BodyFiles, body_memory::MemorySource},
+    limits::Limits,
+    slow_bodies::SlowBody,
+    timer::ConnectionTimer,
+};
 use std::sync::Arc;
 
 /// What a request body needs of the client's connection.
-pub(crate) trait ClientConnection {
+pub(crate) trait ClientConnection: MemorySource {
     fn timer(&self) -> &ConnectionTimer;
 
     fn limits(&self) -> &Limits;

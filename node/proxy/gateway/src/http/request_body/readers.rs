@@ -10,12 +10,13 @@ use std::{
     rc::Rc,
     task::{Context, Poll, Waker, ready},
 };
+use troop_stdx::budget::{Charge, Charged, Need};
 
 /// What the copies for one service may have queued on a worker. It covers a mirror that is still connecting while the
 /// service reads at the speed of the network.
 const QUEUED_MAX_BYTES: usize = 8 << 20;
 /// A queued chunk counts this much besides its content, or a client that sends single bytes would queue millions.
-const CHUNK_COST_BYTES: usize = 64;
+const CHUNK_COST_BYTES: usize = 128;
 /// What a copy keeps to send it again on a new connection, or to learn its length.
 const COPY_REPLAY_MAX_BYTES: usize = 64 << 10;
 
@@ -38,6 +39,8 @@ struct CopyQueue {
     waker: Cell<Option<Waker>>,
     /// Shared with other copies.
     backlog: Rc<Backlog>,
+    /// Empty. Each chunk gets one like it.
+    charge: Charge,
 }
 
 /// What the copies for one service have queued.
@@ -81,6 +84,7 @@ impl RepeatedBody {
                 trailers: Cell::new(None),
                 waker: Cell::new(None),
                 backlog,
+                charge: connection.charge(),
             });
             let mut copy = self.like(Rc::new(CopyReader(Rc::clone(&queue))), connection);
             copy.rules.replay_max_bytes = COPY_REPLAY_MAX_BYTES;
@@ -156,13 +160,16 @@ impl CopyQueue {
             return;
         }
         let queued = self.backlog.bytes.get() + chunk.len() + CHUNK_COST_BYTES;
-        if queued > QUEUED_MAX_BYTES {
+        let mut charge = self.charge.clone();
+        if queued > QUEUED_MAX_BYTES || !charge.grow_or_report(chunk.len() + CHUNK_COST_BYTES, Need::Optional)
+        {
             self.backlog.has_overflowed.set(true);
             return self.abandon();
         }
         self.backlog.bytes.set(queued);
         // A slice would keep the whole buffer of the connection, which is not counted.
-        self.chunks.borrow_mut().push_back(Bytes::copy_from_slice(chunk));
+        let copy = Bytes::from_owner(Charged(chunk.to_vec(), charge));
+        self.chunks.borrow_mut().push_back(copy);
         self.wake();
     }
 

@@ -1,0 +1,291 @@
+//! A budget of bytes that threads draw on without a lock, with a share for each owner.
+//!
+//! An owner must leave free a fraction of what it holds. So one alone gets nearly all, and the next one finds room.
+//! While another owner waits, it must leave as much as it holds, so what it gives back goes to the other.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+};
+
+/// Callers do not charge for a body up to this size. It is less than a request head may take, and most requests then
+/// write to no counter that threads share.
+pub const UNCHARGED_MAX_BYTES: usize = 16 << 10;
+/// Charges up to this size still fit when larger ones have used up the share of their owner.
+pub const SMALL_MAX_BYTES: usize = 256 << 10;
+/// A fixed table needs no lock. Two owners have one share with a chance of one in this prime.
+const ACCOUNTS: u128 = 4_093;
+/// Of one owner. More would not have their turn in time, and each holds a connection.
+const WAITERS_MAX: usize = 256;
+
+/// Gets the owner for which there was no room.
+pub type OnShortage = dyn Fn(&Budget, u128) + Send + Sync;
+
+pub struct Budget {
+    max_bytes: usize,
+    used_bytes: AtomicUsize,
+    waiters: AtomicUsize,
+    accounts: Box<[Account]>,
+    on_shortage: Box<OnShortage>,
+}
+
+#[derive(Default)]
+struct Account {
+    bytes: AtomicUsize,
+    waiters: AtomicUsize,
+    /// The halves of its latest owner, only for reports.
+    owner: [AtomicU64; 2],
+}
+
+/// Decides how much must be left for others.
+#[derive(Clone, Copy)]
+pub enum Need {
+    /// The work can be done without it.
+    Optional,
+    Required,
+    /// Nothing is left: it is given back at once, or there are no other owners.
+    Unshared,
+}
+
+/// Bytes of a budget, until it is dropped. A clone has the same owner and no bytes.
+pub struct Charge {
+    budget: Arc<Budget>,
+    owner: u128,
+    bytes: usize,
+}
+
+/// Its owner counts as waiting until it is dropped.
+pub struct Waiter(Charge);
+
+impl Budget {
+    pub fn new(max_bytes: usize, on_shortage: Box<OnShortage>) -> Arc<Self> {
+        Arc::new(Budget {
+            max_bytes,
+            used_bytes: AtomicUsize::new(0),
+            waiters: AtomicUsize::new(0),
+            accounts: (0..ACCOUNTS).map(|_| Account::default()).collect(),
+            on_shortage,
+        })
+    }
+
+    /// An empty one.
+    pub fn charge(self: &Arc<Self>, owner: u128) -> Charge {
+        Charge {
+            budget: Arc::clone(self),
+            owner,
+            bytes: 0,
+        }
+    }
+
+    pub fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
+    pub fn used_bytes(&self) -> usize {
+        self.used_bytes.load(Relaxed)
+    }
+
+    pub fn waiters(&self) -> usize {
+        self.waiters.load(Relaxed)
+    }
+
+    /// Who holds the most, and how much.
+    pub fn largest_owner(&self) -> Option<(u128, usize)> {
+        let account = self
+            .accounts
+            .iter()
+            .max_by_key(|account| account.bytes.load(Relaxed))?;
+        let [high, low] = account
+            .owner
+            .each_ref()
+            .map(|half| u128::from(half.load(Relaxed)));
+        let bytes = account.bytes.load(Relaxed);
+        (bytes > 0).then_some(((high << 64) | low, bytes))
+    }
+}
+
+impl Charge {
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// What the other charges of its owner hold.
+    pub fn other_bytes(&self) -> usize {
+        self.account().bytes.load(Relaxed).saturating_sub(self.bytes)
+    }
+
+    /// Raises it to `bytes`. `false` if there is no room; then it stays as it is.
+    pub fn grow(&mut self, bytes: usize, need: Need) -> bool {
+        if bytes <= self.bytes {
+            return true;
+        }
+        let (more, ceiling) = (bytes - self.bytes, self.ceiling(bytes, need));
+        let raised = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
+        let fits = self
+            .budget
+            .used_bytes
+            .fetch_update(Relaxed, Relaxed, raised)
+            .is_ok();
+        if fits {
+            self.add(more);
+        }
+        fits
+    }
+
+    pub fn grow_or_report(&mut self, bytes: usize, need: Need) -> bool {
+        let fits = self.grow(bytes, need);
+        if !fits {
+            self.report_shortage();
+        }
+        fits
+    }
+
+    pub fn report_shortage(&self) {
+        (self.budget.on_shortage)(&self.budget, self.owner);
+    }
+
+    /// Lowers it to `bytes`.
+    pub fn shrink(&mut self, bytes: usize) {
+        if bytes < self.bytes {
+            let less = self.bytes - bytes;
+            self.account().bytes.fetch_sub(less, Relaxed);
+            self.budget.used_bytes.fetch_sub(less, Relaxed);
+            self.bytes = bytes;
+        }
+    }
+
+    /// Takes a part out of it, for memory that exists already. What it lacks is charged also beyond the budget.
+    pub fn split(&mut self, bytes: usize) -> Charge {
+        let lacking = bytes.saturating_sub(self.bytes);
+        self.budget.used_bytes.fetch_add(lacking, Relaxed);
+        self.add(lacking);
+        self.bytes -= bytes;
+        let mut part = self.clone();
+        part.bytes = bytes;
+        part
+    }
+
+    /// Gives it to the owner of `other`. `false` if that one has more than its share then.
+    pub fn move_to(&mut self, other: &Charge) -> bool {
+        if self.owner == other.owner {
+            return true;
+        }
+        let bytes = std::mem::take(&mut self.bytes);
+        self.account().bytes.fetch_sub(bytes, Relaxed);
+        self.owner = other.owner;
+        self.add(bytes);
+        self.budget.used_bytes() <= self.ceiling(bytes, Need::Required)
+    }
+
+    /// `None` if the owner has too many.
+    pub fn waiter(&self) -> Option<Waiter> {
+        self.budget.waiters.fetch_add(1, Relaxed);
+        let before = self.account().waiters.fetch_add(1, Relaxed);
+        let waiter = Waiter(self.clone());
+        (before < WAITERS_MAX).then_some(waiter)
+    }
+
+    /// How much of the budget may be in use when this charge has `bytes`.
+    fn ceiling(&self, bytes: usize, need: Need) -> usize {
+        let others = self.other_bytes();
+        let own = others.saturating_add(bytes);
+        let is_contended = self.budget.waiters() > self.account().waiters.load(Relaxed);
+        let for_waiters = if is_contended { others } else { 0 };
+        let left_free = match need {
+            Need::Optional => own,
+            Need::Required if bytes <= SMALL_MAX_BYTES => for_waiters.max(own / 10),
+            Need::Required => for_waiters.max(own / 6),
+            Need::Unshared => 0,
+        };
+        self.budget.max_bytes.saturating_sub(left_free)
+    }
+
+    fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        let account = self.account();
+        account.bytes.fetch_add(bytes, Relaxed);
+        account.owner[0].store((self.owner >> 64) as u64, Relaxed);
+        account.owner[1].store(self.owner as u64, Relaxed);
+    }
+
+    fn account(&self) -> &Account {
+        &self.budget.accounts[(self.owner % ACCOUNTS) as usize]
+    }
+}
+
+impl Clone for Charge {
+    fn clone(&self) -> Self {
+        self.budget.charge(self.owner)
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.shrink(0);
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.0.account().waiters.fetch_sub(1, Relaxed);
+        self.0.budget.waiters.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Data that keeps its charge. For `Bytes::from_owner`, so that the charge ends with the last slice.
+pub struct Charged<T>(pub T, pub Charge);
+
+impl<T: AsRef<[u8]>> AsRef<[u8]> for Charged<T> {
+    fn as_ref(&self) -> &[u8] {
+        self.0.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn take_all(budget: &Arc<Budget>, owner: u128, need: Need) -> Vec<Charge> {
+        let take = || {
+            let mut charge = budget.charge(owner);
+            charge.grow(MIB, need).then_some(charge)
+        };
+        std::iter::from_fn(take).collect()
+    }
+
+    #[test]
+    fn one_owner_gets_nearly_all_and_yields_to_one_that_waits() {
+        let budget = Budget::new(100 * MIB, Box::new(|_, _| {}));
+        assert_eq!(take_all(&budget, 1, Need::Optional).len(), 50);
+        let mut greedy = take_all(&budget, 1, Need::Required);
+        assert_eq!(budget.largest_owner(), Some((1, 85 * MIB)));
+        assert_eq!(take_all(&budget, 2, Need::Required).len(), 12);
+        let waiter = budget.charge(2).waiter();
+        greedy.truncate(60);
+        assert!(take_all(&budget, 1, Need::Required).is_empty());
+        drop(waiter);
+        assert_eq!(take_all(&budget, 1, Need::Required).len(), 25);
+    }
+
+    #[test]
+    fn what_is_split_or_moved_is_given_back_once() {
+        let budget = Budget::new(100, Box::new(|_, _| {}));
+        let mut charge = budget.charge(1);
+        assert!(charge.grow(40, Need::Required));
+        let part = charge.split(10);
+        assert!(charge.move_to(&budget.charge(2)));
+        let larger = charge.split(200);
+        assert_eq!(
+            (budget.used_bytes(), budget.largest_owner()),
+            (210, Some((2, 200)))
+        );
+        drop((charge, part, larger));
+        assert_eq!((budget.used_bytes(), budget.largest_owner()), (0, None));
+    }
+}

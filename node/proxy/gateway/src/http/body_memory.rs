@@ -1,0 +1,193 @@
+//! What one body has of the memory budget, and its wait for more.
+//!
+//! A body of known length gets all that it will need or nothing. Those of unknown length grow only while one of them
+//! can still be completed, so the bodies of a service do not wait for each other in a circle. Every wait has a limit.
+
+use bytes::Bytes;
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+use tokio::time::{Sleep, sleep};
+use troop_stdx::budget::{Charge, Charged, Need, SMALL_MAX_BYTES, UNCHARGED_MAX_BYTES, Waiter};
+
+/// The body, its parsed form or Lua string, the changed form of that, and the body that is written from it.
+pub(crate) const REQUEST_COPIES: usize = 4;
+/// The body, its parsed form and the new body. Less than for requests, so that new ones leave room for responses.
+pub(crate) const RESPONSE_COPIES: usize = 3;
+/// Most plugins collect no more than this.
+pub(crate) const USUAL_MAX_BYTES: usize = 8 << 20;
+/// Long enough for a burst to pass. A longer wait is reported, so that the verdict has it within ten seconds.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
+/// A body that waits asks again after this time: a queue for all workers would need a lock.
+const PAUSE: Duration = Duration::from_millis(25);
+
+pub(crate) trait MemorySource {
+    /// An empty charge for the service of the body.
+    fn charge(&self) -> Charge;
+}
+
+impl MemorySource for Charge {
+    fn charge(&self) -> Charge {
+        self.clone()
+    }
+}
+
+/// A body that is being collected.
+#[derive(Clone, Copy)]
+pub(crate) struct Demand {
+    /// So far.
+    pub bytes: usize,
+    /// In the end, if that is known.
+    pub length: Option<usize>,
+    pub copies: usize,
+    pub wait_max: Duration,
+}
+
+pub(crate) struct BodyMemory {
+    source: Rc<dyn MemorySource>,
+    /// `None` while the body is small.
+    state: Option<Box<State>>,
+}
+
+struct State {
+    charge: Charge,
+    pause: Option<(Waiter, Pin<Box<Sleep>>)>,
+    /// The sum of the pauses. Time in which the process does not run is not counted.
+    waited: Duration,
+}
+
+impl BodyMemory {
+    pub fn new(source: Rc<dyn MemorySource>) -> Self {
+        BodyMemory { source, state: None }
+    }
+
+    /// Whether `bytes` may be kept, of a body that can do without.
+    pub fn may_keep(&mut self, bytes: usize) -> bool {
+        bytes <= UNCHARGED_MAX_BYTES || self.state().charge.grow_or_report(bytes, Need::Optional)
+    }
+
+    /// `false` if there was no room in time.
+    pub async fn reserve(&mut self, demand: Demand) -> bool {
+        poll_fn(|cx| self.poll_reserve(cx, demand)).await
+    }
+
+    pub fn poll_reserve(&mut self, cx: &mut Context<'_>, demand: Demand) -> Poll<bool> {
+        if demand.length.unwrap_or(demand.bytes) <= UNCHARGED_MAX_BYTES {
+            return Poll::Ready(true);
+        }
+        let state = self.state();
+        loop {
+            if let Some((_, pause)) = &mut state.pause {
+                ready!(pause.as_mut().poll(cx));
+                state.pause = None;
+                state.waited += PAUSE;
+            }
+            if demand.take(&mut state.charge) {
+                return Poll::Ready(true);
+            }
+            let waiter = state.charge.waiter().filter(|_| state.waited < demand.wait_max);
+            if waiter.is_none() || state.waited >= WAIT_MAX {
+                state.charge.report_shortage();
+            }
+            match waiter {
+                Some(waiter) => state.pause = Some((waiter, Box::pin(sleep(PAUSE)))),
+                None => return Poll::Ready(false),
+            }
+        }
+    }
+
+    /// `data` takes its part of the charge with it, for as long as a plugin, a connection or a log keeps it.
+    pub fn attach(&mut self, data: Bytes) -> Bytes {
+        if data.len() <= UNCHARGED_MAX_BYTES {
+            return data;
+        }
+        let charge = self.state().charge.split(data.len());
+        Bytes::from_owner(Charged(data, charge))
+    }
+
+    pub fn shrink(&mut self, bytes: usize) {
+        if let Some(state) = &mut self.state {
+            state.charge.shrink(bytes);
+        }
+    }
+
+    pub fn release(&mut self) {
+        self.state = None;
+    }
+
+    /// For a body that was read before it had a route. `false` if the share of its service has no room for it.
+    pub fn move_to_service(&mut self) -> bool {
+        let Some(state) = &mut self.state else {
+            return true;
+        };
+        let fits = state.charge.move_to(&self.source.charge());
+        if !fits {
+            state.charge.report_shortage();
+        }
+        fits
+    }
+
+    fn state(&mut self) -> &mut State {
+        self.state.get_or_insert_with(|| {
+            Box::new(State {
+                charge: self.source.charge(),
+                pause: None,
+                waited: Duration::ZERO,
+            })
+        })
+    }
+}
+
+impl Demand {
+    fn take(self, charge: &mut Charge) -> bool {
+        // Copies count only up to here, so that the largest body is served when it is alone.
+        let single_max = charge.budget().max_bytes() / 4 * 3;
+        let with_copies = |bytes: usize| bytes.saturating_mul(self.copies).min(single_max);
+        let bytes = self.length.unwrap_or(self.bytes);
+        let (needed, whole) = (with_copies(bytes).max(bytes), with_copies(USUAL_MAX_BYTES));
+        let is_enough = self.length.is_some()
+            || needed <= SMALL_MAX_BYTES.max(charge.bytes())
+            || charge.other_bytes() + needed + whole <= single_max;
+        charge.grow(if is_enough { needed } else { needed.max(whole) }, Need::Required)
+    }
+}
+
+/// A declared length, as far as it is read.
+pub(crate) fn length_up_to(length: Option<u64>, max_bytes: usize) -> Option<usize> {
+    length.map(|length| usize::try_from(length).unwrap_or(usize::MAX).min(max_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_stdx::budget::Budget;
+
+    #[test]
+    fn bodies_of_unknown_length_that_grow_together_all_reach_their_end() {
+        for (count, length, copies) in [(40, 8 << 20, REQUEST_COPIES), (1, 32 << 20, RESPONSE_COPIES)] {
+            let budget = Budget::new(76 << 20, Box::new(|_, _| {}));
+            let mut bodies = vec![(budget.charge(1), 0_usize); count];
+            while !bodies.is_empty() {
+                let mut has_grown = false;
+                for (charge, bytes) in &mut bodies {
+                    let demand = Demand {
+                        bytes: *bytes,
+                        length: None,
+                        copies,
+                        wait_max: WAIT_MAX,
+                    };
+                    if demand.take(charge) {
+                        *bytes += 64 << 10;
+                        has_grown = true;
+                    }
+                }
+                assert!(has_grown, "{} bodies wait for each other", bodies.len());
+                bodies.retain(|(_, bytes)| *bytes <= length);
+            }
+        }
+    }
+}
