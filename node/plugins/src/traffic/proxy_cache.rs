@@ -11,7 +11,7 @@ mod storing;
 
 use crate::shared::config::flag;
 use bytes::Bytes;
-use cache::{CacheState, PLUGIN};
+use cache::{CacheState, PLUGIN, ResponseCache};
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Node, Plugin, Setup};
@@ -60,7 +60,8 @@ impl Plugin for ProxyCache {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let cache = Arc::clone(self.state.cache.get_or_init(Arc::default));
+        let new_cache = || Arc::new(ResponseCache::within(setup.background_tasks.memory_max_bytes()));
+        let cache = Arc::clone(self.state.cache.get_or_init(new_cache));
         self.state
             .records
             .get_or_init(|| setup.background_tasks.records());

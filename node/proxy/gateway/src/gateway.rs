@@ -550,7 +550,8 @@ fn set_up(
         served.subscribe(),
         reads,
     );
-    let task_spawner = Arc::new(TaskSpawner::new(lookup.clone(), record_writer));
+    let memory_max_bytes = options.limits.memory_max_bytes;
+    let task_spawner = Arc::new(TaskSpawner::new(lookup.clone(), record_writer, memory_max_bytes));
     let plugin_registry = PluginRegistry::new(
         plugins.fixed(),
         Arc::clone(&task_spawner) as Arc<dyn BackgroundTasks>,

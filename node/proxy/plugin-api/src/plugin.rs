@@ -174,6 +174,11 @@ pub trait BackgroundTasks: Send + Sync {
         id: Uuid,
     ) -> BoxFuture<'static, Result<Option<Record>, LookupError>>;
 
+    /// The memory that the whole node may use.
+    fn memory_max_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Writes records and sends messages to all nodes.
     fn records(&self) -> Arc<dyn Records> {
         Arc::new(NoRecords)

@@ -12,6 +12,7 @@ use crate::{
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use std::borrow::Borrow;
+use troop_stdx::budget::Charge;
 use troop_telemetry::trace::RequestTrace;
 
 /// What a handler may know of the request. It is found again for each call, so that handlers that do not ask cost
@@ -184,6 +185,13 @@ impl<'a> Response<'a> {
     /// The body, if a handler asked for it to be read whole.
     pub fn body(&self) -> Option<&'a Bytes> {
         self.body
+    }
+
+    /// See [`Gateway::body_charge`](crate::gateway::Gateway::body_charge). `None` outside of a gateway.
+    pub fn body_charge(&self) -> Option<Charge> {
+        let (gateway, mut charge) = (crate::gateway::current()?, None);
+        self.read_info(&mut |info| charge = gateway.body_charge(info));
+        charge
     }
 
     /// The response status.

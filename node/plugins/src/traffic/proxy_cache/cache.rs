@@ -13,6 +13,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 use troop_plugin_api::Records;
+use troop_stdx::budget::{Budget, Charged, Need, UNCHARGED_MAX_BYTES};
 use uuid::Uuid;
 
 pub(super) const PLUGIN: &str = "proxy-cache";
@@ -20,8 +21,8 @@ pub(super) const PLUGIN: &str = "proxy-cache";
 /// Kong's default for its cache.
 const CACHE_MAX_BYTES: u64 = 128 << 20;
 
-/// Parts with a lock each. More of them would leave less room for large responses.
-const SHARDS: usize = 8;
+/// Of the node's memory limit, if that is less.
+const MEMORY_PERCENT: u64 = 15;
 
 /// Larger responses are not stored. Two of them fit into a shard.
 pub(super) const BODY_MAX_BYTES: usize = 8 << 20;
@@ -119,6 +120,8 @@ impl Weighter<CacheKey, Variants> for Bytewise {
 
 pub(super) struct ResponseCache {
     responses: Cache<CacheKey, Variants, Bytewise>,
+    /// Bodies that are stored, or were removed and are still being sent. Clients that do not read would keep any number.
+    bodies: Arc<Budget>,
     /// The configured instances, by their ids.
     instances: Mutex<HashMap<Uuid, Weak<()>>>,
 }
@@ -130,12 +133,19 @@ impl Default for ResponseCache {
 }
 
 impl ResponseCache {
+    pub fn within(memory_max_bytes: u64) -> Self {
+        ResponseCache::with_capacity(CACHE_MAX_BYTES.min(memory_max_bytes / 100 * MEMORY_PERCENT))
+    }
+
     fn with_capacity(bytes: u64) -> Self {
+        let capacity = usize::try_from(bytes).unwrap_or(usize::MAX);
+        // Parts with a lock each. Their number is a power of two.
+        let shards = 1_usize << (capacity / (2 * BODY_MAX_BYTES)).max(1).ilog2();
         let average_bytes = 4 * ENTRY_BYTES;
         let options = OptionsBuilder::new()
-            .shards(SHARDS)
+            .shards(shards)
             .weight_capacity(bytes)
-            .estimated_items_capacity(usize::try_from(bytes).unwrap_or(usize::MAX) / average_bytes)
+            .estimated_items_capacity(capacity / average_bytes)
             .build()
             .expect("invariant: both capacities are set");
         ResponseCache {
@@ -145,6 +155,8 @@ impl ResponseCache {
                 DefaultHashBuilder::default(),
                 DefaultLifecycle::default(),
             ),
+            // Room for one that is inserted before others are evicted, and for one that was evicted.
+            bodies: Budget::new(capacity.saturating_add(2 * BODY_MAX_BYTES), Box::new(|_, _| {})),
             instances: Mutex::default(),
         }
     }
@@ -164,7 +176,14 @@ impl ResponseCache {
     }
 
     /// Replaces the response for the same kind of request.
-    pub fn insert(&self, key: CacheKey, response: StoredResponse) {
+    pub fn insert(&self, key: CacheKey, mut response: StoredResponse) {
+        if response.body.len() > UNCHARGED_MAX_BYTES {
+            let mut charge = self.bodies.charge(0);
+            if !charge.grow(response.body.len(), Need::Unshared) {
+                return;
+            }
+            response.body = Bytes::from_owner(Charged(response.body, charge));
+        }
         let now_ms = response.stored_at_ms;
         let known = self.responses.peek(&key);
         let others = known.iter().flat_map(|variants| variants.responses.iter());
@@ -289,6 +308,22 @@ mod tests {
         assert!(cache.used_bytes() > LIMIT / 2, "{}", cache.used_bytes());
         cache.clear();
         assert_eq!(cache.used_bytes(), 0);
+    }
+
+    #[test]
+    fn removed_responses_count_until_they_are_sent() {
+        let cache = ResponseCache::within(256 << 20);
+        let mut large = response("", &[]);
+        large.body = vec![0; BODY_MAX_BYTES].into();
+        let store = |_: usize| {
+            cache.clear();
+            cache.insert(CacheKey::default(), large.clone());
+            body(&cache, "", 100)
+        };
+        let unsent: Vec<_> = (0..40).filter_map(store).collect();
+        assert_eq!(unsent.len(), 6);
+        drop(unsent);
+        assert!(store(0).is_some());
     }
 
     #[test]

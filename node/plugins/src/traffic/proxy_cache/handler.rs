@@ -409,7 +409,11 @@ impl Handler for CacheHandler {
         };
         let has_body = response.request().method() != "HEAD" && forms.iter().all(|form| form.status != 204);
         let [unfiltered, filtered] = forms.map(|form| Some(Form::of(form, has_body)));
-        let storing = Storing { unfiltered, filtered };
+        let storing = Storing {
+            unfiltered,
+            filtered,
+            charge: response.body_charge(),
+        };
         match has_body {
             true => shared.put(STORING, (key, storing)),
             false => self.store(shared, key, storing),
@@ -418,14 +422,18 @@ impl Handler for CacheHandler {
     }
 
     fn read_unfiltered_body(&self, shared: &mut Shared, chunk: &Chunk) {
-        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING) {
+        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING)
+            && storing.reserve(chunk)
+        {
             Form::add(&mut storing.unfiltered, chunk);
             shared.put(STORING, (key, storing));
         }
     }
 
     fn read_body(&self, shared: &mut Shared, chunk: &Chunk) {
-        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING) {
+        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING)
+            && storing.reserve(chunk)
+        {
             Form::add(&mut storing.filtered, chunk);
             match chunk.last {
                 true => self.store(shared, key, storing),

@@ -3,11 +3,26 @@
 
 use super::cache::{BODY_MAX_BYTES, StoredResponse};
 use troop_plugin_api::Chunk;
+use troop_stdx::budget::{Charge, Need, UNCHARGED_MAX_BYTES};
 
 #[derive(Clone)]
 pub(super) struct Storing {
     pub unfiltered: Option<Form>,
     pub filtered: Option<Form>,
+    pub charge: Option<Charge>,
+}
+
+impl Storing {
+    /// Whether there is memory to add the chunk to a form. If not, the response is sent without being stored.
+    pub fn reserve(&mut self, chunk: &Chunk) -> bool {
+        let forms = self.unfiltered.iter().chain(&self.filtered);
+        let Some(held) = forms.map(|form| form.body.len()).reduce(usize::saturating_add) else {
+            return false;
+        };
+        let bytes = held + chunk.data.len().min(BODY_MAX_BYTES);
+        let charge = self.charge.as_mut().filter(|_| bytes > 2 * UNCHARGED_MAX_BYTES);
+        charge.is_none_or(|charge| charge.grow_or_report(bytes, Need::Optional))
+    }
 }
 
 #[derive(Clone)]
@@ -41,7 +56,8 @@ impl Form {
     /// `None` if the body broke off.
     pub fn finish(self) -> Option<StoredResponse> {
         self.is_complete.then(|| StoredResponse {
-            body: self.body.into(),
+            // Without spare capacity, which the cache would not count.
+            body: self.body.into_boxed_slice().into(),
             ..self.response
         })
     }

@@ -28,6 +28,7 @@ use troop_plugin_api::{
     AccessResult, Chunk, Exchange, Handler, JsonScript, Misconfigured, Phases, PluginError, Response, Shared,
 };
 use troop_schema::Record;
+use troop_stdx::budget::{Charge, Need};
 
 /// Name of the shared [`Body`]. It exists only if the body is to be changed.
 const BODY: &str = "response-transformer-advanced";
@@ -63,6 +64,8 @@ struct Body {
     is_edited: bool,
     is_gzip: bool,
     buffered: Vec<u8>,
+    /// For what gzip unpacks to, which the gateway does not see.
+    charge: Option<Charge>,
 }
 
 impl Transformer {
@@ -164,13 +167,20 @@ impl Transformer {
         Ok(document.write())
     }
 
-    fn edited_gzip(&self, shared: &Shared, status: u16, packed: Bytes) -> Result<Bytes, PluginError> {
+    fn edited_gzip(&self, shared: &Shared, body: Body) -> Result<Bytes, PluginError> {
+        let (status, packed, mut charge) = (body.status, Bytes::from(body.buffered), body.charge);
         let mut text = Vec::new();
         let mut decoder = MultiGzDecoder::new(&packed[..]).take(DOCUMENT_MAX_BYTES as u64 + 1);
         let is_whole = decoder.read_to_end(&mut text).is_ok() && text.len() <= DOCUMENT_MAX_BYTES;
         if !is_whole {
             self.unedited(status, "its gzip is damaged, or unpacks to more than the limit")?;
             return Ok(packed);
+        }
+        // The text, and the edited one.
+        if let Some(charge) = &mut charge
+            && !charge.grow_or_report(2 * text.len(), Need::Unshared)
+        {
+            return Err(PluginError::new("the node is short of memory"));
         }
         let (text, mut packed) = (self.edited(shared, status, text.into())?, Vec::new());
         let written = GzEncoder::new(&text[..], Compression::fast()).read_to_end(&mut packed);
@@ -238,7 +248,7 @@ impl Handler for Transformer {
         } else if body.is_edited {
             match encoding.trim() {
                 "" | "identity" => {}
-                "gzip" | "x-gzip" => body.is_gzip = true,
+                "gzip" | "x-gzip" => (body.is_gzip, body.charge) = (true, response.body_charge()),
                 _ => return self.unedited(status, "it has another encoding than gzip"),
             }
         }
@@ -269,7 +279,7 @@ impl Handler for Transformer {
             chunk.data = Bytes::new();
             shared.put(BODY, body);
         } else if body.is_gzip && !body.buffered.is_empty() {
-            chunk.data = self.edited_gzip(shared, body.status, body.buffered.into())?;
+            chunk.data = self.edited_gzip(shared, body)?;
         } else {
             chunk.data = self.edited(shared, body.status, body.buffered.into())?;
         }

@@ -20,17 +20,19 @@ pub(crate) struct TaskSpawner {
     lookup: ConsumerLookup,
     record_writer: RecordWriter,
     closing: watch::Sender<bool>,
+    memory_max_bytes: u64,
 }
 
 impl TaskSpawner {
     /// Tasks run on the runtime this is called on.
-    pub fn new(lookup: ConsumerLookup, record_writer: RecordWriter) -> Self {
+    pub fn new(lookup: ConsumerLookup, record_writer: RecordWriter, memory_max_bytes: u64) -> Self {
         TaskSpawner {
             tasks: TaskSet::new(),
             control: Handle::current(),
             lookup,
             record_writer,
             closing: watch::Sender::new(false),
+            memory_max_bytes,
         }
     }
 
@@ -61,6 +63,10 @@ impl BackgroundTasks for TaskSpawner {
         id: Uuid,
     ) -> BoxFuture<'static, Result<Option<Record>, LookupError>> {
         self.lookup.read_record(entity, id).boxed()
+    }
+
+    fn memory_max_bytes(&self) -> u64 {
+        self.memory_max_bytes
     }
 
     fn records(&self) -> Arc<dyn Records> {
