@@ -27,6 +27,7 @@ mod endpoints;
 mod error_pages;
 mod expiry;
 mod flavor_check;
+mod freed_memory;
 mod full_disk;
 mod guard_duty;
 mod incidents;

@@ -48,6 +48,7 @@ impl Proxy {
         options.session_log_format = request_logs.session_line;
         options.limits.memory_max_bytes = crate::memory_limit::bytes(settings);
         open_files::raise_limit(&mut options.limits.connections_per_worker_max, options.workers);
+        crate::freed_memory::watch(options.limits.memory_max_bytes);
         let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
         plugins.lua.set_names(gateway.host_names());
         let status = gateway.status();
