@@ -8,15 +8,15 @@ use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use troop_raft_store::RaftStore;
-use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp};
+use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
 use troop_settings::{HostPort, Listen, Settings, StreamListen};
 use troop_stdx::ListenAddr;
 
 /// File mode of the Admin API's unix socket: only the user the node runs as, because access to it is full
 /// control of the cluster.
 const ADMIN_FILE_MODE: u32 = 0o600;
-/// The status API changes nothing, so every local user may use it, as with a port on loopback.
-const STATUS_FILE_MODE: u32 = 0o666;
+/// Every local user may use the proxy, and the status API, which changes nothing, as with a port on loopback.
+const PUBLIC_FILE_MODE: u32 = 0o666;
 
 /// Bound listeners of the peer port and the APIs.
 pub struct BoundListeners {
@@ -55,14 +55,23 @@ impl ApiListener {
 /// Binds all listeners except the proxy's, and checks that the proxy's addresses are free: a process that
 /// cannot have all its ports must not have joined anything by then.
 pub fn bind(settings: &Settings) -> Result<BoundListeners> {
+    let bound = bind_each(settings);
+    // Also after an error: such a socket may be what has the port.
+    for address in close_unused_sockets() {
+        tracing::warn!(%address, "a socket from systemd is not used; a listener needs the same address");
+    }
+    bound
+}
+
+fn bind_each(settings: &Settings) -> Result<BoundListeners> {
     for listen in &settings.proxy_listen {
         // The workers share their ports (SO_REUSEPORT) and would share them with another process, too. This
         // check binds without it.
-        drop(bind_listener("proxy_listen", listen, ADMIN_FILE_MODE)?);
+        drop(bind_listener("proxy_listen", listen, PUBLIC_FILE_MODE)?);
     }
     for listen in &settings.stream_listen {
         match listen {
-            StreamListen::Tcp(listen) => drop(bind_listener("stream_listen", listen, ADMIN_FILE_MODE)?),
+            StreamListen::Tcp(listen) => drop(bind_listener("stream_listen", listen, PUBLIC_FILE_MODE)?),
             StreamListen::Udp(address) => drop(with_advice("stream_listen", address, bind_udp(*address))?),
         }
     }
@@ -70,7 +79,7 @@ pub fn bind(settings: &Settings) -> Result<BoundListeners> {
         peer: bind_peer(settings.peer_listen)?,
         apis: ApiListeners {
             admin: bind_all("admin_listen", &settings.admin_listen, ADMIN_FILE_MODE)?,
-            status: bind_all("status_listen", &settings.status_listen, STATUS_FILE_MODE)?,
+            status: bind_all("status_listen", &settings.status_listen, PUBLIC_FILE_MODE)?,
             console: bind_console(settings),
         },
     })
@@ -126,6 +135,9 @@ fn bind_listener(setting: &str, listen: &Listen, file_mode: u32) -> Result<ApiLi
 /// There is one address for all peers, so `[::]` accepts IPv4 connections, too.
 fn bind_peer(address: SocketAddr) -> Result<TcpListener> {
     let bind = || {
+        if let Some(socket) = inherited_tcp(address) {
+            return socket.map(TcpListener::from);
+        }
         let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         Ok::<_, std::io::Error>(listener)

@@ -53,6 +53,7 @@ pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
 
 /// Runs a node until it is told to stop.
 pub fn start(args: &StartArgs) -> ExitCode {
+    troop_runtime::inherit_sockets();
     let (loaded, prepared) = match prepare(args) {
         Ok(prepared) => prepared,
         Err(error) => return report_error(troop_cli::exit::USAGE, &*error),

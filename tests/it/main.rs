@@ -115,6 +115,7 @@ mod script_environment;
 mod several_nodes;
 mod shutdown;
 mod skipped_input;
+mod socket_activation;
 mod startup_errors;
 mod state_digests;
 mod status_api;

@@ -4,7 +4,7 @@
 //! * [`TaskSet`] names every spawned task and waits for all of them.
 //! * [`Shutdown`] tells all tasks to drain and then to stop.
 //! * [`Listener`] accepts connections over TCP or a unix socket ([`SocketFile`]); each is a [`Socket`].
-//! * [`bind_port`] binds a TCP or UDP port.
+//! * [`bind_port`] binds a TCP or UDP port, or takes one of systemd ([`inherit_sockets`]).
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
@@ -16,6 +16,7 @@ mod activity;
 mod disk_reads;
 mod disk_space;
 mod hostname;
+mod inherited;
 mod listener;
 mod log_file;
 mod memory;
@@ -31,6 +32,7 @@ pub use activity::{Activity, Calls};
 pub use disk_reads::{DiskReadError, DiskReads};
 pub use disk_space::free_disk_bytes;
 pub use hostname::hostname;
+pub use inherited::{close_unused_sockets, inherit_sockets, inherited_tcp, is_inherited_udp};
 pub use listener::{BoundListener, Listener};
 pub use log_file::open_log_file;
 pub use memory::{available_memory_bytes, used_memory_bytes};

@@ -25,11 +25,14 @@ impl Default for PortOptions {
     }
 }
 
-/// A bound socket that does not listen yet.
+/// A bound socket that does not listen yet, or the one that systemd has for this address.
 ///
 /// # Errors
 /// The address is in use, forbidden, or not an address of this machine.
 pub fn bind_port(address: SocketAddr, kind: Type, options: PortOptions) -> io::Result<Socket> {
+    if let Some(socket) = crate::inherited::find(&address.into(), kind) {
+        return socket;
+    }
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     // After a restart, old connections still hold the TCP port. For UDP this option would share the port.
     socket.set_reuse_address(kind == Type::STREAM)?;

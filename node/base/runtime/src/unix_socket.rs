@@ -21,6 +21,10 @@ pub enum UnixSocketError {
     Taken { path: PathBuf },
     #[error("{path}: exists and is not a socket; remove it or choose another path")]
     NoSocket { path: PathBuf },
+    #[error(
+        "{path}: more users may connect than the settings allow; set SocketMode={mode:04o} in the socket unit"
+    )]
+    TooOpen { path: PathBuf, mode: u32 },
     #[error("{path}: {step}: {source}")]
     Failed {
         path: PathBuf,
@@ -38,12 +42,13 @@ pub enum UnixSocketError {
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
-    inode: (u64, u64),
+    /// `None` if the file belongs to systemd.
+    inode: Option<(u64, u64)>,
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        let is_ours = stat(&self.path).is_ok_and(|now| identity(&now) == self.inode);
+        let is_ours = stat(&self.path).is_ok_and(|now| Some(identity(&now)) == self.inode);
         if is_ours && let Err(error) = fs::remove_file(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove the unix socket file");
         }
@@ -59,7 +64,6 @@ pub fn bind_unix(
     mode: u32,
     backlog: u32,
 ) -> Result<(UnixListener, SocketFile), UnixSocketError> {
-    remove_stale_socket(path)?;
     let failed = |step| {
         move |source: io::Error| UnixSocketError::Failed {
             path: path.to_owned(),
@@ -67,13 +71,24 @@ pub fn bind_unix(
             source,
         }
     };
-    let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed("creating a socket"))?;
     let address = SockAddr::unix(path).map_err(failed("setting the socket address"))?;
+    if let Some(socket) = crate::inherited::find(&address, Type::STREAM) {
+        let socket = socket.map_err(failed("taking the socket from systemd"))?;
+        let found = fs::metadata(path).map_err(failed("reading the socket's metadata"))?;
+        let path = path.to_owned();
+        // Connecting needs the permission to write. By default systemd gives it to everybody.
+        if found.permissions().mode() & !mode & 0o022 != 0 {
+            return Err(UnixSocketError::TooOpen { path, mode });
+        }
+        return Ok((socket.into(), SocketFile { path, inode: None }));
+    }
+    remove_stale_socket(path)?;
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(failed("creating a socket"))?;
     socket.bind(&address).map_err(failed("binding a socket"))?;
     let metadata = stat(path).map_err(|error| failed("reading the socket's metadata")(error.into()))?;
     let file = SocketFile {
         path: path.to_owned(),
-        inode: identity(&metadata),
+        inode: Some(identity(&metadata)),
     };
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed("setting the file mode"))?;
     socket.set_nonblocking(true).map_err(failed("listening"))?;

@@ -1,6 +1,6 @@
 //! Listening sockets. Each worker has its own on the same address (`SO_REUSEPORT`), and the kernel
 //! distributes the connections. A unix socket cannot be shared like this: there is one queue, and each worker
-//! has a handle on it.
+//! has a handle on it. The same holds for a socket from systemd.
 //!
 //! Any process of the same user may share a port, so a second gateway would silently take half of the
 //! connections. Therefore the address is first bound once without sharing.
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
-use troop_runtime::{BoundListener, PortOptions, SocketFile, bind_port};
+use troop_runtime::{BoundListener, PortOptions, SocketFile, bind_port, is_inherited_udp};
 use troop_stdx::ListenAddr;
 
 /// Unsent bytes of a response that the kernel accepts. By itself it accepts four megabytes (`tcp_wmem`) for a
@@ -131,6 +131,8 @@ pub(crate) fn bind_udp(
         address: address.into(),
         source: source.into(),
     };
+    // Workers that read from one socket would each get a part of a client's datagrams.
+    let workers = if is_inherited_udp(address) { 1 } else { workers };
     let sockets = bind_udp_port(address, workers, PortUse::Unknown).map_err(failed)?;
     let bound = sockets.first().map_or(Ok(address), UdpSocket::local_addr);
     Ok((bound.map_err(failed)?, sockets))

@@ -1,0 +1,98 @@
+//! Sockets that systemd has bound for this process (`LISTEN_FDS`). Whoever binds the address of one gets that socket.
+//!
+//! systemd keeps them open between two processes, so connections wait in the backlog during a restart.
+
+use listenfd::ListenFd;
+use socket2::{SockAddr, Socket, Type};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+struct Inherited {
+    /// `None` if the file is of a kind that no listener uses.
+    socket: Option<Socket>,
+    is_used: bool,
+}
+
+static INHERITED: Mutex<Vec<Inherited>> = Mutex::new(Vec::new());
+
+/// Takes the sockets, and hides them from child processes. It removes their variables from the environment, so it must
+/// be called before the process has a second thread.
+pub fn inherit_sockets() {
+    let mut passed = ListenFd::from_env();
+    for index in 0..passed.len() {
+        let socket = into_socket(passed.take_tcp_listener(index))
+            .or_else(|| into_socket(passed.take_unix_listener(index)))
+            .or_else(|| into_socket(passed.take_udp_socket(index)))
+            .or_else(|| into_socket(passed.take_unix_datagram(index)));
+        inherited().push(Inherited {
+            socket,
+            is_used: false,
+        });
+    }
+}
+
+/// Closes the sockets that nobody has asked for, and returns their addresses.
+pub fn close_unused_sockets() -> Vec<String> {
+    let mut all = inherited();
+    let unused = all.extract_if(.., |inherited| !inherited.is_used);
+    let names = unused.map(|inherited| inherited.socket.as_ref().and_then(address_text));
+    names
+        .map(|name| name.unwrap_or_else(|| "unknown".to_owned()))
+        .collect()
+}
+
+/// A new handle on the TCP socket for this address, if there is one.
+pub fn inherited_tcp(address: SocketAddr) -> Option<io::Result<Socket>> {
+    find(&address.into(), Type::STREAM)
+}
+
+/// Whether all who bind this UDP address get the same socket.
+pub fn is_inherited_udp(address: SocketAddr) -> bool {
+    find(&address.into(), Type::DGRAM).is_some()
+}
+
+pub(crate) fn find(address: &SockAddr, kind: Type) -> Option<io::Result<Socket>> {
+    inherited().iter_mut().find_map(|inherited| {
+        let socket = inherited.socket.as_ref()?;
+        if socket.r#type().ok()? != kind || !listens_on(socket, address) {
+            return None;
+        }
+        inherited.is_used = true;
+        Some(socket.set_nonblocking(true).and_then(|()| socket.try_clone()))
+    })
+}
+
+fn listens_on(socket: &Socket, wanted: &SockAddr) -> bool {
+    let Ok(own) = socket.local_addr() else {
+        return false;
+    };
+    let (Some(own_ip), Some(wanted_ip)) = (own.as_socket(), wanted.as_socket()) else {
+        return own
+            .as_pathname()
+            .is_some_and(|path| wanted.as_pathname() == Some(path));
+    };
+    // `ListenStream=8000` makes one socket for `[::]` and `0.0.0.0`.
+    let is_for_all =
+        own_ip.ip().is_unspecified() && own_ip.is_ipv6() && matches!(socket.only_v6(), Ok(false));
+    own_ip.port() == wanted_ip.port()
+        && (own_ip.ip() == wanted_ip.ip() || (is_for_all && wanted_ip.ip().is_unspecified()))
+}
+
+fn address_text(socket: &Socket) -> Option<String> {
+    let address = socket.local_addr().ok()?;
+    match address.as_socket() {
+        Some(address) => Some(address.to_string()),
+        None => Some(format!("unix:{}", address.as_pathname()?.display())),
+    }
+}
+
+fn into_socket<S: Into<Socket>>(taken: io::Result<Option<S>>) -> Option<Socket> {
+    taken.ok().flatten().map(Into::into)
+}
+
+fn inherited() -> MutexGuard<'static, Vec<Inherited>> {
+    INHERITED.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,97 @@
+//! Listening sockets that a supervisor passes to the node, as systemd does.
+
+use rustix::fs::OFlags;
+use std::{
+    fs::{self, File, Permissions},
+    net::TcpListener,
+    os::{
+        fd::AsFd,
+        unix::{fs::PermissionsExt, net::UnixListener},
+    },
+    process::{Child, Stdio},
+};
+use tempfile::NamedTempFile;
+use troop_tests::{
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    permits::ProcessPermits,
+    program,
+    wire::Request,
+};
+
+struct Activated {
+    process: Child,
+    log: NamedTempFile,
+}
+
+impl Activated {
+    /// The socket is passed as standard input, because other numbers need `unsafe`.
+    fn start(node: &Node, socket: &impl AsFd) -> Self {
+        let log = NamedTempFile::new().expect("a file");
+        let mut command = node.command();
+        command.env("LISTEN_FDS", "1").env("LISTEN_FDS_FIRST_FD", "0");
+        command.stdin(socket.as_fd().try_clone_to_owned().expect("a handle"));
+        command.stdout(Stdio::null());
+        command.stderr(File::create(log.path()).expect("a file"));
+        let process = command.spawn().expect("a process");
+        Activated { process, log }
+    }
+
+    #[track_caller]
+    fn wait_logged(&self, text: &str) {
+        eventually(DEADLINE, text, || {
+            let log = fs::read_to_string(self.log.path()).expect("a log");
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        });
+    }
+}
+
+impl Drop for Activated {
+    fn drop(&mut self) {
+        program::end(&mut self.process);
+    }
+}
+
+#[test]
+fn a_request_between_two_processes_waits_and_is_answered() {
+    let _permit = ProcessPermits::take(1);
+    let node = Node::new("alone", &[]);
+    let socket = TcpListener::bind(node.addresses().proxy).expect("a free port");
+    for _ in 0..2 {
+        let mut waiting = node.connect();
+        waiting.send(&Request::get("/")).expect("the request is sent");
+        let running = Activated::start(&node, &socket);
+        running.wait_logged("the admin API listens");
+        waiting.receive("GET").expect("a response").expecting(404);
+
+        let info =
+            fs::read_to_string(format!("/proc/{}/fdinfo/0", running.process.id())).expect("an open file");
+        let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+        let flags = u32::from_str_radix(flags.expect("flags").trim(), 8).expect("a number");
+        assert_ne!(flags & OFlags::CLOEXEC.bits(), 0, "child processes would get it");
+        node.run_command(&["stop"]).expecting(0);
+    }
+}
+
+#[test]
+fn a_socket_that_matches_no_listener_is_named() {
+    let _permit = ProcessPermits::take(1);
+    let node = Node::new("alone", &[]);
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let running = Activated::start(&node, &socket);
+    running.wait_logged("a socket from systemd is not used");
+    running.wait_logged(&socket.local_addr().expect("an address").to_string());
+}
+
+#[test]
+fn an_admin_socket_that_every_user_may_use_is_refused() {
+    let _permit = ProcessPermits::take(1);
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("admin.sock");
+    let socket = UnixListener::bind(&path).expect("a socket");
+    let node = Node::new("alone", &[("admin_listen", &format!("unix:{}", path.display()))]);
+    for (mode, logged) in [(0o666, "SocketMode=0600"), (0o600, "the admin API listens")] {
+        fs::set_permissions(&path, Permissions::from_mode(mode)).expect("our own file");
+        Activated::start(&node, &socket).wait_logged(logged);
+    }
+}
