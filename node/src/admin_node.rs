@@ -4,6 +4,7 @@ use crate::{kong_configuration, log_level::LogLevel, metrics::Metrics};
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::sync::watch;
 use troop_admin::{
     AddressHealth, CompiledPlugin, Connections, ControlError, HealthOverrideError, HostHealth, Identity,
     NodeInfo, PluginInfo, Traffic, UpstreamHealth, Weights,
@@ -18,14 +19,15 @@ use uuid::Uuid;
 
 pub struct AdminNode {
     identity: Identity,
-    configuration: Map<String, Value>,
+    in_effect: watch::Receiver<Loaded>,
+    listeners: Map<String, Value>,
     metrics: Metrics,
     log_level: Arc<LogLevel>,
 }
 
 impl AdminNode {
     pub fn new(
-        loaded: &Loaded,
+        in_effect: watch::Receiver<Loaded>,
         listeners: Map<String, Value>,
         node_id: Uuid,
         hostname: String,
@@ -39,10 +41,8 @@ impl AdminNode {
                 pid: std::process::id(),
                 worker_pids: vec![std::process::id()],
             },
-            configuration: kong_configuration::all(loaded)
-                .into_iter()
-                .chain(listeners)
-                .collect(),
+            in_effect,
+            listeners,
             metrics,
             log_level,
         })
@@ -77,7 +77,9 @@ impl NodeInfo for AdminNode {
     }
 
     fn configuration(&self) -> Map<String, Value> {
-        self.configuration.clone()
+        let mut configuration = kong_configuration::all(&self.in_effect.borrow());
+        configuration.extend(self.listeners.clone());
+        configuration
     }
 
     fn plugins(&self) -> Vec<PluginInfo> {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use rustls::ServerConfig;
 use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
-use troop_gateway::{ClientAuthorities, Gateway, OwnCertificates, Reopen, api_tls_config};
+use troop_gateway::{ClientAuthorities, Gateway, OwnCertificates, api_tls_config};
 use troop_runtime::{Shutdown, TaskSet, listen_for_rotation};
 use troop_settings::{Listen, Settings};
 use troop_stdx::PemSource;
@@ -85,7 +85,7 @@ impl ApiTls {
         authorities: &[Arc<AuthorityFiles>],
         (tasks, shutdown): (&TaskSet, &Shutdown),
     ) -> Result<Arc<CertificateExpiry>> {
-        let logs = gateway.log_reopener();
+        let workers = Arc::clone(&gateway.control);
         let mut certificates = self.certificates.clone();
         certificates.extend(gateway.own_certificates.clone());
         let expiry = CertificateExpiry::new(gateway.status(), certificates.clone());
@@ -100,7 +100,7 @@ impl ApiTls {
         let watching = shutdown.clone().run_until_stopped(files.clone().watch());
         tasks.spawn("certificate files", watching);
         let reload = move || {
-            logs.iter().for_each(Reopen::request);
+            workers.reopen_logs();
             files.read_again();
         };
         listen_for_rotation(reload, shutdown.clone(), tasks)?;

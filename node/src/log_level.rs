@@ -19,7 +19,7 @@ use troop_telemetry::LogLevelHandle;
 
 pub struct LogLevel {
     log_level_handle: LogLevelHandle,
-    configured: String,
+    configured: Mutex<String>,
     now: Mutex<String>,
     until: watch::Sender<Option<Instant>>,
 }
@@ -29,7 +29,7 @@ impl LogLevel {
         Arc::new(LogLevel {
             log_level_handle,
             now: Mutex::new(configured.clone()),
-            configured,
+            configured: Mutex::new(configured),
             until: watch::Sender::new(None),
         })
     }
@@ -47,6 +47,13 @@ impl LogLevel {
         self.apply(level)?;
         self.until.send_replace(Some(until));
         Ok(())
+    }
+
+    /// The settings have a new level. It also ends a change for a time.
+    pub fn set_configured(&self, level: String) {
+        *self.configured.lock().unwrap_or_else(PoisonError::into_inner) = level;
+        let due = *self.until.borrow();
+        self.reset(due);
     }
 
     fn apply(&self, level: &str) -> Result<(), String> {
@@ -113,7 +120,8 @@ impl LogLevel {
             }
             is_over
         });
-        if is_over && let Err(error) = self.apply(&self.configured) {
+        let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_over && let Err(error) = self.apply(&configured) {
             tracing::warn!(error, "cannot reset the log level");
         }
     }

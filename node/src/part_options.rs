@@ -33,7 +33,7 @@ pub fn gateway_options(
         settings::StreamListen::Tcp(_) => None,
     });
     let headers = &settings.headers;
-    gateway::GatewayOptions {
+    let mut options = gateway::GatewayOptions {
         listeners: listeners.chain(streams).collect(),
         datagrams: datagrams.collect(),
         published_ports: settings.port_maps.published.clone(),
@@ -54,20 +54,10 @@ pub fn gateway_options(
         samples_requests: settings.request_sample,
         charset: charset(&settings.response_charset),
         compression: compression(settings),
-        client_max_body_size_bytes: settings.client_max_body_size.limit().unwrap_or_default(),
         body_files: Some(body_files(settings)),
         router_flavor: settings.router_flavor,
-        trusted_ips: settings.trusted_ips.ranges.clone(),
-        trusts_unix: settings.trusted_ips.unix,
         tls: tls_options(settings, [&settings.ssl_cert, &settings.ssl_cert_key]),
         upstream_client_certificate: default_client_certificate(settings),
-        real_ip: gateway::RealIp {
-            source: match &settings.real_ip_header {
-                settings::RealIpHeader::Field(name) => gateway::RealIpSource::Field(name.clone()),
-                settings::RealIpHeader::ProxyProtocol => gateway::RealIpSource::ProxyProtocol,
-            },
-            recursive: settings.real_ip_recursive,
-        },
         keepalive: gateway::KeepaliveOptions {
             pool_size: settings.upstream_keepalive_pool_size,
             requests_max: settings.upstream_keepalive_max_requests,
@@ -79,16 +69,39 @@ pub fn gateway_options(
             valid_ttl: settings.dns_valid_ttl,
             not_found_ttl: settings.dns_not_found_ttl,
         },
-        access_log: access_log(&settings.proxy_access_log, settings),
-        session_log: access_log(&settings.proxy_stream_access_log.0, settings),
-        limits: limits(settings),
+        limits: gateway::Limits {
+            connections_per_worker_max: match settings.connections_per_worker {
+                settings::Connections::Auto => gateway::Limits::default().connections_per_worker_max,
+                settings::Connections::Count(count) => u64::from(count.get()),
+            },
+            ..gateway::Limits::default()
+        },
         tracing: spans.and_then(|spans| tracing(settings, spans)),
         access_log_format: format,
-        access_log_sampling_rate: settings.proxy_access_log_sampling.get(),
         has_env_vault: settings.vaults.env,
         vault_env_prefix: settings.vault_env_prefix.clone(),
         ..gateway::GatewayOptions::default()
-    }
+    };
+    set_reloaded(&mut options, settings);
+    options
+}
+
+/// The options of the settings that need no restart, except the formats of logs.
+pub fn set_reloaded(options: &mut gateway::GatewayOptions, settings: &Settings) {
+    options.trusted_ips.clone_from(&settings.trusted_ips.ranges);
+    options.trusts_unix = settings.trusted_ips.unix;
+    options.real_ip = gateway::RealIp {
+        source: match &settings.real_ip_header {
+            settings::RealIpHeader::Field(name) => gateway::RealIpSource::Field(name.clone()),
+            settings::RealIpHeader::ProxyProtocol => gateway::RealIpSource::ProxyProtocol,
+        },
+        recursive: settings.real_ip_recursive,
+    };
+    options.access_log = access_log(&settings.proxy_access_log, settings);
+    options.access_log_sampling_rate = settings.proxy_access_log_sampling.get();
+    options.session_log = access_log(&settings.proxy_stream_access_log.0, settings);
+    options.client_max_body_size_bytes = settings.client_max_body_size.limit().unwrap_or_default();
+    options.limits = reloaded_limits(settings, &options.limits);
 }
 
 /// A node with less than twice `disk_reserve` warns of its disk. Request bodies alone do not bring it there.
@@ -199,17 +212,13 @@ fn default_client_certificate(settings: &Settings) -> Option<gateway::KeyFiles> 
     Some(key_files(settings, certificate, key))
 }
 
-fn limits(settings: &Settings) -> gateway::Limits {
+fn reloaded_limits(settings: &Settings, others: &gateway::Limits) -> gateway::Limits {
     let some = |time: Duration| Some(time).filter(|time| !time.is_zero());
     let count = |number: u64| Some(number).filter(|number| *number > 0);
     let head_max_bytes = |size: settings::ByteSize| {
         usize::try_from(size.limit().unwrap_or(HEAD_MAX_BYTES)).unwrap_or(usize::MAX)
     };
     gateway::Limits {
-        connections_per_worker_max: match settings.connections_per_worker {
-            settings::Connections::Auto => gateway::Limits::default().connections_per_worker_max,
-            settings::Connections::Count(count) => u64::from(count.get()),
-        },
         connections_per_ip_max: Some(settings.connections_per_ip).filter(|most| *most > 0),
         exchanges_per_worker_max: count(settings.requests_per_worker),
         overload_lag: some(settings.overload_lag),
@@ -224,7 +233,7 @@ fn limits(settings: &Settings) -> gateway::Limits {
         rate_grace: settings.client_min_rate_grace,
         idle_timeout: settings.client_keepalive_timeout,
         requests_per_connection_max: settings.client_keepalive_requests,
-        ..gateway::Limits::default()
+        ..others.clone()
     }
 }
 

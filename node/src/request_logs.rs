@@ -25,13 +25,7 @@ pub struct RequestLogs {
 
 impl RequestLogs {
     pub fn read(settings: &Settings) -> Result<Self> {
-        let text = &settings.proxy_access_log_format;
-        let line = text.parse();
-        let line = line.with_context(|| format!("proxy_access_log_format = {text}"))?;
-        let text = &settings.proxy_stream_access_log_format;
-        let session_line = text.parse();
-        let session_line =
-            session_line.with_context(|| format!("proxy_stream_access_log_format = {text}"))?;
+        let (line, session_line) = formats(settings)?;
         let mut authorities = Vec::new();
         authorities.extend(trusted(settings)?);
         let mut collector = None;
@@ -59,6 +53,16 @@ impl RequestLogs {
             shutdown.clone(),
         ))
     }
+}
+
+pub fn formats(settings: &Settings) -> Result<(LineFormat, SessionFormat)> {
+    let text = &settings.proxy_access_log_format;
+    let line = text.parse();
+    let line = line.with_context(|| format!("proxy_access_log_format = {text}"))?;
+    let text = &settings.proxy_stream_access_log_format;
+    let session_line = text.parse();
+    let session_line = session_line.with_context(|| format!("proxy_stream_access_log_format = {text}"))?;
+    Ok((line, session_line))
 }
 
 /// Creates the directories of access logs below the data directory, which exists by now. Kong's own

@@ -12,6 +12,7 @@ mod installed_plugins;
 mod member;
 mod process;
 mod proxy;
+mod reload;
 
 use crate::{
     address::{self, BoundListeners},
@@ -29,13 +30,15 @@ use installed_plugins::InstalledPlugins;
 use member::Member;
 use process::{ExitReason, Process};
 use proxy::Proxy;
-use std::{process::ExitCode, time::Duration};
+use reload::Reloader;
+use std::{process::ExitCode, sync::Arc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 use troop_admin::StatusApi;
 use troop_backup::Target;
-use troop_cli::{StartArgs, Starter, environment};
+use troop_cli::{StartArgs, environment};
 use troop_cluster::{bootstrap::BootstrapError, data_dir::DataDirError, token::JoinToken};
 use troop_gateway::{ErrorPages, Gateway};
+use troop_runtime::Reloads;
 use troop_settings::{Loaded, Settings};
 use troop_telemetry::LogLevelHandle;
 
@@ -121,7 +124,7 @@ pub struct Prepared {
     token: Option<JoinToken>,
     request_logs: RequestLogs,
     error_pages: ErrorPages,
-    starter: Starter,
+    args: StartArgs,
 }
 
 impl Prepared {
@@ -130,7 +133,7 @@ impl Prepared {
             token: join_token(settings)?,
             request_logs: RequestLogs::read(settings)?,
             error_pages: error_pages::read(settings)?,
-            starter: args.starter.clone(),
+            args: args.clone(),
         })
     }
 }
@@ -158,6 +161,8 @@ async fn run_parts(
 ) -> Result<(ExitReason, HeldSockets)> {
     let process = &Process::new(loaded, raft)?;
     let settings = process.settings;
+    // A signal that comes during the start is followed after it.
+    let reloads = Reloads::listen()?;
     let BoundListeners { peer, apis } = address::bind(settings)?;
     let api_tls = ApiTls::read(settings)?;
     let backup_target = Target::of(settings)?;
@@ -203,12 +208,20 @@ async fn run_parts(
         kubernetes: duties::start_kubernetes(process, &member, plugins, proxy.served.clone())?,
         listeners,
     };
+    let reloader = Reloader {
+        args: prepared.args.clone(),
+        in_effect: process.in_effect.clone(),
+        workers: Arc::clone(&proxy.gateway.control),
+        lua: Arc::clone(&plugins.lua),
+        log_level: Arc::clone(&control.log_level),
+    };
     let (api_servers, status_api) = control.open(apis, &api_tls).await?;
     // `--detach` shows the warnings that are in the log by then. This thread runs no other task.
     troop_telemetry::flush_logs(troop_telemetry::LogWriter::EXIT_TIMEOUT);
-    if let Err(warning) = prepared.starter.tell_ready(settings, listeners) {
+    if let Err(warning) = prepared.args.starter.tell_ready(settings, listeners) {
         tracing::warn!("{warning}");
     }
+    process.spawn("settings reload", reloader.run(reloads));
     Ok(serve(process, member, proxy.gateway, api_servers, &status_api).await)
 }
 
@@ -226,13 +239,14 @@ async fn serve(
         member.store.stop().await;
     }
     let has_readiness_checks = status_api.was_requested_within(READINESS_RECENT);
+    let settings = process.in_effect.borrow().settings.clone();
     let times = DrainTimes {
         notice: if has_readiness_checks {
-            process.settings.drain_notice
+            settings.drain_notice
         } else {
             Duration::ZERO
         },
-        timeout: process.settings.drain_timeout,
+        timeout: settings.drain_timeout,
     };
     let (cluster, store) = (&member.cluster, &member.store);
     let held = stop(

@@ -104,6 +104,22 @@ fn a_daemon_is_found_by_later_commands_and_ends_with_quit() {
 }
 
 #[test]
+fn reload_names_what_needs_a_restart_and_fails_on_invalid_settings() {
+    let kong = Kong::new();
+    let conf = kong.path("kong.conf");
+    fs::write(&conf, "log_level = info").expect("a file");
+    kong.check(&["start", "-c", &conf], "Kong started\n");
+    for (text, code, named) in [
+        ("memory_limit = 8g", 0, "a restart is needed for memory_limit"),
+        ("log_level = loud", 1, "log_level = 'loud'"),
+    ] {
+        fs::write(&conf, text).expect("a file");
+        let reloaded = kong.run(&["reload"]).expecting(code);
+        assert!(reloaded.stderr.contains(named), "{reloaded:?}");
+    }
+}
+
+#[test]
 fn restart_keeps_the_configuration_and_stop_ends_at_once() {
     let kong = Kong::new();
     kong.check(&["start"], "Kong started\n");

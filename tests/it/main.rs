@@ -112,6 +112,7 @@ mod routing;
 mod same_address;
 mod saved_files;
 mod script_environment;
+mod settings_reload;
 mod several_nodes;
 mod shutdown;
 mod skipped_input;

@@ -133,7 +133,7 @@ impl Control<'_> {
             kubernetes: self.kubernetes.clone(),
         };
         AdminNode::new(
-            self.process.loaded,
+            self.process.in_effect.subscribe(),
             self.listeners.clone(),
             self.plugins.node_uuid,
             self.process.hostname.clone(),

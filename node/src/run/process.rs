@@ -1,13 +1,15 @@
 //! What all parts of a running node share: settings, background tasks and the signal to stop.
 
 use anyhow::Result;
-use tokio::runtime::Runtime;
+use tokio::{runtime::Runtime, sync::watch};
 use troop_runtime::{Shutdown, TaskSet, hostname, listen_to_signals};
 use troop_settings::{Loaded, Settings};
 
 pub struct Process<'a> {
     pub loaded: &'a Loaded,
     pub settings: &'a Settings,
+    /// The settings of the start, with what was reloaded since.
+    pub in_effect: watch::Sender<Loaded>,
     pub hostname: String,
     pub shutdown: Shutdown,
     pub tasks: TaskSet,
@@ -28,6 +30,7 @@ impl<'a> Process<'a> {
         Ok(Process {
             loaded,
             settings: &loaded.settings,
+            in_effect: watch::Sender::new(loaded.clone()),
             hostname: hostname(),
             shutdown,
             tasks: TaskSet::new(),

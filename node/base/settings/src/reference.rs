@@ -28,6 +28,8 @@ An empty line for one of these in the settings file gives a warning.
 A `kong.conf` can be used unchanged: settings of Kong that troop does not have are ignored with one warning for all, in the file and in the environment, unless they
 [may protect something](../kong/settings.md#directives-of-nginx). Any other unknown name in the file is an error. So is a `TROOP_*` variable that misspells a setting; other
 unknown variables are ignored with a warning. `troop settings` prints the value of every setting and where it was written.
+
+A changed setting needs a restart, unless its entry says that it is [reloaded](../operate/restart.md#reload-settings).
 ";
 
 /// The whole page as Markdown.
@@ -52,8 +54,13 @@ fn entry(setting: &Setting) -> String {
         Some(kong) => format!("\n* Kong: `{kong}`"),
         None => String::new(),
     };
+    let reloaded = if setting.is_reloaded {
+        "\n* Reloaded without a restart"
+    } else {
+        ""
+    };
     format!(
-        "\n### `{}`\n\n{}\n\n* Value: {}\n* Default: {default}{kong}\n",
+        "\n### `{}`\n\n{}\n\n* Value: {}\n* Default: {default}{kong}{reloaded}\n",
         setting.name,
         setting.description(),
         setting.syntax

@@ -59,6 +59,10 @@ pub struct Setting {
     pub text: &'static [&'static str],
     /// The value is never printed.
     pub secret: bool,
+    /// A running node takes over a new value.
+    pub is_reloaded: bool,
+    pub(crate) is_same: fn(&Settings, &Settings) -> bool,
+    pub(crate) copy: fn(&mut Settings, &Settings),
     pub(crate) fill: fn(&mut Settings, &str) -> Result<(), String>,
     pub(crate) show: fn(&Settings) -> String,
 }
@@ -83,7 +87,8 @@ macro_rules! settings {
     (@kong $kong:literal) => { Some($kong) };
     ($( $section:ident { $(
         $(#[doc = $text:literal])+
-        $name:ident: $kind:ty = $default:literal $(, kong $kong:literal)? $(, secret $secret:literal)?;
+        $name:ident: $kind:ty = $default:literal $(, kong $kong:literal)? $(, secret $secret:literal)?
+            $(, reloaded $reloaded:literal)?;
     )+ } )+) => {
         /// The parsed settings of one process.
         #[derive(Debug, Clone, PartialEq)]
@@ -105,6 +110,9 @@ macro_rules! settings {
             section: Section::$section,
             text: &[$($text),+],
             secret: false $( || $secret )?,
+            is_reloaded: false $( || $reloaded )?,
+            is_same: |one, other| one.$name == other.$name,
+            copy: |to, from| to.$name.clone_from(&from.$name),
             fill: |settings, text| {
                 settings.$name = <$kind as Value>::parse(text)?;
                 Ok(())
@@ -254,33 +262,33 @@ settings! {
         /// `/status/ready` answers 503 while the node may lack changes that are older than this. 0 is no limit.
         ready_max_staleness: StalenessLimit = "0";
         /// How long a stopping node waits for open requests. Requests still open after that are cut off.
-        drain_timeout: Duration = "30s";
+        drain_timeout: Duration = "30s", reloaded true;
         /// How long a stopping node still accepts new connections while `/status/ready` answers 503, so that
         /// load balancers can take it out of rotation. Skipped if `/status/ready` was not requested in the
         /// last 30 seconds.
-        drain_notice: Duration = "5s";
+        drain_notice: Duration = "5s", reloaded true;
     }
     Logs {
         /// Lowest severity written to standard error.
-        log_level: LogLevel = "notice", kong "log_level";
+        log_level: LogLevel = "notice", kong "log_level", reloaded true;
         /// Format of log messages: readable lines (`text`) or one JSON object per line (`json`).
         log_format: LogFormat = "text";
         /// Access log file with one line per proxied request; `off` disables it. A relative path starts in
         /// `data_dir`.
-        proxy_access_log: AccessLog = "/dev/stdout", kong "proxy_access_log";
+        proxy_access_log: AccessLog = "/dev/stdout", kong "proxy_access_log", reloaded true;
         /// Format of the access log: `standard`, `combined` (as in nginx and Apache), `json`, or a pattern
         /// with nginx's `$variables`; see [Access log formats](log-formats.md#http-requests).
-        proxy_access_log_format: String = "standard";
+        proxy_access_log_format: String = "standard", reloaded true;
         /// Share of requests that are written to the access log, from 0 to 1: `0.1` writes every tenth
         /// request.
-        proxy_access_log_sampling: Share = "1";
+        proxy_access_log_sampling: Share = "1", reloaded true;
         /// Access log file of `stream_listen`, with one line per TCP connection or UDP session; `off`
         /// disables it. It may be the same file as `proxy_access_log`. A relative path starts in `data_dir`.
-        proxy_stream_access_log: StreamAccessLog = "/dev/stdout", kong "proxy_stream_access_log";
+        proxy_stream_access_log: StreamAccessLog = "/dev/stdout", kong "proxy_stream_access_log", reloaded true;
         /// Format of the access log of `stream_listen`: `basic` (nginx's format for streams), `json`, or a
         /// pattern with nginx's `$variables`; see [Access log
         /// formats](log-formats.md#tcp-and-udp-sessions).
-        proxy_stream_access_log_format: String = "basic";
+        proxy_stream_access_log_format: String = "basic", reloaded true;
         /// Writes changes through the Admin API, and refused requests, to the [audit log](../operate/audit-log.md)
         /// in `data_dir`.
         audit_log: bool = "on", kong "audit_log";
@@ -363,20 +371,20 @@ settings! {
         /// `expressions` (additionally routes with an `expression`). Must be the same on every node.
         router_flavor: Flavor = "traditional_compatible", kong "router_flavor";
         /// Largest body of a proxied request; a larger one is answered with 413. 0 is no limit.
-        client_max_body_size: ByteSize = "0", kong "nginx_http_client_max_body_size";
+        client_max_body_size: ByteSize = "0", kong "nginx_http_client_max_body_size", reloaded true;
         /// Largest body of an Admin API request; a larger one is answered with 413. 0 is no limit.
         admin_client_max_body_size: ByteSize = "10m", kong "nginx_admin_client_max_body_size";
         /// IP addresses and CIDR ranges of trusted load balancers. `X-Forwarded-*` headers and the client
         /// address in `real_ip_header` are accepted only from them. `unix:` also trusts connections over unix
         /// sockets.
-        trusted_ips: TrustedIps = "", kong "trusted_ips";
+        trusted_ips: TrustedIps = "", kong "trusted_ips", reloaded true;
         /// Header from which the client address is read if the request comes from a trusted address. It holds
         /// one address, or a list whose last entry counts. `proxy_protocol` reads the address from the
         /// connection's PROXY header instead.
-        real_ip_header: RealIpHeader = "X-Real-IP", kong "real_ip_header";
+        real_ip_header: RealIpHeader = "X-Real-IP", kong "real_ip_header", reloaded true;
         /// Skips trusted addresses from the right of the list in `real_ip_header`, so that the last address
         /// that is not trusted counts.
-        real_ip_recursive: bool = "off", kong "real_ip_recursive";
+        real_ip_recursive: bool = "off", kong "real_ip_recursive", reloaded true;
         /// Headers that the gateway adds to responses: `server_tokens`, `latency_tokens`, names of single
         /// headers, or `off`.
         headers: Headers = "server_tokens, latency_tokens, x-kong-request-id", kong "headers";
@@ -517,39 +525,39 @@ settings! {
         connections_per_worker: Connections = "auto", kong "nginx_events_worker_connections";
         /// Open connections per client address on this node (an IPv6 client counts as its /64 network).
         /// Further connections are closed at once. 0 is no limit. Addresses in `trusted_ips` are not counted.
-        connections_per_ip: u32 = "0";
+        connections_per_ip: u32 = "0", reloaded true;
         /// Requests that a worker serves at once. Further requests are answered with 503 and `Retry-After`. 0
         /// is no limit.
-        requests_per_worker: u64 = "0";
+        requests_per_worker: u64 = "0", reloaded true;
         /// Overload protection: a worker whose 100 ms timer is this late ten times in a row answers new
         /// requests with 503 and `Retry-After` until the timer is on time again. 0 disables it.
-        overload_lag: Duration = "500ms";
+        overload_lag: Duration = "500ms", reloaded true;
         /// Time from accepting a connection to its first byte. The connection is closed after that.
-        client_first_byte_timeout: Duration = "30s";
+        client_first_byte_timeout: Duration = "30s", reloaded true;
         /// Time from the first byte of a request's head to its last. Answered with 408 after that.
-        client_header_timeout: Duration = "10s", kong "nginx_http_client_header_timeout";
+        client_header_timeout: Duration = "10s", kong "nginx_http_client_header_timeout", reloaded true;
         /// Largest head of a request (request line and headers). A larger one is answered with 400. 0 is 1m.
-        client_max_header_size: ByteSize = "32k";
+        client_max_header_size: ByteSize = "32k", reloaded true;
         /// Largest head of a response from a service. A larger one is answered with 502. 0 is 1m.
-        upstream_max_header_size: ByteSize = "64k";
+        upstream_max_header_size: ByteSize = "64k", reloaded true;
         /// Longest pause while a request body is received. Answered with 408 after that.
-        client_body_timeout: Duration = "60s", kong "nginx_http_client_body_timeout";
+        client_body_timeout: Duration = "60s", kong "nginx_http_client_body_timeout", reloaded true;
         /// Longest time to receive a whole request body. Answered with 408 after that. 0 is no limit.
-        client_body_deadline: Duration = "0";
+        client_body_deadline: Duration = "0", reloaded true;
         /// Longest time without progress while a response is sent to the client. The connection is closed
         /// after that; over HTTP/2 the stream is reset.
-        client_send_timeout: Duration = "60s", kong "nginx_http_send_timeout";
+        client_send_timeout: Duration = "60s", kong "nginx_http_send_timeout", reloaded true;
         /// Minimum transfer rate of responses, and of request bodies whose length is declared, in bytes per
         /// second; 0 is no limit. Request bodies of unknown length may be slower, up to 4096 of them at once
         /// per worker.
-        client_min_rate: ByteSize = "256";
+        client_min_rate: ByteSize = "256", reloaded true;
         /// How long a client may be slower than `client_min_rate`.
-        client_min_rate_grace: Duration = "10s";
+        client_min_rate_grace: Duration = "10s", reloaded true;
         /// How long a client connection may stay idle between two requests. It is closed after that.
-        client_keepalive_timeout: Duration = "75s", kong "nginx_http_keepalive_timeout";
+        client_keepalive_timeout: Duration = "75s", kong "nginx_http_keepalive_timeout", reloaded true;
         /// Requests on one client connection before it is closed. This spreads clients over the workers
         /// again.
-        client_keepalive_requests: u64 = "10000", kong "nginx_http_keepalive_requests";
+        client_keepalive_requests: u64 = "10000", kong "nginx_http_keepalive_requests", reloaded true;
     }
     Store {
         /// Number of log entries between two snapshots of the store.

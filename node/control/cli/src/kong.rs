@@ -15,7 +15,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
-pub(crate) use running::announce;
+pub(crate) use running::{announce, announce_reload};
 
 use self::arguments::Arguments;
 use self::error::KongError;
@@ -33,7 +33,7 @@ usage: kong COMMAND [OPTIONS]
 
   start, docker-start         run a node; in the foreground with KONG_NGINX_DAEMON=off, or as docker-start
   stop, quit, restart         end a node at once, after its open requests, or replace it
-  reload                      read the declarative configuration again
+  reload                      read the settings and the declarative configuration again
   drain                       report that the node is not ready for new clients; it keeps serving
   health                      exit code 0 if the node works
   version                     Kong's version that troop is compatible with
@@ -118,7 +118,7 @@ fn run_command(
         }
         ["stop", ..] => stop::stop(&instance.prefix, output)?,
         ["quit", ..] => stop::quit(&instance.prefix, &arguments, output)?,
-        ["reload", ..] => stop::reload(&instance.prefix, output)?,
+        ["reload", ..] => stop::reload(&instance.prefix, output, errors)?,
         ["health", ..] => running::health(&instance.prefix, output)?,
         ["version", ..] => version(arguments.has("--all"), output)?,
         ["check", file, ..] => {

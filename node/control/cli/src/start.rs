@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgMatches, Args, FromArgMatches, value_parser};
@@ -75,18 +76,26 @@ impl StartArgs {
         conf.chain(given).collect()
     }
 
+    /// Whether the settings file can be read only once, as with `--conf <(COMMAND)`.
+    pub fn reads_pipe(&self, environment: &[(String, String)]) -> bool {
+        let found = self.named_file(environment).and_then(|path| path.metadata().ok());
+        found.is_some_and(|found| found.file_type().is_fifo())
+    }
+
+    fn named_file(&self, environment: &[(String, String)]) -> Option<PathBuf> {
+        let named = environment
+            .iter()
+            .find(|(name, value)| name == "TROOP_CONF" && !value.is_empty());
+        self.conf
+            .clone()
+            .or_else(|| named.map(|(_, path)| PathBuf::from(path)))
+    }
+
     fn read_file(
         &self,
         environment: &[(String, String)],
     ) -> Result<Option<(String, String)>, SettingsFailure> {
-        let named = environment
-            .iter()
-            .find(|(name, value)| name == "TROOP_CONF" && !value.is_empty());
-        let named = self
-            .conf
-            .clone()
-            .or_else(|| named.map(|(_, path)| PathBuf::from(path)));
-        match named {
+        match self.named_file(environment) {
             Some(path) => read(&path).map(Some),
             None if Path::new(DEFAULT_FILE).exists() => read(Path::new(DEFAULT_FILE)).map(Some),
             None => Ok(None),

@@ -1,5 +1,6 @@
 //! Starts, drains and stops the data plane of one node, and gives access to its status.
 
+pub(crate) mod control;
 mod served_certificates;
 mod warnings;
 
@@ -29,16 +30,13 @@ use crate::{
         record_writer::RecordWriter,
     },
     observe::{
-        access_log::{
-            Reopen,
-            loggers::{AccessLogError, LogFiles},
-        },
+        access_log::loggers::{AccessLogError, LogFiles},
         metrics::{CounterSnapshot, WorkerMetrics},
         response_times::ResponseTimes,
         traffic::{collector::TrafficCollector, table::TallySender},
     },
     open_ports::OpenPorts,
-    options::{GatewayOptions, TlsOptions},
+    options::{CurrentOptions, GatewayOptions, TlsOptions},
     proxy::{
         connection_limit::ConnectionLimiter,
         explain::{ExplainError, explain},
@@ -49,6 +47,7 @@ use crate::{
     watchdog::Watchdog,
     worker::{self, WorkerSockets},
 };
+use control::WorkerControl;
 use std::{
     io,
     net::SocketAddr,
@@ -184,8 +183,7 @@ pub struct Gateway {
     metrics: Vec<Arc<WorkerMetrics>>,
     commands: watch::Sender<WorkerCommand>,
     workers: Vec<JoinHandle<io::Result<u64>>>,
-    /// `None` after [`join`](Gateway::join).
-    log_files: Option<LogFiles>,
+    pub control: Arc<WorkerControl>,
     tasks: TaskSet,
     task_spawner: Arc<TaskSpawner>,
     trials: Trials,
@@ -239,7 +237,7 @@ impl Gateway {
         let shared = SharedParts {
             client_tls: client_tls(&options, &plugins, &config_watcher)?,
             connections: Arc::default(),
-            connection_limiter: options.limits.connections_per_ip_max.map(ConnectionLimiter::new),
+            connection_limiter: Arc::default(),
             body_files: body_files.map(|files| BodyFiles::new(files, &options.limits)),
             options: Arc::new(options),
             default_tls,
@@ -251,6 +249,7 @@ impl Gateway {
         let acceptors = shared.client_tls.iter();
         let own_certificates = acceptors.map(|tls| Arc::clone(&tls.own_certificates));
         let samples_requests = shared.options.samples_requests;
+        let control = WorkerControl::new(&shared.options, log_files, &metrics, &mut sockets);
         let mut gateway = Gateway {
             body_budget: crate::proxy::body_budget::new(&shared.options.limits, &config_watcher.config),
             config_watcher,
@@ -258,7 +257,7 @@ impl Gateway {
             metrics,
             commands: shared.commands.clone(),
             workers: Vec::new(),
-            log_files: Some(log_files),
+            control,
             tasks,
             task_spawner,
             trials,
@@ -289,18 +288,14 @@ impl Gateway {
         let upstreams: Arc<HasUpstream> = Arc::new(move |name| config.load().upstreams.contains_key(name));
         for (worker_metrics, sockets) in self.metrics.iter().zip(sockets) {
             let parts = WorkerParts {
-                options: Arc::clone(&shared.options),
+                options: CurrentOptions::new(self.control.options()),
                 config: Arc::clone(&self.config_watcher.config),
                 resolver: Arc::clone(&self.config_watcher.resolver),
                 lookup: lookup.clone().with_upstreams(Arc::clone(&upstreams)),
                 default_tls: Arc::clone(&shared.default_tls),
                 metrics: Arc::clone(worker_metrics),
                 tallies: Some(shared.tallies.clone()),
-                access_loggers: self
-                    .log_files
-                    .as_ref()
-                    .map(|log_files| log_files.loggers(worker_metrics))
-                    .unwrap_or_default(),
+                access_loggers: self.control.loggers(worker_metrics),
                 connection_limiter: shared.connection_limiter.clone(),
                 body_files: shared.body_files.clone(),
                 body_budget: Arc::clone(&self.body_budget),
@@ -333,11 +328,6 @@ impl Gateway {
     /// Broadcasts of the Raft log from now on.
     pub fn broadcasts(&self) -> broadcast::Receiver<Broadcast> {
         self.config_watcher.broadcasts.subscribe()
-    }
-
-    /// Handle to reopen the access logs; `None` if there are none.
-    pub fn log_reopener(&self) -> Option<Reopen> {
-        self.log_files.as_ref().and_then(LogFiles::reopen)
     }
 
     /// Bound addresses for connections, in the order of the options.
@@ -398,7 +388,7 @@ impl Gateway {
                 ended.await
             }
         };
-        if let Some(log_files) = self.log_files.take() {
+        if let Some(log_files) = self.control.take_logs() {
             let written = tokio::task::spawn_blocking(move || log_files.finish());
             if !matches!(tokio::time::timeout(LOG_TIMEOUT, written).await, Ok(Ok(()))) {
                 tracing::error!("access logs not completely written");
@@ -431,7 +421,7 @@ struct SharedParts {
     tallies: TallySender,
     client_tls: Option<Arc<TlsAcceptors>>,
     connections: Arc<AtomicU64>,
-    connection_limiter: Option<Arc<ConnectionLimiter>>,
+    connection_limiter: Arc<ConnectionLimiter>,
     body_files: Option<Arc<BodyFiles>>,
     commands: watch::Sender<WorkerCommand>,
 }

@@ -64,7 +64,10 @@ pub use crate::{
             default_certificate::{CertificateError, OwnCertificates},
         },
     },
-    gateway::{Drained, Gateway, GatewayStatus, StartError},
+    gateway::{
+        Drained, Gateway, GatewayStatus, StartError,
+        control::{NewLogs, ReloadError, WorkerControl},
+    },
     http::{
         body_files::BodyFileOptions,
         compression::{Coding, CompressionOptions, ProxiedCondition},

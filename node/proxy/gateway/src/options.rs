@@ -11,11 +11,12 @@ use crate::{
 };
 use ipnet::IpNet;
 use std::{
+    cell::Cell,
     collections::BTreeMap,
     fmt,
     net::{IpAddr, SocketAddr},
     num::NonZeroUsize,
-    ops::RangeInclusive,
+    ops::{Deref, RangeInclusive},
     path::PathBuf,
     sync::Arc,
     time::Duration,
@@ -98,6 +99,30 @@ pub struct GatewayOptions {
     pub secrets: Option<Arc<Secrets>>,
     /// Limits that are not Kong settings.
     pub limits: Limits,
+}
+
+/// The options of one worker, which a reload replaces. Requests borrow from them while they wait, so replaced options are
+/// never freed: that takes some kilobytes for each change, and saves every request the counting of references.
+#[derive(Clone)]
+pub(crate) struct CurrentOptions(Cell<&'static GatewayOptions>);
+
+impl CurrentOptions {
+    pub fn new(options: &'static GatewayOptions) -> Self {
+        CurrentOptions(Cell::new(options))
+    }
+
+    /// Returns whether they are other ones than before.
+    pub fn follow(&self, latest: &CurrentOptions) -> bool {
+        !std::ptr::eq(self.0.replace(latest.0.get()), latest.0.get())
+    }
+}
+
+impl Deref for CurrentOptions {
+    type Target = GatewayOptions;
+
+    fn deref(&self) -> &GatewayOptions {
+        self.0.get()
+    }
 }
 
 /// The ports and addresses that listeners may take. Without either, the node serves no listeners and reports none.

@@ -16,7 +16,7 @@ use troop_runtime::Activity;
 const LATE_TICKS: u32 = 10;
 
 pub(crate) struct OverloadDetector {
-    lag_max: Option<Duration>,
+    lag_max: Cell<Option<Duration>>,
     last: Cell<Option<Instant>>,
     late: Cell<u32>,
     activity: Arc<Activity>,
@@ -26,7 +26,7 @@ impl OverloadDetector {
     /// `lag_max` is how late a tick may be; `None` turns the detector off.
     pub fn new(lag_max: Option<Duration>) -> Self {
         OverloadDetector {
-            lag_max,
+            lag_max: Cell::new(lag_max),
             last: Cell::new(None),
             late: Cell::new(0),
             activity: Activity::of_thread(),
@@ -35,7 +35,7 @@ impl OverloadDetector {
 
     pub fn tick(&self, now: Instant) {
         self.activity.ticks.fetch_add(1, Relaxed);
-        let Some(lag_max) = self.lag_max else { return };
+        let Some(lag_max) = self.lag_max.get() else { return };
         let since = self.last.replace(Some(now)).map(|last| now.duration_since(last));
         let late = since.is_some_and(|since| since > TICK + lag_max) && !self.activity.is_held.load(Relaxed);
         let before = self.late.get();
@@ -44,6 +44,12 @@ impl OverloadDetector {
             tracing::warn!(lag = ?since, "worker overloaded; new requests are answered with 503");
         } else if before >= LATE_TICKS && !late {
             tracing::info!("worker no longer overloaded");
+        }
+    }
+
+    pub fn set_lag_max(&self, lag_max: Option<Duration>) {
+        if self.lag_max.replace(lag_max) != lag_max {
+            self.late.set(0);
         }
     }
 

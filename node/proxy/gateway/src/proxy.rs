@@ -280,7 +280,7 @@ impl<'c> RequestState<'c> {
         body: &OptionalBody,
     ) -> Result<RequestTarget<'p>, ProxyError> {
         // First, because refused requests are logged too.
-        if self.client.trusted {
+        if self.client.trusted.get() {
             self.address = self.reported_address(&request.headers);
         }
         let head_max_bytes = self.client.worker.options.limits.head_max_bytes;
@@ -458,7 +458,7 @@ impl<'c> RequestState<'c> {
             peer: Peer {
                 address: client.remote,
                 port: client.remote_port,
-                is_trusted: client.trusted,
+                is_trusted: client.trusted.get(),
             },
             started_at_us: client.worker.unix_us_at(self.started),
             route: route.map(|r| r.settings.matched()),

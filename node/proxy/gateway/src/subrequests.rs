@@ -173,7 +173,7 @@ fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subre
     let (listener, number) = (parent.client.listener, worker.next_connection());
     let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
     // The address is final. No header of the subrequest may replace it.
-    client.trusted = false;
+    client.distrust();
     match settings {
         // Not verified yet: the host may belong to another listener than the parent's.
         Some(settings) => client.on_port(settings, PortConnection::new(port, sni, None)),

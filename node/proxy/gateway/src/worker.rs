@@ -2,6 +2,7 @@
 //! stop.
 
 mod accept;
+pub(crate) mod control;
 pub(crate) mod listeners;
 
 use crate::{
@@ -45,6 +46,9 @@ pub(crate) fn run(
         tokio::task::spawn_local(start_later(plugins, started));
         let worker = Worker::new(parts);
         subrequests::enable(&worker);
+        if let Some(messages) = sockets.messages {
+            tokio::task::spawn_local(control::serve(Rc::clone(&worker), messages));
+        }
         if let Some(trials) = sockets.trials {
             tokio::task::spawn_local(trial::serve(Rc::clone(&worker), trials));
         }
@@ -112,6 +116,7 @@ pub(crate) struct WorkerSockets {
     pub datagrams: Vec<UdpSocket>,
     /// Those of the entities `listeners`, as they are opened.
     pub of_listeners: Option<mpsc::Receiver<PortSocket>>,
+    pub messages: Option<mpsc::Receiver<control::Message>>,
     /// One worker has them.
     pub trials: Option<mpsc::Receiver<Trial>>,
 }

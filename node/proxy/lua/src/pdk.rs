@@ -63,13 +63,7 @@ pub(crate) fn new(lua: &Lua, runtime: &Arc<Runtime>) -> Result<Table> {
     native.raw_set("body_max", runtime.options.limits.response_body_bytes)?;
     native.raw_set("node_id", runtime.options.node.id.as_str())?;
     native.raw_set("hostname", runtime.options.node.hostname.as_str())?;
-    let trusted: Vec<String> = runtime
-        .options
-        .trusted_ips
-        .iter()
-        .map(ToString::to_string)
-        .collect();
-    native.raw_set("trusted_ips", trusted)?;
+    native.raw_set("new_trusted_ips", new_trusted_ips(lua, runtime)?)?;
     native.raw_set("addresses", addresses::load(lua)?)?;
     let of_plugin = |lua: &Lua, ()| {
         within(Phase::ANY, |stage| {
@@ -115,4 +109,21 @@ pub(crate) fn new(lua: &Lua, runtime: &Arc<Runtime>) -> Result<Table> {
         lua.load(source).set_name(name).call::<()>((&kong, &native))?;
     }
     Ok(kong)
+}
+
+/// A function that returns the ranges at its first call and after a change, and otherwise nothing.
+fn new_trusted_ips(lua: &Lua, runtime: &Runtime) -> Result<mlua::Function> {
+    let mut ranges = runtime.trusted_ips.subscribe();
+    ranges.mark_changed();
+    lua.create_function_mut(move |_, ()| {
+        if !matches!(ranges.has_changed(), Ok(true)) {
+            return Ok(None);
+        }
+        let texts: Vec<String> = ranges
+            .borrow_and_update()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        Ok(Some(texts))
+    })
 }

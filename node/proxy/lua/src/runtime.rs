@@ -111,6 +111,8 @@ impl Default for Options {
 /// Runs the Lua plugins of a node.
 pub struct Runtime {
     pub(crate) options: Options,
+    /// Those of the options, until [`Runtime::set_trusted_ips`] is called.
+    pub(crate) trusted_ips: watch::Sender<Vec<IpNet>>,
     pub(crate) watchdog: Watchdog,
     pub(crate) events: Arc<Events>,
     /// The records for `kong.db`, once [`Runtime::connect`] was called.
@@ -197,6 +199,7 @@ impl Runtime {
     /// Makes no VM yet: each worker makes one when it runs its first script.
     pub fn new(options: Options) -> Arc<Runtime> {
         Arc::new(Runtime {
+            trusted_ips: watch::Sender::new(options.trusted_ips.clone()),
             options,
             watchdog: Watchdog::default(),
             events: Arc::default(),
@@ -206,6 +209,11 @@ impl Runtime {
             secrets: OnceLock::new(),
             added: Added::default(),
         })
+    }
+
+    /// For `kong.ip.is_trusted`, after a reload of the settings.
+    pub fn set_trusted_ips(&self, ranges: Vec<IpNet>) {
+        self.trusted_ips.send_replace(ranges);
     }
 
     /// From now on, sockets of scripts find hosts as the gateway does. Only the first call counts.

@@ -22,6 +22,10 @@ pub(crate) enum KongError {
     NotRunning(PathBuf),
     #[error("Kong still runs at {} {seconds} s after it was told to end; its log says why", prefix.display())]
     StillRunning { prefix: PathBuf, seconds: u64 },
+    #[error("{0}")]
+    NotReloaded(String),
+    #[error("the node has not confirmed the reload; its log says why")]
+    ReloadUnconfirmed,
     #[error("cannot send a signal to process {pid}: {reason}")]
     NoSignal { pid: i32, reason: String },
     #[error("the node did not start{}:\n{log}", if *.timed_out { " in time" } else { "" })]

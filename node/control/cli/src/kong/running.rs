@@ -1,6 +1,7 @@
 //! The files in Kong's prefix by which commands find the running node: its process id in `pids/nginx.pid`, where
 //! scripts for Kong look for it, its Admin API in `pids/admin_api`, and its status API in `pids/status_api`. The node
 //! keeps the first one locked, so a file that an ended node left behind is not taken for a running one.
+//! `pids/reload` has the number and the result of its last reload.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -40,6 +41,23 @@ fn status_file(prefix: &Path) -> PathBuf {
     prefix.join("pids/status_api")
 }
 
+fn reload_file(prefix: &Path) -> PathBuf {
+    prefix.join("pids/reload")
+}
+
+pub(crate) fn announce_reload(prefix: &Path, result: &Result<String, String>) -> io::Result<()> {
+    let number = last_reload(prefix).map_or(0, |(number, _)| number.wrapping_add(1));
+    let path = reload_file(prefix);
+    let new = path.with_extension("new");
+    fs::write(&new, serde_json::to_vec(&(number, result))?)?;
+    fs::rename(new, path)
+}
+
+/// `None` if the node is of a release that reloads no settings.
+pub(super) fn last_reload(prefix: &Path) -> Option<(u64, Result<String, String>)> {
+    serde_json::from_slice(&fs::read(reload_file(prefix)).ok()?).ok()
+}
+
 /// Makes this process known as the node that runs at `prefix`, until it ends.
 pub(crate) fn announce(prefix: &Path, settings: &Settings) -> io::Result<()> {
     let path = pid_file(prefix);
@@ -47,6 +65,7 @@ pub(crate) fn announce(prefix: &Path, settings: &Settings) -> io::Result<()> {
     let address = |listeners| local_address(listeners).unwrap_or_default();
     fs::write(admin_file(prefix), address(&settings.admin_listen))?;
     fs::write(status_file(prefix), address(&settings.status_listen))?;
+    announce_reload(prefix, &Ok(String::new()))?;
     // Locked under another name first: nobody can see the file unlocked.
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;

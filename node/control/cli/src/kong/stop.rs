@@ -10,7 +10,7 @@ use rustix::process::{Signal, kill_process};
 
 use super::arguments::Arguments;
 use super::error::KongError;
-use super::running::{RunningNode, find};
+use super::running::{RunningNode, find, last_reload};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Kong: `stop` closes open connections. Requests that are nearly done get this long.
@@ -18,6 +18,8 @@ const STOP_GRACE: Duration = Duration::from_secs(2);
 /// From the moment at which connections are closed. The rest of a stop takes milliseconds, and at most 5 s for
 /// tasks that hang.
 const END_MAX: Duration = Duration::from_secs(20);
+/// Longer than a node waits for its files and its workers.
+const RELOAD_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn stop(prefix: &Path, output: &mut dyn Write) -> Result<(), KongError> {
     let node = running(prefix)?;
@@ -50,9 +52,29 @@ pub(super) fn quit(prefix: &Path, arguments: &Arguments, output: &mut dyn Write)
     Ok(writeln!(output, "{text}")?)
 }
 
-pub(super) fn reload(prefix: &Path, output: &mut dyn Write) -> Result<(), KongError> {
-    send(&running(prefix)?, Signal::HUP)?;
+pub(super) fn reload(prefix: &Path, output: &mut dyn Write, errors: &mut dyn Write) -> Result<(), KongError> {
+    let node = running(prefix)?;
+    let before = last_reload(prefix);
+    send(&node, Signal::HUP)?;
+    if let Some((number, _)) = before {
+        let warning = wait_reloaded(prefix, number)?;
+        if !warning.is_empty() {
+            writeln!(errors, "warning: {warning}")?;
+        }
+    }
     Ok(writeln!(output, "Kong reloaded")?)
+}
+
+fn wait_reloaded(prefix: &Path, before: u64) -> Result<String, KongError> {
+    let deadline = Instant::now() + RELOAD_MAX;
+    while Instant::now() < deadline {
+        sleep(POLL_INTERVAL);
+        if let Some((_, result)) = last_reload(prefix).filter(|(number, _)| *number != before) {
+            return result.map_err(KongError::NotReloaded);
+        }
+        running(prefix)?;
+    }
+    Err(KongError::ReloadUnconfirmed)
 }
 
 fn running(prefix: &Path) -> Result<RunningNode, KongError> {

@@ -49,10 +49,10 @@ pub(crate) async fn identify_client(
         forwarded_address,
         permit: None,
     };
-    if let Some(connection_limiter) = &worker.connection_limiter
+    if let Some(max) = worker.options.limits.connections_per_ip_max
         && let Some(counted) = counted_address(worker, &source, is_raw)
     {
-        source.permit = connection_limiter.acquire(counted);
+        source.permit = worker.connection_limiter.acquire(counted, max);
         if source.permit.is_none() {
             worker.metrics.rejected.increment();
             tracing::debug!(client = %counted, "per-address connection limit reached");

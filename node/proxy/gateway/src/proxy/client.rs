@@ -5,6 +5,7 @@ use crate::{
     config::listeners::{listener::PublicScheme, ports::PortSettings},
     http::{body_files::BodyFiles, early_hints::EarlyHints, host::HostCache, request_body::ClientConnection},
     limits::Limits,
+    options::CurrentOptions,
     proxy::{
         client_tls::TlsInfo, connection_limit::ConnectionPermit, exchange_log::ExchangeLog,
         flush_tracker::FlushTracker, min_rate::MinRate, port_connection::PortConnection, worker::Worker,
@@ -38,7 +39,10 @@ pub(crate) struct Client {
     pub remote_port: u16,
     pub address_text: Rc<str>,
     /// Whether `X-Forwarded-*` headers from this address are believed.
-    pub trusted: bool,
+    pub trusted: Cell<bool>,
+    may_be_trusted: bool,
+    /// Those from which trust and the limits of this connection were taken.
+    options_seen: CurrentOptions,
     /// The client's address from the PROXY header.
     pub forwarded_address: Option<IpAddr>,
     /// The local address that the client connected to, never a wildcard. `None` over a unix socket.
@@ -127,7 +131,9 @@ impl Client {
             ..ConnectionCache::default()
         };
         Client {
-            trusted: worker.options.is_trusted(remote),
+            trusted: Cell::new(worker.options.is_trusted(remote)),
+            may_be_trusted: true,
+            options_seen: worker.options.clone(),
             forwarded_address: source.forwarded_address,
             min_rate: MinRate::new(&worker.options.limits),
             flushed: None,
@@ -178,13 +184,16 @@ impl Client {
 
     /// One stream of this connection, with its own deadlines.
     pub fn for_stream(&self) -> Client {
+        self.follow_reload();
         Client {
             timer: self.worker.timers.register(),
             worker: Rc::clone(&self.worker),
             remote: self.remote,
             remote_port: self.remote_port,
             address_text: Rc::clone(&self.address_text),
-            trusted: self.trusted,
+            trusted: self.trusted.clone(),
+            may_be_trusted: self.may_be_trusted,
+            options_seen: self.options_seen.clone(),
             forwarded_address: self.forwarded_address,
             listener: self.listener,
             port: self.port,
@@ -204,6 +213,32 @@ impl Client {
             hints: EarlyHints::default(),
             counted_state: Cell::new(CountedState::Waiting),
             _permit: None,
+        }
+    }
+
+    /// Whatever the options say, now or after a reload.
+    pub fn distrust(&mut self) {
+        self.may_be_trusted = false;
+        self.trusted.set(false);
+    }
+
+    /// To be called between requests.
+    pub fn follow_reload(&self) {
+        if self.options_seen.follow(&self.worker.options) {
+            self.apply_options();
+        }
+    }
+
+    #[cold]
+    fn apply_options(&self) {
+        let options = &self.worker.options;
+        self.trusted
+            .set(self.may_be_trusted && options.is_trusted(self.remote));
+        self.min_rate.set_limits(&options.limits);
+        if self.cache.requests_max.get() != 0 {
+            self.cache
+                .requests_max
+                .set(options.limits.requests_per_connection_max);
         }
     }
 
@@ -227,6 +262,7 @@ impl Client {
 
     /// A request head is complete.
     pub fn request_started(&self) {
+        self.follow_reload();
         self.requests.set(self.requests.get() + 1);
         self.timer.wait_without_timeout(ConnectionState::Exchange);
         self.set_counted_state(CountedState::Writing);

@@ -13,9 +13,8 @@ use std::{
 /// Enough that two workers seldom need the same one.
 const SHARDS: usize = 16;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ConnectionLimiter {
-    max: u32,
     shards: [Mutex<HashMap<IpAddr, u32>>; SHARDS],
 }
 
@@ -27,19 +26,12 @@ pub(crate) struct ConnectionPermit {
 }
 
 impl ConnectionLimiter {
-    pub fn new(max: u32) -> Arc<Self> {
-        Arc::new(ConnectionLimiter {
-            max,
-            shards: Default::default(),
-        })
-    }
-
     /// `None` if the network has reached its limit.
-    pub fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
+    pub fn acquire(self: &Arc<Self>, address: IpAddr, max: u32) -> Option<ConnectionPermit> {
         let network = client_network(address);
         let mut shard = self.shard(network).lock().unwrap_or_else(PoisonError::into_inner);
         let count = shard.entry(network).or_insert(0);
-        if *count >= self.max {
+        if *count >= max {
             return None;
         }
         *count += 1;
@@ -90,8 +82,8 @@ mod tests {
 
     #[test]
     fn a_network_has_a_limit_of_connections_and_closed_ones_do_not_count() {
-        let connection_limiter = ConnectionLimiter::new(2);
-        let connect = |text: &str| connection_limiter.acquire(text.parse().expect("an address"));
+        let connection_limiter = Arc::<ConnectionLimiter>::default();
+        let connect = |text: &str| connection_limiter.acquire(text.parse().expect("an address"), 2);
         let first = connect("9.9.9.9");
         let _second = connect("::ffff:9.9.9.9");
         assert!(connect("9.9.9.9").is_none());
@@ -102,8 +94,8 @@ mod tests {
 
     #[test]
     fn an_ipv6_network_counts_as_one_client() {
-        let connection_limiter = ConnectionLimiter::new(1);
-        let connect = |text: &str| connection_limiter.acquire(text.parse().expect("an address"));
+        let connection_limiter = Arc::<ConnectionLimiter>::default();
+        let connect = |text: &str| connection_limiter.acquire(text.parse().expect("an address"), 1);
         let _connection = connect("2001:db8::1");
         assert!(connect("2001:db8::ffff:2").is_none());
         assert!(connect("2001:db8:0:1::1").is_some());
@@ -111,8 +103,8 @@ mod tests {
 
     #[test]
     fn closed_connections_are_forgotten() {
-        let connection_limiter = ConnectionLimiter::new(1);
-        drop(connection_limiter.acquire(IpAddr::from([9, 9, 9, 9])));
+        let connection_limiter = Arc::<ConnectionLimiter>::default();
+        drop(connection_limiter.acquire(IpAddr::from([9, 9, 9, 9]), 1));
         let left = |shard: &Mutex<HashMap<IpAddr, u32>>| shard.lock().expect("a shard").len();
         assert_eq!(connection_limiter.shards.iter().map(left).sum::<usize>(), 0);
     }

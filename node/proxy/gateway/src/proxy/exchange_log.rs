@@ -101,7 +101,13 @@ impl ExchangeLog {
     /// Writes the access log, runs the log phase and exports the spans. `sent` is the size of the response
     /// body.
     pub fn finish(&self, worker: &Worker, sent: u64) {
-        if let Some(logger) = worker.access_loggers.requests.as_ref().filter(|_| self.is_logged) {
+        if let Some(logger) = worker
+            .access_loggers
+            .borrow()
+            .requests
+            .as_ref()
+            .filter(|_| self.is_logged)
+        {
             self.write_line(logger, sent);
         }
         if let Some(log_phase) = &self.log_phase {

@@ -173,7 +173,7 @@ pub(super) fn forwarded_headers<'a>(
     ForwardedHeaders {
         client: address,
         connection: &client.address_text,
-        trusted: client.trusted,
+        trusted: client.trusted.get(),
         scheme: client.scheme().as_str(),
         host: routed.host,
         port: &client.port_text,

@@ -7,8 +7,8 @@ use crate::limits::Limits;
 use std::{cell::Cell, time::Duration};
 
 pub(crate) struct MinRate {
-    grace_ms: u64,
-    rate_min_bytes: u64,
+    grace_ms: Cell<u64>,
+    rate_min_bytes: Cell<u64>,
     /// Since when the client has been blocking.
     blocked_since: Cell<Option<u64>>,
     blocked_ms: Cell<u64>,
@@ -18,12 +18,18 @@ pub(crate) struct MinRate {
 impl MinRate {
     pub fn new(limits: &Limits) -> Self {
         MinRate {
-            grace_ms: u64::try_from(limits.rate_grace.as_millis()).unwrap_or(u64::MAX),
-            rate_min_bytes: limits.rate_min_bytes,
+            grace_ms: Cell::new(u64::try_from(limits.rate_grace.as_millis()).unwrap_or(u64::MAX)),
+            rate_min_bytes: Cell::new(limits.rate_min_bytes),
             blocked_since: Cell::new(None),
             blocked_ms: Cell::new(0),
             bytes: Cell::new(0),
         }
+    }
+
+    pub fn set_limits(&self, limits: &Limits) {
+        let new = MinRate::new(limits);
+        self.grace_ms.set(new.grace_ms.get());
+        self.rate_min_bytes.set(new.rate_min_bytes.get());
     }
 
     /// A response starts.
@@ -55,8 +61,8 @@ impl MinRate {
             .bytes
             .get()
             .saturating_mul(1_000)
-            .checked_div(self.rate_min_bytes)?;
-        let allowed_ms = self.grace_ms.saturating_add(transfer_ms);
+            .checked_div(self.rate_min_bytes.get())?;
+        let allowed_ms = self.grace_ms.get().saturating_add(transfer_ms);
         Some(Duration::from_millis(allowed_ms.saturating_sub(total_blocked_ms)))
     }
 }

@@ -45,12 +45,13 @@ fn log_request(
 ) {
     let worker = &client.worker;
     worker.metrics.requests.increment();
+    client.follow_reload();
     let mut state = RequestState::begin(client);
     state.id = id;
     state.chain = worker
         .plugin_chains
         .get(&worker.config().instances, Scope::GLOBAL);
-    if state.client.trusted {
+    if state.client.trusted.get() {
         state.address = state.reported_address(&request.headers);
     }
     state.log_without_filters(&mut request, status, sent);

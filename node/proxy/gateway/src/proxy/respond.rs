@@ -15,7 +15,6 @@ use crate::{
         known_header::KnownHeader,
         trailers,
     },
-    observe::access_log::loggers::RequestLogger,
     proxy::{
         ProxyOutcome, RequestState,
         body_filters::BodyFilters,
@@ -530,9 +529,7 @@ impl RequestState<'_> {
     }
 
     fn may_log_attempts(&self) -> bool {
-        self.exchange_trace.is_some()
-            || self.chain.logs_details
-            || self.client.worker.access_loggers.requests.is_some()
+        self.exchange_trace.is_some() || self.chain.logs_details || self.client.worker.logs_requests.get()
     }
 
     /// `None` if neither log nor trace needs it.
@@ -543,8 +540,7 @@ impl RequestState<'_> {
         head_at: Instant,
     ) -> Option<Box<ExchangeLog>> {
         let logs = self.chain.has(Phases::LOG);
-        let logger = self.client.worker.access_loggers.requests.as_ref();
-        let is_logged = logger.is_some_and(RequestLogger::should_log_next);
+        let is_logged = self.client.worker.should_log_next();
         let is_sampled = self
             .exchange_trace
             .as_ref()

@@ -57,7 +57,7 @@ impl RequestState<'_> {
                 .unwrap_or_default();
         }
         target.check_host()?;
-        if self.exchange_trace.is_some() || self.client.worker.names_routes {
+        if self.exchange_trace.is_some() || self.client.worker.names_routes.get() {
             self.name_route(found.payload, request);
         }
         let headers = self

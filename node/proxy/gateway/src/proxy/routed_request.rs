@@ -103,7 +103,7 @@ pub(crate) fn check_protocol(
     if route.settings.protocols == RouteProtocols::Any {
         return Ok(());
     }
-    let forwarded = |name| first_forwarded(headers, name).filter(|_| client.trusted);
+    let forwarded = |name| first_forwarded(headers, name).filter(|_| client.trusted.get());
     match (route.settings.protocols, client_scheme(client, headers)) {
         (RouteProtocols::Any, _) | (RouteProtocols::Https, Scheme::Https) => Ok(()),
         (RouteProtocols::Grpc | RouteProtocols::Grpcs, _) if !is_grpc(headers) => Err(ProxyError::NotGrpc),
@@ -128,7 +128,7 @@ pub(crate) fn check_protocol(
 
 /// The client's own scheme, as a trusted proxy reports it.
 pub(crate) fn client_scheme(client: &Client, headers: &HeaderTable) -> Scheme {
-    match first_forwarded(headers, "x-forwarded-proto").filter(|_| client.trusted) {
+    match first_forwarded(headers, "x-forwarded-proto").filter(|_| client.trusted.get()) {
         Some(proto) if means_tls(proto) => Scheme::Https,
         Some(_) => Scheme::Http,
         None => client.scheme(),

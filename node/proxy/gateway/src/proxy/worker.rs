@@ -15,7 +15,7 @@ use crate::{
         metrics::WorkerMetrics,
         traffic::table::{TallySender, TrafficTable},
     },
-    options::GatewayOptions,
+    options::{CurrentOptions, GatewayOptions},
     overload::OverloadDetector,
     proxy::{
         connection_limit::ConnectionLimiter,
@@ -57,7 +57,7 @@ pub(crate) enum WorkerCommand {
 
 /// What a worker is created from.
 pub(crate) struct WorkerParts {
-    pub options: Arc<GatewayOptions>,
+    pub options: CurrentOptions,
     pub config: Arc<ArcSwap<CompiledConfig>>,
     pub resolver: Arc<Resolver>,
     pub lookup: ConsumerLookup,
@@ -66,8 +66,8 @@ pub(crate) struct WorkerParts {
     pub tallies: Option<TallySender>,
     pub default_tls: Arc<DefaultTls>,
     pub access_loggers: AccessLoggers,
-    /// Shared by all workers; `None` without a limit.
-    pub connection_limiter: Option<Arc<ConnectionLimiter>>,
+    /// Shared by all workers.
+    pub connection_limiter: Arc<ConnectionLimiter>,
     /// Shared by all workers; `None`: request bodies are buffered in memory only.
     pub body_files: Option<Arc<BodyFiles>>,
     pub body_budget: Arc<Budget>,
@@ -80,7 +80,7 @@ pub(crate) struct WorkerParts {
 }
 
 pub(crate) struct Worker {
-    pub options: Arc<GatewayOptions>,
+    pub options: CurrentOptions,
     pub plugin_chains: PluginChains,
     /// Of requests for which no plugin runs.
     pub no_plugins: Rc<PluginChain>,
@@ -99,16 +99,18 @@ pub(crate) struct Worker {
     pub sampler: Sampler,
     pub slow_bodies: Rc<SlowBodies>,
     pub mirror_loads: MirrorLoads,
-    pub connection_limiter: Option<Arc<ConnectionLimiter>>,
+    pub connection_limiter: Arc<ConnectionLimiter>,
     pub body_files: Option<Arc<BodyFiles>>,
     pub body_budget: Arc<Budget>,
     pub compressors: Rc<Compressors>,
     /// UDP sessions open now.
     pub datagram_sessions: Cell<u64>,
     overload: OverloadDetector,
-    pub access_loggers: AccessLoggers,
+    pub access_loggers: RefCell<AccessLoggers>,
+    /// Whether they have a request log, which is cheaper to ask here.
+    pub logs_requests: Cell<bool>,
     /// Whether the access log or `Kong-Debug` names routes. One flag, so that requests pay for neither if it is off.
-    pub names_routes: bool,
+    pub names_routes: Cell<bool>,
     /// `Via`, by the HTTP version of what is forwarded.
     pub via_10: String,
     pub via_11: String,
@@ -175,8 +177,9 @@ impl Worker {
             compressors: Rc::default(),
             datagram_sessions: Cell::new(0),
             overload: OverloadDetector::new(parts.options.limits.overload_lag),
-            names_routes: parts.options.allows_debug_header || logs_routes,
-            access_loggers: parts.access_loggers,
+            names_routes: Cell::new(parts.options.allows_debug_header || logs_routes),
+            logs_requests: Cell::new(logger.is_some()),
+            access_loggers: RefCell::new(parts.access_loggers),
             via_10: format!("1.0 {token}"),
             via_11: format!("1.1 {token}"),
             via_2: format!("2 {token}"),
@@ -194,7 +197,7 @@ impl Worker {
     /// A worker on the same thread for one request, with a configuration of its own.
     pub fn with_config(&self, config: CompiledConfig) -> Rc<Self> {
         Worker::new(WorkerParts {
-            options: Arc::clone(&self.options),
+            options: self.options.clone(),
             config: Arc::new(ArcSwap::from_pointee(config)),
             resolver: Arc::clone(&self.resolver),
             lookup: self.lookup.clone(),
@@ -202,7 +205,7 @@ impl Worker {
             tallies: None,
             default_tls: Arc::clone(&self.default_tls),
             access_loggers: AccessLoggers::default(),
-            connection_limiter: None,
+            connection_limiter: Arc::clone(&self.connection_limiter),
             body_files: self.body_files.clone(),
             body_budget: Arc::clone(&self.body_budget),
             connections: Arc::clone(&self.connections),
@@ -210,6 +213,32 @@ impl Worker {
             seed: rand::random(),
             recent_requests: None,
         })
+    }
+
+    /// Open connections follow at their next request.
+    pub fn reload(&self, options: &'static GatewayOptions, loggers: Option<AccessLoggers>) {
+        self.options.follow(&CurrentOptions::new(options));
+        self.overload.set_lag_max(options.limits.overload_lag);
+        self.http2_pool
+            .set_head_max(options.limits.response_head_max_bytes);
+        if let Some(loggers) = loggers {
+            let logger = loggers.requests.as_ref();
+            let logs_routes = logger.is_some_and(|logger| logger.uses_entities());
+            self.names_routes.set(options.allows_debug_header || logs_routes);
+            self.logs_requests.set(logger.is_some());
+            self.access_loggers.replace(loggers);
+        }
+    }
+
+    /// Whether the next request gets a line in the access log.
+    pub fn should_log_next(&self) -> bool {
+        self.logs_requests.get()
+            && self
+                .access_loggers
+                .borrow()
+                .requests
+                .as_ref()
+                .is_some_and(|logger| logger.should_log_next())
     }
 
     /// The current configuration. Costs one comparison while nothing changes.
@@ -296,7 +325,7 @@ impl Worker {
             self.http1_pool.prune(self.timers.now_ms());
             self.http2_pool.prune(self.timers.now_ms());
             self.metrics.upstream_idle.set(self.http1_pool.idle_count());
-            self.access_loggers.flush();
+            self.access_loggers.borrow().flush();
             self.traffic.tick();
             let command = *self.commands.borrow();
             if self.command.replace(command) == WorkerCommand::Serve && command != WorkerCommand::Serve {

@@ -40,7 +40,8 @@ impl StreamSession {
                 tracing::debug!(%client, ?destination, %reason, "session failed");
             }
         }
-        let logger = self.worker.access_loggers.sessions.as_ref();
+        let loggers = self.worker.access_loggers.borrow();
+        let logger = loggers.sessions.as_ref();
         let logged = routed.filter(|routed| routed.chain.has(Phases::SESSION_LOG));
         if logger.is_none() && logged.is_none() {
             return;

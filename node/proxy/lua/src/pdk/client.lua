@@ -130,10 +130,14 @@ kong.router = {
   end,
 }
 
-local trusted = native.addresses.networks(native.trusted_ips)
+local trusted = native.addresses.networks(native.new_trusted_ips())
 
 kong.ip = {
   is_trusted = function(address)
+    local ranges = native.new_trusted_ips()
+    if ranges then
+      trusted = native.addresses.networks(ranges)
+    end
     return (trusted:match(address))
   end,
 }

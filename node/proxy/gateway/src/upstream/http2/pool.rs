@@ -37,7 +37,7 @@ const CONNECTION_WINDOW_BYTES: u32 = STREAM_WINDOW_BYTES * STREAMS_MAX as u32;
 
 pub(crate) struct Http2Pool {
     options: KeepaliveOptions,
-    head_max_bytes: u32,
+    head_max_bytes: Cell<usize>,
     connections: RefCell<FxHashMap<ConnectionKey, Vec<Rc<Http2Connection>>>>,
     /// Backends that get one connection per stream, and until when.
     isolated: RefCell<FxHashMap<ConnectionKey, u64>>,
@@ -65,10 +65,15 @@ impl Http2Pool {
     pub fn new(options: KeepaliveOptions, head_max_bytes: usize) -> Rc<Self> {
         Rc::new(Http2Pool {
             options,
-            head_max_bytes: u32::try_from(head_max_bytes).unwrap_or(u32::MAX),
+            head_max_bytes: Cell::new(head_max_bytes),
             connections: RefCell::default(),
             isolated: RefCell::default(),
         })
+    }
+
+    /// For new connections.
+    pub fn set_head_max(&self, bytes: usize) {
+        self.head_max_bytes.set(bytes);
     }
 
     /// A stream on an open connection.
@@ -97,7 +102,7 @@ impl Http2Pool {
         let handshake = http2::Builder::new(LocalExecutor)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_header_list_size(self.head_max_bytes)
+            .max_header_list_size(u32::try_from(self.head_max_bytes.get()).unwrap_or(u32::MAX))
             .handshake(TokioIo::new(stream))
             .await;
         let (sender, mut connection) = handshake?;

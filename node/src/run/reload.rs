@@ -1,0 +1,134 @@
+//! Reads the settings again at SIGHUP. All that can fail comes first, so invalid settings change nothing.
+//!
+//! What is written but not in effect stays in the verdict until a reload finds no such difference.
+
+use crate::{admin_node::effective, ipv6, log_level::LogLevel, part_options, request_logs};
+use anyhow::{Context, Result, anyhow};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use troop_cli::{StartArgs, environment};
+use troop_gateway::{GatewayOptions, NewLogs, WorkerControl};
+use troop_runtime::Reloads;
+use troop_settings::{Changes, Loaded};
+use troop_telemetry::incident::{self, IncidentKind::RestartNeeded};
+
+/// A disk that hangs, or a named pipe without a reader, must not prevent later reloads.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Nodes send incidents to each other every second. The log has the whole text.
+const DETAIL_MAX_CHARS: usize = 400;
+const SUBJECT: &str = "settings";
+
+pub struct Reloader {
+    pub args: StartArgs,
+    pub in_effect: watch::Sender<Loaded>,
+    pub workers: Arc<WorkerControl>,
+    pub lua: Arc<troop_lua::Runtime>,
+    pub log_level: Arc<LogLevel>,
+}
+
+/// What is in effect after the reload.
+struct Checked {
+    loaded: Loaded,
+    changes: Changes,
+    options: GatewayOptions,
+    logs: Option<NewLogs>,
+}
+
+impl Reloader {
+    pub async fn run(self, mut signals: Reloads) {
+        let mut problem = String::new();
+        loop {
+            let is_signaled = timeout(incident::HOLD / 4, signals.next()).await.is_ok();
+            let mut result = None;
+            if is_signaled {
+                let reloaded = self.reload_and_log().await;
+                let (Ok(text) | Err(text)) = &reloaded;
+                problem = text.chars().take(DETAIL_MAX_CHARS).collect();
+                incident::resolve(RestartNeeded, SUBJECT);
+                result = Some(reloaded);
+            }
+            if !problem.is_empty() {
+                incident::report(RestartNeeded, SUBJECT, || problem.clone());
+            }
+            if let Some(result) = result
+                && let Err(error) = self.args.starter.tell_reloaded(&result)
+            {
+                tracing::debug!(%error, "`kong reload` does not get the result");
+            }
+        }
+    }
+
+    /// Returns what is not in effect, as one line. It is empty if everything is.
+    async fn reload_and_log(&self) -> Result<String, String> {
+        let changes = self.reload().await.map_err(|error| {
+            let error = error.to_string().replace("\n  ", " ");
+            tracing::error!(%error, "settings not reloaded; the former ones stay");
+            format!("settings not reloaded: {error}")
+        })?;
+        tracing::info!(changed = %changes.reloaded.join(", "), "settings reloaded");
+        if changes.need_restart.is_empty() {
+            return Ok(String::new());
+        }
+        let settings = changes.need_restart.join(", ");
+        tracing::warn!(%settings, "changed settings need a restart");
+        Ok(format!("a restart is needed for {settings}"))
+    }
+
+    async fn reload(&self) -> Result<Changes> {
+        let (args, options) = (self.args.clone(), self.workers.options().clone());
+        let loaded = self.in_effect.borrow().clone();
+        let checking = spawn_blocking(move || check(&args, loaded, options));
+        let finished = timeout(READ_TIMEOUT, checking).await;
+        let finished = finished.context("a settings file or an access log does not open in time")?;
+        let Checked {
+            loaded,
+            changes,
+            options,
+            logs,
+        } = finished??;
+        if changes.reloaded.is_empty() {
+            return Ok(changes);
+        }
+        self.workers.reload(options, logs).await?;
+        self.lua
+            .set_trusted_ips(loaded.settings.trusted_ips.ranges.clone());
+        if changes.reloaded.contains(&"log_level") {
+            self.log_level.set_configured(effective(&loaded, "log_level"));
+        }
+        self.in_effect.send_replace(loaded);
+        Ok(changes)
+    }
+}
+
+fn check(args: &StartArgs, mut loaded: Loaded, mut options: GatewayOptions) -> Result<Checked> {
+    let environment = environment();
+    let mut changes = Changes::default();
+    // A pipe would be empty now, and every setting would go back to its default.
+    if !args.reads_pipe(&environment) {
+        let new = ipv6::leave_out_missing(args.load(&environment)?);
+        for warning in new
+            .warnings
+            .iter()
+            .filter(|warning| !loaded.warnings.contains(warning))
+        {
+            tracing::warn!("{warning}");
+        }
+        changes = loaded.reload(&new);
+    }
+    let settings = &loaded.settings;
+    part_options::set_reloaded(&mut options, settings);
+    let mut logs = None;
+    if changes.reloaded.iter().any(|name| name.contains("access_log")) {
+        let with_causes = |error: anyhow::Error| anyhow!("{error:#}");
+        (options.access_log_format, options.session_log_format) =
+            request_logs::formats(settings).map_err(with_causes)?;
+        request_logs::make_log_directories(settings).map_err(with_causes)?;
+        logs = Some(NewLogs::open(&options)?);
+    }
+    Ok(Checked {
+        loaded,
+        changes,
+        options,
+        logs,
+    })
+}
