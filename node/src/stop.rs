@@ -1,5 +1,6 @@
 //! Shutdown of a node: leadership is transferred, load balancers get time to notice (`drain_notice`), open
-//! requests finish (`drain_timeout`), then Raft stops. A second signal ends all waits.
+//! requests finish (`drain_timeout`), then Raft stops. A second signal ends all waits. The only member of a
+//! cluster serves new connections until those that were open have ended.
 //!
 //! The rest takes milliseconds. A task that takes longer is cancelled and logged.
 
@@ -51,6 +52,17 @@ pub async fn stop(
     tokio::select! {
         () = tokio::time::sleep(times.notice) => {}
         () = shutdown.stopping() => {}
+    }
+    if !cluster.is_edge()
+        && store
+            .members()
+            .iter()
+            .all(|member| member.id == cluster.node_id())
+    {
+        tokio::select! {
+            _ = tokio::time::timeout(times.timeout, gateway.control.drain_open()) => {}
+            () = shutdown.stopping() => {}
+        }
     }
     let drained = gateway
         .join_until(async {

@@ -49,6 +49,42 @@ fn wait_refused(node: &Node) {
     );
 }
 
+/// Calls `stop`, and waits until the node has closed an idle connection.
+fn drain<T>(node: &Node, stop: impl FnOnce() -> T) -> T {
+    let mut idle = node.connect();
+    idle.exchange(&Request::get("/")).expect("a response");
+    let result = stop();
+    assert!(idle.is_closed(), "idle connections are closed");
+    result
+}
+
+fn websocket(node: &Node) -> Connection {
+    let upgrade = Request::get("/slow")
+        .header("Connection", "Upgrade")
+        .header("Upgrade", "websocket")
+        .header("Sec-WebSocket-Version", "13")
+        .header("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==");
+    let mut connection = node.connect();
+    connection.exchange(&upgrade).expect("a response").expecting(101);
+    connection
+}
+
+#[test]
+fn a_single_node_serves_new_clients_until_its_old_ones_are_gone() {
+    let origin = Origin::start("origin");
+    let mut node = node_with(&origin, &[("drain_timeout", "10m"), ("drain_notice", "0")]);
+    let old = websocket(&node);
+    drain(&node, || node.terminate());
+    node.fetch("/slow").expecting(200);
+    let (mut tunnel, mut request) = (websocket(&node), held_request(&node, &origin));
+    drop(old);
+    wait_refused(&node);
+    assert!(tunnel.is_closed(), "a new WebSocket does not delay the exit");
+    origin.release();
+    request.receive("GET").expect("a response").expecting(200);
+    assert_eq!(node.wait_exit(), Some(0));
+}
+
 #[test]
 fn open_requests_finish_after_sigterm() {
     let origin = Origin::start("origin");
@@ -59,7 +95,6 @@ fn open_requests_finish_after_sigterm() {
         .expect("a response")
         .expecting(200);
     node.terminate();
-    wait_refused(&node);
     assert!(idle.is_closed(), "idle connections are closed");
     assert!(
         node.is_running(),
@@ -99,8 +134,7 @@ fn a_second_sigterm_stops_the_node_at_once() {
     let origin = Origin::start("origin");
     let mut node = node_with(&origin, &[("drain_timeout", "10m")]);
     let _open = held_request(&node, &origin);
-    node.terminate();
-    wait_refused(&node);
+    drain(&node, || node.terminate());
     node.terminate();
     node.wait_exit();
 }
@@ -111,8 +145,9 @@ fn the_stop_command_returns_when_the_node_has_drained_and_exited() {
     let mut node = node_with(&origin, &[("drain_timeout", "60s")]);
     let mut open = held_request(&node, &origin);
     let admin = node.addresses().admin.to_string();
-    let stop = thread::spawn(move || program::run(&["stop", "--output", "json", "--admin", &admin]));
-    wait_refused(&node);
+    let stop = drain(&node, || {
+        thread::spawn(move || program::run(&["stop", "--output", "json", "--admin", &admin]))
+    });
     assert!(!stop.is_finished(), "it returned before the node exited");
     origin.release();
     open.receive("GET")

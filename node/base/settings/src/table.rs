@@ -262,6 +262,7 @@ settings! {
         /// `/status/ready` answers 503 while the node may lack changes that are older than this. 0 is no limit.
         ready_max_staleness: StalenessLimit = "0";
         /// How long a stopping node waits for open requests. Requests still open after that are cut off.
+        /// A single node serves new requests meanwhile, and then waits as long again at most for these.
         drain_timeout: Duration = "30s", reloaded true;
         /// How long a stopping node still accepts new connections while `/status/ready` answers 503, so that
         /// load balancers can take it out of rotation. Skipped if `/status/ready` was not requested in the

@@ -39,6 +39,9 @@ pub(crate) struct ConnectionTimer {
     at_last_tick: [Cell<u64>; 2],
     /// In a bidirectional stream: the client has not ended its side and sends nothing now.
     client_quiet: Cell<bool>,
+    /// Of a TCP or unix connection, not of an HTTP/2 stream, a mirror or a UDP session.
+    is_connection: Cell<bool>,
+    is_draining: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     clock: Rc<TickClock>,
 }
@@ -47,6 +50,7 @@ pub(crate) struct ConnectionTimer {
 pub(crate) struct TickClock {
     started: Instant,
     now: Cell<u64>,
+    ends_tunnels: Cell<bool>,
 }
 
 /// The timers of one worker.
@@ -108,6 +112,15 @@ impl ConnectionTimer {
 
     pub fn state(&self) -> ConnectionState {
         self.state.get()
+    }
+
+    /// Whether the connection was open at [`Timers::drain_open`].
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.get()
+    }
+
+    pub fn is_tunnel_over(&self) -> bool {
+        self.is_overdue() || self.clock.ends_tunnels.get()
     }
 
     pub fn is_overdue(&self) -> bool {
@@ -195,6 +208,7 @@ impl Timers {
         let clock = TickClock {
             started: Instant::now(),
             now: Cell::new(0),
+            ends_tunnels: Cell::new(false),
         };
         Timers {
             clock: Rc::new(clock),
@@ -210,6 +224,8 @@ impl Timers {
             write_deadline: Cell::new(NEVER),
             at_last_tick: [Cell::new(NEVER), Cell::new(NEVER)],
             client_quiet: Cell::new(false),
+            is_connection: Cell::new(false),
+            is_draining: Cell::new(false),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
         });
@@ -234,6 +250,35 @@ impl Timers {
             Rc::strong_count(timer) > 1
         });
         self.wake_where(|timer| timer.is_overdue() || timer.is_stalled());
+    }
+
+    /// A timer that [`drain_open`](Self::drain_open) applies to.
+    pub fn register_connection(&self) -> Rc<ConnectionTimer> {
+        let timer = self.register();
+        timer.is_connection.set(true);
+        timer
+    }
+
+    /// The connections that are open now end after their current requests.
+    pub fn drain_open(&self) {
+        for timer in self.timers.borrow().iter() {
+            timer.is_draining.set(timer.is_connection.get());
+        }
+        self.wake_all();
+    }
+
+    /// How many of those connections are left.
+    pub fn draining_count(&self) -> u64 {
+        let timers = self.timers.borrow();
+        timers
+            .iter()
+            .filter(|timer| timer.is_draining() && Rc::strong_count(timer) > 1)
+            .count() as u64
+    }
+
+    pub fn end_tunnels(&self) {
+        self.clock.ends_tunnels.set(true);
+        self.wake_all();
     }
 
     /// Wakes every connection, for example to drain.

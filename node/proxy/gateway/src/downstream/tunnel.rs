@@ -166,7 +166,7 @@ where
             timer.register_waker(cx);
             match passing.as_mut().poll(cx) {
                 Poll::Ready(_) => Poll::Ready(()),
-                Poll::Pending if timer.is_overdue() => Poll::Ready(()),
+                Poll::Pending if timer.is_tunnel_over() => Poll::Ready(()),
                 Poll::Pending => Poll::Pending,
             }
         })

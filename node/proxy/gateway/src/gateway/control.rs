@@ -1,4 +1,4 @@
-//! Replaces the options and the access logs of running workers. Either all workers get them, or none.
+//! Commands for workers that go on serving. New options and access logs reach all of them, or none.
 
 use crate::{
     observe::{
@@ -106,6 +106,19 @@ impl WorkerControl {
             tracing::warn!("a worker or an access log is slow to follow the reload");
         }
         Ok(())
+    }
+
+    /// Drains the connections that are open now, and returns when they have ended. New ones are served as usual. A
+    /// later [`join`](super::Gateway::join) waits only for the requests of those, and not for tunnels.
+    pub async fn drain_open(&self) {
+        let mut replies = Vec::new();
+        for (worker, _) in &self.workers {
+            let (done, reply) = oneshot::channel();
+            // A worker that has ended, or has long been stuck, is not waited for.
+            let _ = worker.try_send(Message::DrainOpen { done });
+            replies.push(reply);
+        }
+        join_all(replies).await;
     }
 
     /// After a rotation.

@@ -123,7 +123,7 @@ impl Client {
         number: u64,
     ) -> Self {
         let remote = ClientAddr::from(source.address);
-        let timer = worker.timers.register();
+        let timer = worker.timers.register_connection();
         timer.wait(ConnectionState::Idle, worker.options.limits.first_byte_timeout);
         let port = listener.map(|listener| worker.options.published_port(listener.port()));
         let cache = ConnectionCache {
@@ -326,7 +326,9 @@ impl Client {
     }
 
     pub fn closes_after_request(&self) -> bool {
-        self.worker.stops_accepting() || self.requests.get() >= self.cache.requests_max.get()
+        self.worker.stops_accepting()
+            || self.timer.is_draining()
+            || self.requests.get() >= self.cache.requests_max.get()
     }
 
     fn set_counted_state(&self, now: CountedState) {

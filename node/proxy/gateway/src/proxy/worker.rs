@@ -252,6 +252,11 @@ impl Worker {
         Rc::clone(current)
     }
 
+    /// Connections that began to drain before the worker did have had their time.
+    fn is_drained(&self) -> bool {
+        self.metrics.open() <= self.timers.draining_count()
+    }
+
     pub fn is_draining(&self) -> bool {
         self.command.get() != WorkerCommand::Serve
     }
@@ -332,8 +337,7 @@ impl Worker {
                 self.stops_accepting.set(true);
                 self.timers.wake_all();
             }
-            if command == WorkerCommand::Stop || (command == WorkerCommand::Drain && self.metrics.open() == 0)
-            {
+            if command == WorkerCommand::Stop || (command == WorkerCommand::Drain && self.is_drained()) {
                 return;
             }
         }

@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     inbound: Inbound,
     number: u64,
 ) {
-    let timer = worker.timers.register();
+    let timer = worker.timers.register_connection();
     timer.wait_without_timeout(ConnectionState::Exchange);
     let own = (Rc::clone(&worker), Rc::clone(&timer));
     let session = run_session(own.0, own.1, stream, source, listener, inbound, number);

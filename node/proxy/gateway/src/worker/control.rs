@@ -1,8 +1,17 @@
 //! What the control runtime asks of a running worker, between its requests.
 
-use crate::{observe::access_log::loggers::AccessLoggers, options::GatewayOptions, proxy::worker::Worker};
+use crate::{
+    observe::access_log::loggers::AccessLoggers,
+    options::GatewayOptions,
+    proxy::{client::DRAIN_GRACE, worker::Worker},
+    timer::TICK,
+};
 use std::rc::Rc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::spawn_local,
+    time::sleep,
+};
 
 /// The worker drops `done` when it has finished.
 pub(crate) enum Message {
@@ -10,6 +19,9 @@ pub(crate) enum Message {
         options: &'static GatewayOptions,
         /// `None` keeps the current ones.
         loggers: Option<AccessLoggers>,
+        done: oneshot::Sender<()>,
+    },
+    DrainOpen {
         done: oneshot::Sender<()>,
     },
 }
@@ -25,6 +37,21 @@ pub(super) async fn serve(worker: Rc<Worker>, mut messages: mpsc::Receiver<Messa
                 worker.reload(options, loggers);
                 drop(done);
             }
+            Message::DrainOpen { done } => {
+                spawn_local(drain_open(Rc::clone(&worker), done));
+            }
         }
     }
+}
+
+async fn drain_open(worker: Rc<Worker>, done: oneshot::Sender<()>) {
+    worker.timers.drain_open();
+    while worker.timers.draining_count() > 0 && !worker.stops_accepting() {
+        sleep(TICK).await;
+    }
+    drop(done);
+    worker.until_draining().await;
+    // From here on nobody serves new clients, and a WebSocket that came meanwhile does not end by itself.
+    sleep(DRAIN_GRACE).await;
+    worker.timers.end_tunnels();
 }

@@ -95,7 +95,10 @@ impl Http1Connection {
         if !state.io.input.is_empty() && client.timer.state() == ConnectionState::Idle {
             client.request_head_started();
         }
-        if client.worker.is_draining() && state.io.input.is_empty() && !state.discards_body {
+        if (client.worker.is_draining() || client.timer.is_draining())
+            && state.io.input.is_empty()
+            && !state.discards_body
+        {
             client.start_draining();
         }
         if client.timer.is_overdue() {
