@@ -1,32 +1,39 @@
-//! The limit on open files, and the number of client connections that it allows. Each proxied connection
-//! needs one file for the client and one for the upstream. A reserve is kept for the store, logs, APIs and
-//! other nodes.
+//! Divides the limit on open files. A proxied request needs one for the client and one for the upstream.
 //!
-//! Idle upstream connections in the pools are not counted separately; they close after a time, and half of
-//! the files are for upstreams.
+//! Of a reserve, half is for what is always open and for the sockets of plugins. The proxy can never take the other
+//! half, and only the store and the logs can take its last quarter ([`descriptors`]).
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::num::NonZeroUsize;
+use troop_gateway::Limits;
+use troop_stdx::descriptors;
 
-/// Reserved files: two stores of a few hundred files each, the peers of the cluster, Admin and status
-/// connections.
+/// Two stores of a few hundred files each, the peers of the cluster, Admin and status connections.
 const RESERVE: u64 = 1_024;
 
-/// With a lower limit than this, the reserve is a quarter of it.
-const SCARCE: u64 = 4 * RESERVE;
-
-/// Raises the limit on open files, and lowers the limit on connections to what it allows.
-pub fn raise_limit(connections_per_worker: &mut u64, workers: NonZeroUsize) {
+/// Raises the limit on open files, and lowers the limits of the proxy to what it allows.
+pub fn divide(limits: &mut Limits, workers: NonZeroUsize) {
     let files = raise();
-    let connections_allowed = connections_allowed(files, workers.get() as u64);
-    if connections_allowed < *connections_per_worker {
+    let reserve = reserve(files);
+    descriptors::limit_process(files - reserve / 4);
+    limits.descriptor_ceiling = files - reserve / 2;
+    // Checks of targets that hang keep their sockets.
+    let checks = usize::try_from(reserve / 4).unwrap_or(usize::MAX);
+    limits.health_checks_max = limits.health_checks_max.min(checks.max(1));
+    let allowed = connections_allowed(files, workers.get() as u64);
+    limits.upstream_connections_per_worker_max = allowed;
+    if allowed < limits.connections_per_worker_max {
         tracing::warn!(
             files,
-            connections_per_worker = connections_allowed,
+            connections_per_worker = allowed,
             "lowering the limit on connections: the process may not open enough files (ulimit -n)"
         );
-        *connections_per_worker = connections_allowed;
+        limits.connections_per_worker_max = allowed;
     }
+}
+
+fn reserve(files: u64) -> u64 {
+    RESERVE.min(files / 4)
 }
 
 /// Raises the soft limit to the hard limit and returns it.
@@ -46,8 +53,7 @@ fn raise() -> u64 {
 
 /// Connections per worker, at least one.
 fn connections_allowed(files: u64, workers: u64) -> u64 {
-    let reserve = RESERVE.min(files / (SCARCE / RESERVE));
-    ((files - reserve) / 2 / workers).max(1)
+    ((files - reserve(files)) / 2 / workers).max(1)
 }
 
 #[cfg(test)]

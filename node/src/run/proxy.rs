@@ -47,7 +47,7 @@ impl Proxy {
         options.load_note = Some(settings.data_dir.join("unfinished-loads"));
         options.session_log_format = request_logs.session_line;
         options.limits.memory_max_bytes = crate::memory_limit::bytes(settings);
-        open_files::raise_limit(&mut options.limits.connections_per_worker_max, options.workers);
+        open_files::divide(&mut options.limits, options.workers);
         crate::freed_memory::watch(options.limits.memory_max_bytes);
         let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
         plugins.lua.set_names(gateway.host_names());

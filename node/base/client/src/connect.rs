@@ -8,8 +8,9 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UdpSocket, UnixDatagram, UnixStream},
+    net::{TcpSocket, TcpStream, UdpSocket, UnixDatagram, UnixStream},
 };
+use troop_stdx::descriptors::checked;
 
 pub trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -39,17 +40,36 @@ pub async fn secure(stream: Box<dyn ServerStream>, tls: &ServerTls) -> io::Resul
 
 /// Tries the addresses in turn. The error is that of the last one.
 pub async fn connect_tcp(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(addresses).await?;
+    let mut result = Err(io::Error::new(
+        io::ErrorKind::InvalidInput,
+        "could not resolve to any address",
+    ));
+    for address in addresses {
+        result = connect_address(*address).await;
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
+}
+
+pub async fn connect_address(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    // Checked first, because connecting may hang.
+    let stream = checked(socket)?.connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
 pub async fn connect_unix(path: impl AsRef<Path>) -> io::Result<UnixStream> {
-    UnixStream::connect(path).await
+    checked(UnixStream::connect(path).await?)
 }
 
 pub fn connect_unix_datagram(path: &Path) -> io::Result<UnixDatagram> {
-    let socket = UnixDatagram::unbound()?;
+    let socket = checked(UnixDatagram::unbound()?)?;
     socket.connect(path)?;
     Ok(socket)
 }
@@ -61,7 +81,7 @@ pub async fn udp_socket(addresses: &[SocketAddr]) -> io::Result<(UdpSocket, Sock
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
-    Ok((UdpSocket::bind(from).await?, to))
+    Ok((checked(UdpSocket::bind(from).await?)?, to))
 }
 
 /// Kong: IPv4 first. Many agents listen on the IPv4 address of `localhost` only, and nobody tells of datagrams that

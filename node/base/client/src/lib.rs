@@ -29,7 +29,8 @@ mod verifier;
 pub use authorities::{read_authorities, roots_of, system_roots, trust_authorities, trusted_roots};
 pub use chain::{Chain, OtherNames};
 pub use connect::{
-    ServerStream, ServerTls, connect, connect_tcp, connect_unix, connect_unix_datagram, secure, udp_socket,
+    ServerStream, ServerTls, connect, connect_address, connect_tcp, connect_unix, connect_unix_datagram,
+    secure, udp_socket,
 };
 pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Received, Reuse, Trust};
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};

@@ -10,6 +10,7 @@ use crate::{
 use socket2::Type;
 use std::{io, net::SocketAddr, os::unix::net as unix, path::Path};
 use tokio::net::{TcpListener, UnixListener};
+use troop_stdx::descriptors;
 
 /// A bound socket that does not accept connections yet.
 #[derive(Debug)]
@@ -98,11 +99,11 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, client) = listener.accept().await?;
-                Ok((Socket::Tcp(stream), Some(client)))
+                Ok((Socket::Tcp(descriptors::checked(stream)?), Some(client)))
             }
             Listener::Unix(listener) => {
                 let (stream, _) = listener.accept().await?;
-                Ok((Socket::Unix(stream), None))
+                Ok((Socket::Unix(descriptors::checked(stream)?), None))
             }
         }
     }

@@ -7,6 +7,7 @@
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
 //! | `budget.rs` | [`budget`]: bytes that threads draw on, with a share for each owner |
 //! | `clock.rs` | [`clock`]: the time since 1970 |
+//! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
@@ -16,6 +17,7 @@ mod addr;
 mod backoff;
 pub mod budget;
 pub mod clock;
+pub mod descriptors;
 mod escape;
 mod pem;
 mod spelling;

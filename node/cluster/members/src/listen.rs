@@ -90,6 +90,7 @@ async fn run(
             next = listener.accept() => next,
             () = accepted.closed() => return,
         };
+        let next = next.and_then(|(stream, from)| Ok((troop_stdx::descriptors::checked(stream)?, from)));
         let (stream, from) = match next {
             Ok(next) => next,
             Err(error) => {

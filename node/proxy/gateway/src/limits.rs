@@ -44,6 +44,10 @@ pub struct Limits {
     pub requests_per_connection_max: u64,
     /// Connections a worker holds at once; more wait in the kernel's backlog. Kong: 16,384.
     pub connections_per_worker_max: u64,
+    /// Connections of a worker to backends, idle ones included.
+    pub upstream_connections_per_worker_max: u64,
+    /// Workers keep no file descriptor with this number or a higher one.
+    pub descriptor_ceiling: u64,
     /// Connections per client address on this node, an IPv6 network of 64 bits counting as one address;
     /// `None` is no limit.
     pub connections_per_ip_max: Option<u32>,
@@ -111,6 +115,8 @@ impl Default for Limits {
             send_timeout: Duration::from_secs(60),
             requests_per_connection_max: 10_000,
             connections_per_worker_max: 16_384,
+            upstream_connections_per_worker_max: u64::MAX,
+            descriptor_ceiling: u64::MAX,
             connections_per_ip_max: None,
             exchanges_per_worker_max: None,
             overload_lag: Some(Duration::from_millis(500)),

@@ -38,6 +38,7 @@ pub(crate) fn run(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
+    troop_stdx::descriptors::limit_thread(parts.options.limits.descriptor_ceiling);
     let local = tokio::task::LocalSet::new();
     let cut = local.block_on(&runtime, async move {
         let watched = watchdog.watch();

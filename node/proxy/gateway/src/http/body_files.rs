@@ -120,7 +120,7 @@ pub(crate) struct BodyFile {
 impl BodyFile {
     fn create(files: Arc<BodyFiles>) -> io::Result<Self> {
         Ok(BodyFile {
-            file: tempfile::tempfile_in(&files.options.directory)?,
+            file: troop_stdx::descriptors::checked(tempfile::tempfile_in(&files.options.directory)?)?,
             bytes: AtomicU64::new(0),
             files,
         })

@@ -230,7 +230,7 @@ async fn connect_udp(upstream: SocketAddr) -> io::Result<UdpSocket> {
     } else {
         (Ipv6Addr::UNSPECIFIED, 0).into()
     };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = troop_stdx::descriptors::checked(UdpSocket::bind(any).await?)?;
     socket.connect(upstream).await?;
     Ok(socket)
 }

@@ -32,8 +32,11 @@ pub(crate) async fn connect_stream(
     timeouts: Timeouts,
 ) -> Result<UpstreamIo, UpstreamError> {
     timer.wait(ConnectionState::Exchange, timeouts.connect);
-    let stream = in_time(timer.until_deadline(TcpStream::connect(key.address)).await)?;
-    stream.set_nodelay(true).map_err(UpstreamError::Connect)?;
+    let stream = in_time(
+        timer
+            .until_deadline(troop_client::connect_address(key.address))
+            .await,
+    )?;
     set_tcp_keepalive(&stream);
     match &key.tls {
         None => Ok(UpstreamIo::Plain(stream)),
