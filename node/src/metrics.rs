@@ -193,5 +193,9 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
     );
     let dropped_lines = troop_telemetry::dropped_log_lines();
     text.number(metric::LOG_LINES_DROPPED_TOTAL, dropped_lines);
+    text.number(
+        metric::CONNECTIONS_EVICTED_TOTAL,
+        counters.connections_evicted_total,
+    );
     text.number(metric::RECORDS_SKIPPED_TOTAL, counters.records_skipped_total);
 }

@@ -521,7 +521,7 @@ settings! {
         /// Memory that the node may use. Buffered bodies, caches and the configuration each get a part of it, and what
         /// does not fit is refused. 0 is the limit of the process's cgroup, or else the memory of the machine.
         memory_limit: ByteSize = "0";
-        /// Client connections that a worker holds at once. Further connections wait in the kernel's backlog.
+        /// Client connections that a worker holds at once. For further ones it closes those without a request.
         /// `auto` is 16384, or fewer if the process may not open enough files.
         connections_per_worker: Connections = "auto", kong "nginx_events_worker_connections";
         /// Open connections per client address on this node (an IPv6 client counts as its /64 network).

@@ -169,6 +169,8 @@ metrics! {
     REQUESTS_SHED_TOTAL: Counter = "troop_requests_shed_total";
     /// Client connections closed because of the limit per client address.
     CONNECTIONS_REJECTED_TOTAL: Counter = "troop_connections_rejected_total";
+    /// Client connections without a request that a full worker closed to make room for new ones.
+    CONNECTIONS_EVICTED_TOTAL: Counter = "troop_connections_evicted_total";
 
     /// Lines of the node's log and of access logs that were dropped: the queue was full, or the write failed.
     LOG_LINES_DROPPED_TOTAL: Counter = "troop_log_lines_dropped_total";

@@ -5,6 +5,7 @@ mod served_certificates;
 mod warnings;
 
 use crate::{
+    admission::memory::MemoryWatch,
     balancing::{
         health_check::HealthChecker,
         resolver::{PluginNames, Resolver},
@@ -283,6 +284,7 @@ impl Gateway {
         sockets: Vec<WorkerSockets>,
     ) -> Result<(), StartError> {
         let mut waiting = Vec::new();
+        let memory = MemoryWatch::start(shared.options.limits.memory_max_bytes, &self.tasks);
         let config = Arc::clone(&self.config_watcher.config);
         let watchdog = Watchdog::start(&config, sockets.len()).map_err(StartError::Worker)?;
         let upstreams: Arc<HasUpstream> = Arc::new(move |name| config.load().upstreams.contains_key(name));
@@ -301,6 +303,7 @@ impl Gateway {
                 body_budget: Arc::clone(&self.body_budget),
                 connections: Arc::clone(&shared.connections),
                 commands: self.commands.subscribe(),
+                memory: memory.clone(),
                 seed: rand::random(),
                 recent_requests: self.recent_requests.clone(),
             };

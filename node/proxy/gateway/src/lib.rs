@@ -16,6 +16,7 @@
 //! | `upstream` | retries, connection pools, HTTP/1.1 and HTTP/2 towards the service |
 //! | `observe` | access log, span export, metrics, traffic by route |
 //! | `config` | the compiled configuration of one revision, and how events turn one into the next |
+//! | `admission` | room for connections and requests, and the share of each service |
 //! | `policy` | filters, timeouts, retries and weights of routes |
 //! | `lookup` | consumers and credentials: cache and store reader |
 //! | `balancing` | targets, DNS, health checks, hashing inputs |
@@ -27,6 +28,7 @@
 //! compilation of the configuration run on the control runtime. Workers get the result as one immutable
 //! `CompiledConfig`, which a request reads once.
 
+mod admission;
 mod balancing;
 mod config;
 mod downstream;

@@ -42,7 +42,7 @@ pub struct Limits {
     /// Requests on one connection. Kong: 10,000; then it is closed, so that connections spread over workers
     /// again.
     pub requests_per_connection_max: u64,
-    /// Connections a worker holds at once; more wait in the kernel's backlog. Kong: 16,384.
+    /// Connections a worker holds at once; for more, idle ones are closed. Kong: 16,384.
     pub connections_per_worker_max: u64,
     /// Connections of a worker to backends, idle ones included.
     pub upstream_connections_per_worker_max: u64,

@@ -4,6 +4,7 @@
 //! validate       refuses malformed requests                          validate.rs
 //! rewrite        global plugins                                      rewritten.rs
 //! route          finds the route, checks its protocol                route.rs
+//! admit          refuses a service that has its share of the worker  admit.rs
 //! access         plugins of route, service and consumer              plugins.rs
 //! policy         filters, mirrors, timeouts and retries of a route   policy.rs
 //! forward        picks a backend, sends the request, retries         forward.rs
@@ -17,6 +18,7 @@
 //!
 //! Each phase may end the request with a response; the last three run in any case. No phase takes a lock.
 
+mod admit;
 mod attempts;
 pub(crate) mod body_budget;
 mod body_filters;
@@ -114,6 +116,11 @@ pub(crate) async fn serve(client: &Rc<Client>, request: ClientRequest, body: Opt
         // Pinned where it is created: `await` alone would copy the whole future.
         pin!(state.run_phases(request, body)).await
     };
+    if !matches!(outcome, Err(ProxyOutcome::Error(_)))
+        && let Some(share) = &mut *client.share.borrow_mut()
+    {
+        share.answered();
+    }
     client.response_started();
     open.respond(outcome)
 }
@@ -137,6 +144,7 @@ impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
         // While a plugin panics, no other one may run: a second panic would end the process.
         if !self.has_response && !std::thread::panicking() {
+            self.state.client.share.take();
             self.state.log_abandoned(&mut self.request);
         }
     }
@@ -258,6 +266,7 @@ impl<'c> RequestState<'c> {
             found: &found,
             host,
         };
+        self.admit(&config, &routed)?;
         if let Some(policy) = &found.payload.policy {
             return boxed(|| self.run_policy(&config, &routed, policy, body)).await;
         }

@@ -168,8 +168,8 @@ fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subre
         address: address.map(|address| SocketAddr::new(address, parent.peer.port)),
         forwarded_address: None,
         permit: None,
+        slot: worker.admission.connections.add(),
     };
-    worker.metrics.accepted.increment();
     let (listener, number) = (parent.client.listener, worker.next_connection());
     let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
     // The address is final. No header of the subrequest may replace it.

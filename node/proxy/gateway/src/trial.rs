@@ -215,6 +215,7 @@ async fn exchange(
         address: Some((Ipv4Addr::LOCALHOST, 0).into()),
         forwarded_address: None,
         permit: None,
+        slot: worker.admission.connections.add(),
     };
     let tls = sni.map(|sni| TlsInfo {
         protocol: "TLSv1.3",
@@ -224,7 +225,6 @@ async fn exchange(
         asked_for_certificate: true,
         certificates: Vec::new(),
     });
-    worker.metrics.accepted.increment();
     let listener = Some((Ipv4Addr::LOCALHOST, port).into());
     let (config, number) = (worker.config(), PortNumber::Tcp(port));
     let on_port = config.listeners.ports.get(number).map(|own| {

@@ -82,6 +82,8 @@ mod retries_and_errors;
 mod route_attempts;
 #[path = "it/route_filters.rs"]
 mod route_filters;
+#[path = "it/shares.rs"]
+mod shares;
 #[path = "it/shutdown.rs"]
 mod shutdown;
 #[path = "it/slow_uploads.rs"]

@@ -2,6 +2,7 @@
 //! never while a request waits.
 
 use crate::{
+    admission::Holder,
     balancing::retry_budget::RetryBudget,
     http::host::{in_brackets, split_host},
     limits::Timeouts,
@@ -103,6 +104,15 @@ impl Service {
             enabled: record.enabled,
             raw,
         })
+    }
+
+    #[inline]
+    pub fn holder(&self) -> Holder<'_> {
+        Holder {
+            kind: "service",
+            entity: self.matched(),
+            needs_socket: !self.http2,
+        }
     }
 
     /// The entity as plugins see it.

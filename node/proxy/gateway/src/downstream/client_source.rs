@@ -3,6 +3,7 @@
 //! Connections of trusted proxies are not limited: many clients share one proxy.
 
 use crate::{
+    admission::connections::ConnectionSlot,
     downstream::proxy_protocol::{self, ProxyHeaderError},
     http::real_ip::RealIpSource,
     proxy::{
@@ -10,7 +11,10 @@ use crate::{
         worker::Worker,
     },
 };
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    rc::Rc,
+};
 use tokio::time::{sleep, timeout};
 use troop_runtime::Socket;
 use troop_stdx::ClientAddr;
@@ -18,6 +22,7 @@ use troop_stdx::ClientAddr;
 /// `None` if the connection is to be closed without a response. `is_raw`: it is for TCP proxying.
 pub(crate) async fn identify_client(
     worker: &Worker,
+    slot: Rc<ConnectionSlot>,
     stream: &Socket,
     address: Option<SocketAddr>,
     expects_proxy_header: bool,
@@ -48,6 +53,7 @@ pub(crate) async fn identify_client(
         address,
         forwarded_address,
         permit: None,
+        slot,
     };
     if let Some(max) = worker.options.limits.connections_per_ip_max
         && let Some(counted) = counted_address(worker, &source, is_raw)

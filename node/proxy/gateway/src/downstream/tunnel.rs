@@ -120,7 +120,7 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     )
     .await;
     // It is over and is logged now.
-    drop(exchange);
+    drop((exchange, tunnel.share));
     if let Some(mut stream) = still_sending {
         linger(&client.worker, &mut stream).await;
     }

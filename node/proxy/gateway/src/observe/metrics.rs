@@ -20,6 +20,7 @@ pub(crate) struct WorkerMetrics {
     pub retries_refused: Counter,
     pub access_lines_dropped: Counter,
     pub rejected: Counter,
+    pub evicted: Counter,
     pub shed: Counter,
     /// Idle connections to upstreams.
     pub upstream_idle: Counter,
@@ -61,6 +62,8 @@ pub struct CounterSnapshot {
     pub access_lines_dropped_total: u64,
     /// Connections closed because their address had too many.
     pub connections_rejected_total: u64,
+    /// Connections without a request that were closed to make room for new ones.
+    pub connections_evicted_total: u64,
     /// Requests answered with 503 because a worker was overloaded.
     pub requests_shed_total: u64,
     /// Stored records that could not be compiled.
@@ -90,6 +93,7 @@ impl CounterSnapshot {
             upstream_connections_idle: sum(|p| &p.upstream_idle),
             access_lines_dropped_total: sum(|p| &p.access_lines_dropped),
             connections_rejected_total: sum(|p| &p.rejected),
+            connections_evicted_total: sum(|p| &p.evicted),
             requests_shed_total: sum(|p| &p.shed),
             records_skipped_total,
             server_errors_total: sum(|p| &p.server_errors),

@@ -2,6 +2,7 @@
 //! and whether the connection can serve another request.
 
 use crate::{
+    admission::{connections::ConnectionSlot, shares::Share},
     config::listeners::{listener::PublicScheme, ports::PortSettings},
     http::{body_files::BodyFiles, early_hints::EarlyHints, host::HostCache, request_body::ClientConnection},
     limits::Limits,
@@ -75,6 +76,9 @@ pub(crate) struct Client {
     pub flushed: Option<Rc<FlushTracker>>,
     /// Sent before the response.
     pub hints: EarlyHints,
+    /// Of the current request, until its response has been sent.
+    pub share: RefCell<Option<Share>>,
+    slot: Rc<ConnectionSlot>,
     counted_state: Cell<CountedState>,
     /// Counts towards the connection limit of the address until dropped.
     _permit: Option<ConnectionPermit>,
@@ -102,6 +106,7 @@ pub(crate) struct Tunnel {
     pub idle_timeout: Duration,
     /// Counts as an active request of the backend until dropped, if these are counted.
     pub active_request: Option<ActiveRequest>,
+    pub share: Option<Share>,
     /// Written when the tunnel ends.
     pub exchange_log: Option<Box<ExchangeLog>>,
 }
@@ -139,6 +144,8 @@ impl Client {
             flushed: None,
             hints: EarlyHints::default(),
             _permit: source.permit,
+            slot: source.slot,
+            share: RefCell::default(),
             address_text: remote.to_string().into(),
             port: port.unwrap_or_default(),
             port_text: port.map_or_else(String::new, |port| port.to_string()).into(),
@@ -213,6 +220,8 @@ impl Client {
             hints: EarlyHints::default(),
             counted_state: Cell::new(CountedState::Waiting),
             _permit: None,
+            slot: Rc::clone(&self.slot),
+            share: RefCell::default(),
         }
     }
 
@@ -320,6 +329,7 @@ impl Client {
 
     /// The response was sent; over HTTP/2, part of it may still be in the codec's buffer.
     pub fn response_ended(&self) {
+        self.share.take();
         self.timer
             .wait(ConnectionState::Idle, self.worker.options.limits.idle_timeout);
         self.set_counted_state(CountedState::Waiting);
@@ -336,12 +346,18 @@ impl Client {
         match self.counted_state.replace(now) {
             CountedState::Waiting => {}
             CountedState::Reading => metrics.reading.decrement(),
-            CountedState::Writing => metrics.writing.decrement(),
+            CountedState::Writing => {
+                metrics.writing.decrement();
+                self.slot.request_ended();
+            }
         }
         match now {
             CountedState::Waiting => {}
             CountedState::Reading => metrics.reading.increment(),
-            CountedState::Writing => metrics.writing.increment(),
+            CountedState::Writing => {
+                metrics.writing.increment();
+                self.slot.request_started();
+            }
         }
     }
 }
@@ -350,9 +366,6 @@ impl Drop for Client {
     fn drop(&mut self) {
         self.set_counted_state(CountedState::Waiting);
         self.timer.release_waker();
-        if !self.is_stream {
-            self.worker.metrics.closed.increment();
-        }
     }
 }
 
@@ -394,4 +407,5 @@ pub(crate) struct ClientSource {
     pub forwarded_address: Option<IpAddr>,
     /// `None` if connections are not counted.
     pub permit: Option<ConnectionPermit>,
+    pub slot: Rc<ConnectionSlot>,
 }

@@ -4,6 +4,7 @@
 //! clients, so they are neither counted nor logged as such, and end with the worker.
 
 use crate::{
+    admission::shares::Share,
     balancing::affinity::HashInputs,
     config::compile::Service,
     http::{
@@ -76,6 +77,7 @@ struct CopiedHead {
 
 /// One copy. To its body, it is the client's connection.
 struct RequestCopy {
+    _share: Share,
     worker: Rc<Worker>,
     timer: Rc<ConnectionTimer>,
     config: Rc<ConfigHandle>,
@@ -134,6 +136,7 @@ impl RequestState<'_> {
         let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
         Some(Rc::new(RequestCopy {
             load: worker.mirror_loads.admit(service.id, worker.timers.now_ms())?,
+            _share: worker.admit(service.holder()).ok()?.unwatched(),
             worker: Rc::clone(worker),
             timer: worker.timers.register(),
             config: Rc::clone(config),

@@ -127,7 +127,7 @@ impl RequestState<'_> {
     }
 
     /// The plugins of the route still get the response, and log it.
-    fn skip_access(&mut self, routed: &RoutedRequest<'_>) {
+    pub(super) fn skip_access(&mut self, routed: &RoutedRequest<'_>) {
         let route = routed.found.payload;
         let scope = Scope {
             route: Some(route.settings.id),

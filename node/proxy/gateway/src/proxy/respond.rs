@@ -107,6 +107,7 @@ impl RequestState<'_> {
         }
         if let Some(mut tunnel) = parts.tunnel {
             tunnel.exchange_log = exchange_log.take();
+            tunnel.share = client.share.take();
             client.tunnel.replace(Some(tunnel));
         }
         let body = ResponseBody::new(parts.bytes, Rc::clone(client), filters, exchange_log);
@@ -159,7 +160,7 @@ impl RequestState<'_> {
         }
         // nginx: without time for another request, a response is the last one.
         let is_last = self.client.worker.options.limits.idle_timeout.is_zero();
-        let ends = ends || self.client.has_unread_body.get();
+        let ends = ends || self.client.has_unread_body.get() || self.client.worker.admission.is_crowded();
         if ends || is_last || !self.keep_alive || self.client.closes_after_request() {
             AfterResponse::Close
         } else {
@@ -218,6 +219,7 @@ impl RequestState<'_> {
                     idle_timeout: read_timeout,
                     active_request: pool_guard.active_request.take(),
                     exchange_log: None,
+                    share: None,
                 });
                 let after = if self.client.is_stream {
                     // RFC 8441: there is no `101`, the stream itself becomes the tunnel.

@@ -3,10 +3,11 @@
 //! Nothing in it is shared with other workers except behind an `Arc`.
 
 use crate::{
+    admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
     balancing::resolver::Resolver,
     config::CompiledConfig,
     http::{
-        body_files::BodyFiles, compressor::Compressors, early_hints::EarlyHints,
+        body_files::BodyFiles, compressor::Compressors, early_hints::EarlyHints, error::Refusal,
         request_id::RequestIdGenerator,
     },
     lookup::ConsumerLookup,
@@ -41,7 +42,7 @@ use std::{
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_endpoints::Removals;
 use troop_impact::{RecentRequests, Sampler};
-use troop_stdx::{budget::Budget, clock::now_us};
+use troop_stdx::{budget::Budget, clock::now_us, descriptors};
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`
 const DATE_LENGTH: usize = 29;
@@ -74,6 +75,7 @@ pub(crate) struct WorkerParts {
     /// Connections of all workers since the start.
     pub connections: Arc<AtomicU64>,
     pub commands: watch::Receiver<WorkerCommand>,
+    pub memory: MemoryWatch,
     pub seed: u128,
     /// Shared by all workers; `None`: requests are not sampled.
     pub recent_requests: Option<Arc<RecentRequests>>,
@@ -95,6 +97,7 @@ pub(crate) struct Worker {
     pub traffic: TrafficTable,
     /// For services without TLS settings to which a plugin sends requests over TLS.
     pub default_tls: Arc<DefaultTls>,
+    pub admission: Admission,
     pub timers: Timers,
     pub sampler: Sampler,
     pub slow_bodies: Rc<SlowBodies>,
@@ -161,6 +164,7 @@ impl Worker {
                 parts.options.keepalive,
                 parts.options.limits.response_head_max_bytes,
             ),
+            admission: Admission::new(&parts.options, &parts.metrics, parts.memory),
             resolver: parts.resolver,
             lookup: parts.lookup,
             request_ids: RequestIdGenerator::new(parts.seed),
@@ -210,6 +214,7 @@ impl Worker {
             body_budget: Arc::clone(&self.body_budget),
             connections: Arc::clone(&self.connections),
             commands: self.commands.clone(),
+            memory: MemoryWatch::default(),
             seed: rand::random(),
             recent_requests: None,
         })
@@ -262,7 +267,22 @@ impl Worker {
     }
 
     pub fn is_full(&self) -> bool {
-        self.metrics.open() >= self.options.limits.connections_per_worker_max
+        self.check_files();
+        self.admission.is_full()
+    }
+
+    #[inline]
+    pub fn admit(&self, holder: Holder<'_>) -> Result<Share, Refusal> {
+        self.check_files();
+        self.admission.admit(holder)
+    }
+
+    /// Idle connections to backends go before anybody is refused.
+    #[inline]
+    fn check_files(&self) {
+        if descriptors::take_shortage() && !self.http1_pool.shrink_to(0) {
+            self.admission.files_are_short();
+        }
     }
 
     /// Whether new requests get 503 because the worker is overloaded.
@@ -329,6 +349,8 @@ impl Worker {
             self.close_removed_endpoints(&mut removals);
             self.http1_pool.prune(self.timers.now_ms());
             self.http2_pool.prune(self.timers.now_ms());
+            self.admission.tick();
+            self.http1_pool.shrink_to(self.admission.idle_sockets_max());
             self.metrics.upstream_idle.set(self.http1_pool.idle_count());
             self.access_loggers.borrow().flush();
             self.traffic.tick();

@@ -1,6 +1,7 @@
 //! A TCP or UDP session before data is forwarded: route, plugins, and connecting to a backend.
 
 use crate::{
+    admission::{connections::ConnectionSlot, shares::Share},
     balancing::affinity::HashInputs,
     config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
@@ -83,6 +84,7 @@ impl Transport {
 /// A client's TCP connection or UDP session.
 pub(crate) struct StreamSession {
     pub worker: Rc<Worker>,
+    pub slot: Rc<ConnectionSlot>,
     pub timer: Rc<ConnectionTimer>,
     /// The client's address; behind a trusted load balancer, the address from the PROXY header.
     pub client: ClientAddr,
@@ -185,6 +187,13 @@ impl StreamSession {
             }
         }
         routed.route.service.clone().ok_or(StreamError::NoService)
+    }
+
+    /// From now on the connection is not closed for another.
+    pub fn admit(&self, service: &Service) -> Result<Share, StreamError> {
+        self.slot.request_started();
+        let share = self.worker.admit(service.holder());
+        share.map_err(|refusal| StreamError::NoBackend(ProxyError::Refused(refusal)))
     }
 
     /// Tries backends of a service until one is connected or no retries are left.

@@ -63,7 +63,6 @@ pub(crate) async fn serve(
     let own = (Rc::clone(&worker), Rc::clone(&timer));
     let session = run_session(own.0, own.1, stream, source, listener, inbound, number);
     timer.wake_on_timeout(session).await;
-    worker.metrics.closed.increment();
 }
 
 async fn run_session(
@@ -77,6 +76,7 @@ async fn run_session(
 ) {
     let (tls, (entity, hello)) = (inbound.tls, inbound.listener.unzip());
     let mut session = StreamSession {
+        slot: Rc::clone(&source.slot),
         client: client_address(&worker, &source),
         source: source.address,
         destination: stream.local().or(listener),
@@ -155,6 +155,7 @@ async fn relay(
             stream
         }
     };
+    let mut share = session.admit(service)?;
     let connect_to = async |picked: &PickedBackend<'_>| -> Result<UpstreamIo, UpstreamError> {
         let key = ConnectionKey {
             address: picked.address,
@@ -167,6 +168,7 @@ async fn relay(
         .connect(config, service, &mut session_end.attempt_log, connect_to)
         .await?;
     session.worker.metrics.upstream_connects.increment();
+    share.answered();
     session_end.connected_at = Some(Instant::now());
     let read_bytes = TunnelBytes::default();
     let still_sending = tunnel::copy_both_ways(

@@ -118,7 +118,7 @@ fn start_session(
         return;
     }
     worker.datagram_sessions.set(open + 1);
-    worker.metrics.accepted.increment();
+    let slot = worker.admission.connections.add();
     let (sender, datagrams) = mpsc::channel(WAITING_MAX);
     // The queue is new, so it has room.
     let _ = sender.try_send(first);
@@ -128,6 +128,7 @@ fn start_session(
         let timer = worker.timers.register();
         timer.wait_without_timeout(ConnectionState::Exchange);
         let session = StreamSession {
+            slot,
             client: endpoints.client.into(),
             source: Some(endpoints.client),
             destination: Some(endpoints.destination),
@@ -144,7 +145,6 @@ fn start_session(
             .await;
         sessions.borrow_mut().remove(&endpoints);
         worker.datagram_sessions.set(worker.datagram_sessions.get() - 1);
-        worker.metrics.closed.increment();
     });
 }
 
@@ -187,6 +187,7 @@ async fn relay(
     session_end: &mut SessionEnd,
 ) -> Result<(), StreamError> {
     let service = session.run_preread(routed)?;
+    let mut share = session.admit(&service)?;
     let connect_to =
         async |picked: &PickedBackend<'_>| connect_udp(picked.address).await.map_err(UpstreamError::Connect);
     let mut unsent = None;
@@ -194,6 +195,7 @@ async fn relay(
         let (upstream, _occupied) = session
             .connect(config, &service, &mut session_end.attempt_log, connect_to)
             .await?;
+        share.answered();
         session_end.connected_at.get_or_insert_with(Instant::now);
         let (backend, resolver) = (
             session_end.attempt_log.current_backend(),

@@ -163,6 +163,23 @@ impl Http1Pool {
         self.closing.borrow_mut().extend(closing.map(|(_, idle)| idle));
     }
 
+    /// Closes the oldest connections if there are more than `max`. Returns whether there were.
+    #[inline(never)]
+    pub fn shrink_to(&self, max: u64) -> bool {
+        let surplus = self.idle_count().saturating_sub(max) as usize;
+        if surplus > 0 {
+            let (backends, mut ages) = (self.backends.borrow(), Vec::new());
+            for idle in backends.values() {
+                ages.extend(idle.list.borrow().iter().map(|own| (own.since_ms, idle)));
+            }
+            ages.sort_by_key(|(since_ms, _)| *since_ms);
+            for (_, idle) in &ages[..surplus] {
+                idle.list.borrow_mut().remove(0);
+            }
+        }
+        surplus > 0
+    }
+
     pub fn idle_count(&self) -> u64 {
         let backends = self.backends.borrow();
         backends

@@ -1,7 +1,7 @@
 //! Accepts client connections of one listener.
 //!
-//! When the worker is full, connections wait in the kernel's backlog. After a failed accept (for example: no
-//! file descriptors left) the loop pauses instead of spinning.
+//! When the worker is full, one connection waits here for room, and the others in the kernel's backlog. After a failed
+//! accept (for example: no file descriptors left) the loop pauses instead of spinning.
 
 use crate::{
     downstream::{
@@ -26,7 +26,7 @@ use troop_runtime::{Listener, Socket, is_http_2};
 use troop_stdx::{ClientAddr, ListenAddr};
 
 /// Pause after a failed accept, and between checks while the worker is full.
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// Connections that are accepted when the worker drains: the longest queue that kernels are set to.
 const BACKLOG_MAX: usize = 65_535;
@@ -66,27 +66,33 @@ pub(super) async fn accept_until(
     let mut closed = pin!(closed);
     let mut draining = pin!(worker.until_draining());
     let mut failing = false;
+    let mut waiting = None;
     while !worker.is_draining() {
-        let is_full = worker.is_full();
+        if let Some((stream, client)) = waiting.take_if(|_| !worker.is_full()) {
+            handle(stream, client);
+        }
         let accepted = tokio::select! {
-            accepted = listener.accept(), if !is_full => accepted,
-            () = async { tokio::time::sleep(PAUSE).await }, if is_full => continue,
+            accepted = listener.accept(), if waiting.is_none() => accepted,
+            () = make_room(worker), if waiting.is_some() => continue,
             () = &mut closed => break,
             () = &mut draining => break,
         };
         match accepted {
-            Ok((stream, client)) => {
-                failing = false;
-                handle(stream, client);
-            }
+            Ok(connection) => (failing, waiting) = (false, Some(connection)),
             Err(error) => {
                 if !failing {
                     tracing::warn!(address = %listen_addr, %error, "accepting connections failed; retrying");
                 }
                 failing = true;
+                if worker.is_full() {
+                    worker.admission.make_room();
+                }
                 tokio::time::sleep(PAUSE).await;
             }
         }
+    }
+    if let Some((stream, client)) = waiting {
+        handle(stream, client);
     }
     // Accepts the rest of the backlog: the kernel would reset these connections when the socket closes.
     for _ in 0..BACKLOG_MAX {
@@ -98,6 +104,14 @@ pub(super) async fn accept_until(
     }
 }
 
+async fn make_room(worker: &Worker) {
+    // Those that were just accepted may be refused, and end.
+    tokio::task::yield_now().await;
+    if worker.is_full() && !worker.admission.make_room() {
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 fn handle_connection(
     worker: &Rc<Worker>,
     stream: Socket,
@@ -106,14 +120,19 @@ fn handle_connection(
     protocol: ListenerProtocol,
 ) {
     let listener = local_address(&stream, listener);
-    worker.metrics.accepted.increment();
-    let worker = Rc::clone(worker);
+    let (connections, worker) = (&worker.admission.connections, Rc::clone(worker));
     let number = worker.next_connection();
-    tokio::task::spawn_local(async move {
-        let Some(source) =
-            identify_client(&worker, &stream, client, protocol.proxy_protocol, protocol.raw).await
+    connections.spawn(|slot| async move {
+        let Some(source) = identify_client(
+            &worker,
+            slot,
+            &stream,
+            client,
+            protocol.proxy_protocol,
+            protocol.raw,
+        )
+        .await
         else {
-            worker.metrics.closed.increment();
             return;
         };
         if protocol.raw {
@@ -137,7 +156,6 @@ fn handle_connection(
                     Some(false)
                 };
                 let Some(http2) = http2 else {
-                    worker.metrics.closed.increment();
                     return;
                 };
                 let client = Client::new(worker, source, listener, None, number);
@@ -187,7 +205,6 @@ async fn handshake(
 ) {
     let Some((stream, tls_session)) = accept_tls(&worker, stream, source.address.into(), tls, None).await
     else {
-        worker.metrics.closed.increment();
         return;
     };
     let http2 = tls_session.http2;

@@ -4,6 +4,7 @@
 //! listener. When it closes, its connections end after their current requests; streams and WebSockets go on.
 
 use crate::{
+    admission::connections::ConnectionSlot,
     config::listeners::{
         listener::{Listener, Protocol},
         ports::{PortKind, PortNumber, PortSettings},
@@ -113,13 +114,9 @@ async fn serve_socket(worker: Rc<Worker>, socket: PortSocket, tls: Arc<TlsAccept
             });
             let handle = |stream: Socket, client: Option<SocketAddr>| {
                 let local = local_address(&stream, Some(address));
-                port.worker.metrics.accepted.increment();
-                let port = Rc::clone(&port);
-                spawn_local(async move {
-                    if port.serve_connection(stream, client, local).await.is_none() {
-                        port.worker.metrics.closed.increment();
-                    }
-                });
+                let (connections, port) = (&port.worker.admission.connections, Rc::clone(&port));
+                connections
+                    .spawn(|slot| async move { port.serve_connection(slot, stream, client, local).await });
             };
             accept_until(&port.worker, bound.open()?, &address.into(), closed, handle).await;
         }
@@ -133,9 +130,10 @@ async fn until_closed(mut open: watch::Receiver<()>) {
 }
 
 impl TcpPort {
-    /// `None` if the connection is closed without being served, and is not counted as closed yet.
+    /// `None` if the connection is closed without being served.
     async fn serve_connection(
         &self,
+        slot: Rc<ConnectionSlot>,
         stream: Socket,
         client: Option<SocketAddr>,
         local: Option<SocketAddr>,
@@ -145,7 +143,7 @@ impl TcpPort {
         let is_raw = settings.kind == PortKind::Raw;
         let connection = Connection {
             settings,
-            source: identify_client(worker, &stream, client, settings.proxy_protocol, is_raw).await?,
+            source: identify_client(worker, slot, &stream, client, settings.proxy_protocol, is_raw).await?,
             local,
             number: worker.next_connection(),
         };

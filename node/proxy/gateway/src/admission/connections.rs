@@ -1,0 +1,171 @@
+//! The client connections of one worker. When it is full, those without a request make room for new ones.
+//!
+//! First go those that never had a request: silent ones, slow handshakes and slow heads. Then the idle ones. Of each kind
+//! the oldest go first. Age is counted in ticks, so a pause of the worker makes no connection old.
+
+use crate::observe::metrics::WorkerMetrics;
+use std::{
+    cell::{Cell, RefCell},
+    rc::{Rc, Weak},
+    sync::Arc,
+};
+use tokio::task::{AbortHandle, spawn_local};
+
+/// A second: time for a handshake over a bad link, and a client that is in a run of requests has sent the next.
+const GRACE_TICKS: u64 = 10;
+/// A small worker gives new connections less time, so that this many of them can pass it in each tick. Others wait behind
+/// them in the kernel's backlog, which holds some thousands.
+const TURNOVER_PER_TICK: u64 = 200;
+/// One search of all connections closes up to one in this many.
+const BATCH_DIVISOR: u64 = 32;
+
+pub(crate) struct Connections {
+    metrics: Arc<WorkerMetrics>,
+    /// Those with a request or a session.
+    busy: Cell<u64>,
+    ticks: Cell<u64>,
+    spawned: RefCell<Vec<Weak<ConnectionSlot>>>,
+}
+
+/// A connection counts as open until this is dropped.
+pub(crate) struct ConnectionSlot {
+    all: Rc<Connections>,
+    requests: Cell<u32>,
+    had_request: Cell<bool>,
+    unused_since: Cell<u64>,
+    task: RefCell<Option<AbortHandle>>,
+}
+
+impl Connections {
+    pub fn new(metrics: Arc<WorkerMetrics>) -> Rc<Self> {
+        Rc::new(Connections {
+            metrics,
+            busy: Cell::new(0),
+            ticks: Cell::new(0),
+            spawned: RefCell::default(),
+        })
+    }
+
+    /// Serves a connection in a task that is dropped if its room is needed.
+    pub fn spawn<F: Future + 'static>(self: &Rc<Self>, serve: impl FnOnce(Rc<ConnectionSlot>) -> F) {
+        let slot = self.add();
+        let task = spawn_local(serve(Rc::clone(&slot)));
+        slot.task.replace(Some(task.abort_handle()));
+        let mut spawned = self.spawned.borrow_mut();
+        if spawned.len() as u64 > 2 * self.open() {
+            spawned.retain(|slot| slot.strong_count() > 0);
+        }
+        spawned.push(Rc::downgrade(&slot));
+    }
+
+    /// Counts a connection that is never closed for another.
+    pub fn add(self: &Rc<Self>) -> Rc<ConnectionSlot> {
+        self.metrics.accepted.increment();
+        Rc::new(ConnectionSlot {
+            all: Rc::clone(self),
+            requests: Cell::new(0),
+            had_request: Cell::new(false),
+            unused_since: self.ticks.clone(),
+            task: RefCell::default(),
+        })
+    }
+
+    pub fn open(&self) -> u64 {
+        self.metrics.open()
+    }
+
+    pub fn busy(&self) -> u64 {
+        self.busy.get()
+    }
+
+    pub fn tick(&self) {
+        self.ticks.set(self.ticks.get() + 1);
+    }
+
+    /// Closes some connections without a request, as soon as the caller yields. False if none is old enough.
+    pub fn close_unused(&self) -> bool {
+        let new_grace = (self.open() / TURNOVER_PER_TICK).clamp(1, GRACE_TICKS);
+        let may_go = |slot: &Rc<ConnectionSlot>| {
+            let grace = if slot.had_request.get() {
+                GRACE_TICKS
+            } else {
+                new_grace
+            };
+            slot.requests.get() == 0
+                && slot.unused_since.get() + grace < self.ticks.get()
+                && slot.task.borrow().is_some()
+        };
+        let spawned = self.spawned.borrow();
+        let mut unused: Vec<_> = spawned.iter().filter_map(Weak::upgrade).filter(may_go).collect();
+        unused.sort_by_key(|slot| (slot.had_request.get(), slot.unused_since.get()));
+        unused.truncate((self.open() / BATCH_DIVISOR).max(1) as usize);
+        for task in unused.iter().filter_map(|slot| slot.task.take()) {
+            task.abort();
+            self.metrics.evicted.increment();
+        }
+        !unused.is_empty()
+    }
+}
+
+impl ConnectionSlot {
+    /// A session is a request that lasts as long as its connection.
+    #[inline]
+    pub fn request_started(&self) {
+        if self.requests.replace(self.requests.get() + 1) == 0 {
+            self.all.busy.set(self.all.busy.get() + 1);
+        }
+    }
+
+    #[inline]
+    pub fn request_ended(&self) {
+        if self.requests.replace(self.requests.get() - 1) == 1 {
+            self.all.busy.set(self.all.busy.get() - 1);
+            self.had_request.set(true);
+            self.unused_since.set(self.all.ticks.get());
+        }
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let all = &self.all;
+        all.busy.set(all.busy.get() - u64::from(self.requests.get() > 0));
+        all.metrics.closed.increment();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::task::{LocalSet, yield_now};
+
+    #[tokio::test]
+    async fn silent_connections_go_first_then_idle_ones_and_busy_ones_never() {
+        let test = async {
+            let all = Connections::new(Arc::default());
+            for _ in 0..3 {
+                all.spawn(|slot| async move {
+                    let _slot = slot;
+                    std::future::pending::<()>().await;
+                });
+            }
+            let slots = all.spawned.borrow().clone();
+            let slot = |at: usize| slots[at].upgrade().unwrap();
+            slot(0).request_started();
+            slot(1).request_started();
+            slot(1).request_ended();
+            assert!(!all.close_unused(), "all are new");
+            (0..=GRACE_TICKS).for_each(|_| all.tick());
+            for left in [2, 1] {
+                assert!(all.close_unused());
+                while all.open() > left {
+                    yield_now().await;
+                }
+                assert_eq!(slots[left as usize].strong_count(), 0);
+            }
+            assert!(!all.close_unused());
+            assert_eq!(all.busy(), 1);
+        };
+        LocalSet::new().run_until(test).await;
+    }
+}
