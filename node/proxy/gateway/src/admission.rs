@@ -3,6 +3,7 @@
 //! A worker has room for a number of connections to clients and to backends, of which each service gets a share. When
 //! the process runs short of files or memory, whatever has taken them, that room shrinks to a little more than is in use.
 
+pub(crate) mod concurrency;
 pub(crate) mod connections;
 pub(crate) mod memory;
 pub(crate) mod shares;

@@ -43,6 +43,8 @@ pub(crate) struct ServiceRecord {
     pub tls_sans: Option<SansRecord>,
     pub tls_server_name: Option<Arc<str>>,
     pub http2: Option<bool>,
+    pub max_concurrent_requests: Option<u32>,
+    pub max_waiting_requests: Option<u32>,
     pub enabled: bool,
 }
 

@@ -4,6 +4,7 @@
 //! is still free, so the largest is refused first and greedy ones end up with equal shares (the dynamic threshold of
 //! switch buffers). One that answers nothing may have only as much as is free, since it will not give it back soon.
 
+use crate::admission::concurrency::Turn;
 use rustc_hash::FxHashMap;
 use std::{
     cell::{Cell, RefCell},
@@ -50,6 +51,8 @@ pub(super) struct Load {
 
 /// One open request or session, until it is dropped.
 pub(crate) struct Share {
+    /// If the service has `max_concurrent_requests`.
+    pub turn: Option<Turn>,
     load: Rc<Load>,
     has_socket: bool,
     is_waiting: bool,
@@ -116,6 +119,7 @@ impl Load {
         self.totals.requests.update(|count| count + 1);
         self.totals.sockets.update(|count| count + u64::from(has_socket));
         Share {
+            turn: None,
             load: self,
             has_socket,
             is_waiting: true,

@@ -223,9 +223,15 @@ impl ConfigBuilder {
             certificates,
             ..
         } = &mut self.config;
-        Service::compile(record, || {
+        let mut service = Service::compile(record, || {
             upstream_tls_cache.get(tls_key, certificates, self.plugin_registry.upstream_tls())
-        })
+        })?;
+        if let Some(limit) = &mut service.limit
+            && let Some(earlier) = self.config.service(record.id).and_then(|own| own.limit.as_ref())
+        {
+            limit.continue_from(earlier);
+        }
+        Ok(service)
     }
 
     /// Rebuilds what uses changed certificates or authorities. What cannot be rebuilt stays as it was.

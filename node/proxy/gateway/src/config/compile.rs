@@ -2,7 +2,7 @@
 //! never while a request waits.
 
 use crate::{
-    admission::Holder,
+    admission::{Holder, concurrency::ConcurrencyLimit},
     balancing::retry_budget::RetryBudget,
     http::host::{in_brackets, split_host},
     limits::Timeouts,
@@ -40,6 +40,7 @@ pub(crate) struct Service {
     pub retries: u32,
     pub retry_budget: Arc<RetryBudget>,
     pub timeouts: Timeouts,
+    pub limit: Option<ConcurrencyLimit>,
     /// TLS settings towards the upstream; `None` for plain protocols.
     pub upstream_tls: Option<Arc<UpstreamTls>>,
     /// The SNI, if it is not the name in `Host`.
@@ -95,6 +96,9 @@ impl Service {
             path: record.path.as_deref().map(Into::into),
             retries: record.retries,
             retry_budget: Arc::default(),
+            limit: record
+                .max_concurrent_requests
+                .map(|max| ConcurrencyLimit::new(max, record.max_waiting_requests.unwrap_or(0))),
             timeouts: Timeouts {
                 connect: Duration::from_millis(record.connect_timeout),
                 write: Duration::from_millis(record.write_timeout),

@@ -1,11 +1,11 @@
 //! The `admit` phase: a request takes a part of its service's share of the worker, before a plugin can make it wait.
 
 use crate::{
-    admission::Holder,
+    admission::{Holder, concurrency::ConcurrencyLimit},
     http::error::{ProxyError, Refusal},
-    proxy::{RequestState, routed_request::RoutedRequest, worker::ConfigHandle},
+    proxy::{RequestState, client::Client, routed_request::RoutedRequest, worker::ConfigHandle},
 };
-use std::rc::Rc;
+use std::{rc::Rc, time::Duration};
 
 impl RequestState<'_> {
     #[inline]
@@ -46,4 +46,28 @@ impl RequestState<'_> {
         self.skip_access(routed);
         ProxyError::Refused(refusal)
     }
+}
+
+/// Only requests that plugins have let pass come here. Their retries keep the turn.
+pub(super) async fn wait_for_turn(
+    client: &Client,
+    limit: &ConcurrencyLimit,
+    wait_max: Duration,
+) -> Result<(), ProxyError> {
+    if client
+        .share
+        .borrow()
+        .as_ref()
+        .is_some_and(|share| share.turn.is_some())
+    {
+        return Ok(());
+    }
+    let turn = limit
+        .take(wait_max)
+        .await
+        .ok_or(ProxyError::Refused(Refusal::ServiceLimit))?;
+    if let Some(share) = &mut *client.share.borrow_mut() {
+        share.turn = Some(turn);
+    }
+    Ok(())
 }

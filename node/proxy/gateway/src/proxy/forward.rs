@@ -8,7 +8,9 @@ use crate::{
         early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
         known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,
     },
-    proxy::{ProxyOutcome, RequestState, client::Client, routed_request::RoutedRequest},
+    proxy::{
+        ProxyOutcome, RequestState, admit::wait_for_turn, client::Client, routed_request::RoutedRequest,
+    },
     upstream::{
         context::UpstreamRequest,
         http1::{
@@ -59,6 +61,10 @@ impl<'c> RequestState<'c> {
         } else if routed.config.instances.is_empty() {
             // Nothing has waited since.
             self.attempt_log.begins_at = Some(self.started);
+        }
+        if let Some(limit) = &service.limit {
+            self.attempt_log.begins_at = None;
+            Box::pin(wait_for_turn(self.client, limit, service.timeouts.connect)).await?;
         }
         let preserve_host = routed.found.payload.settings.preserve_host;
         let client_host = Some(routed.target.host.as_str()).filter(|host| preserve_host && !host.is_empty());

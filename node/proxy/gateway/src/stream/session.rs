@@ -5,7 +5,11 @@ use crate::{
     balancing::affinity::HashInputs,
     config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
-    http::{error::ProxyError, header_overlay::HeaderOverlay, header_table::HeaderTable},
+    http::{
+        error::{ProxyError, Refusal},
+        header_overlay::HeaderOverlay,
+        header_table::HeaderTable,
+    },
     proxy::{client_tls::TlsInfo, plugins::PluginChain, worker::Worker},
     timer::ConnectionTimer,
     upstream::{
@@ -190,10 +194,15 @@ impl StreamSession {
     }
 
     /// From now on the connection is not closed for another.
-    pub fn admit(&self, service: &Service) -> Result<Share, StreamError> {
+    pub async fn admit(&self, service: &Service) -> Result<Share, StreamError> {
         self.slot.request_started();
-        let share = self.worker.admit(service.holder());
-        share.map_err(|refusal| StreamError::NoBackend(ProxyError::Refused(refusal)))
+        let refused = |refusal| StreamError::NoBackend(ProxyError::Refused(refusal));
+        let mut share = self.worker.admit(service.holder()).map_err(refused)?;
+        if let Some(limit) = &service.limit {
+            let turn = Box::pin(limit.take(service.timeouts.connect)).await;
+            share.turn = Some(turn.ok_or_else(|| refused(Refusal::ServiceLimit))?);
+        }
+        Ok(share)
     }
 
     /// Tries backends of a service until one is connected or no retries are left.

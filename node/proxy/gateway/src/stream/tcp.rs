@@ -155,7 +155,7 @@ async fn relay(
             stream
         }
     };
-    let mut share = session.admit(service)?;
+    let mut share = session.admit(service).await?;
     let connect_to = async |picked: &PickedBackend<'_>| -> Result<UpstreamIo, UpstreamError> {
         let key = ConnectionKey {
             address: picked.address,

@@ -187,7 +187,7 @@ async fn relay(
     session_end: &mut SessionEnd,
 ) -> Result<(), StreamError> {
     let service = session.run_preread(routed)?;
-    let mut share = session.admit(&service)?;
+    let mut share = session.admit(&service).await?;
     let connect_to =
         async |picked: &PickedBackend<'_>| connect_udp(picked.address).await.map_err(UpstreamError::Connect);
     let mut unsent = None;

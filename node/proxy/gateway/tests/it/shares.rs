@@ -142,3 +142,33 @@ async fn idle_connections_to_backends_make_room_for_those_in_use() {
     until("as many are left as fit", async || idle() == ROOM).await;
     harness.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_gets_no_more_requests_at_once_than_it_allows() {
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("slow"));
+    let fields = json!({"max_concurrent_requests": 1, "read_timeout": 3_600_000});
+    let service = harness.service(&origin, fields).await;
+    harness.route("/", Some(service), json!({})).await;
+    let running = send(&harness, "GET /hang HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    until("it has arrived", async || origin.hits() == 1).await;
+    let refused = get(harness.address(), "/", "").await.expecting(503);
+    assert!(refused.text().contains("The service has too many requests"));
+
+    let briefly = json!({"max_waiting_requests": 1, "connect_timeout": 1});
+    harness.update("services", service, briefly).await;
+    get(harness.address(), "/", "").await.expecting(503);
+
+    harness
+        .update("services", service, json!({"connect_timeout": 3_600_000}))
+        .await;
+    let mut waiting = send(&harness, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    until("it waits", async || {
+        harness.gateway.status().counters().requests_total == 4
+    })
+    .await;
+    get(harness.address(), "/", "").await.expecting(503);
+    assert_eq!(origin.hits(), 1);
+    drop(running);
+    waiting.read_response().await.expecting(200);
+    harness.close().await;
+}
