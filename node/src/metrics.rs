@@ -187,6 +187,10 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
         counters.access_lines_dropped_total,
     );
     text.number(metric::REQUESTS_SHED_TOTAL, counters.requests_shed_total);
+    text.metric(metric::REQUESTS_REFUSED_TOTAL);
+    for (cause, count) in counters.requests_refused_total {
+        text.sample(&[("cause", cause)], count);
+    }
     text.number(
         metric::CONNECTIONS_REJECTED_TOTAL,
         counters.connections_rejected_total,

@@ -167,6 +167,9 @@ metrics! {
     RETRIES_REFUSED_TOTAL: Counter = "troop_retries_refused_total";
     /// Requests answered with 503 because a worker was overloaded.
     REQUESTS_SHED_TOTAL: Counter = "troop_requests_shed_total";
+    /// Requests and sessions that were refused to protect the node or a service.
+    REQUESTS_REFUSED_TOTAL: Counter = "troop_requests_refused_total"
+        ["cause": "`overloaded`, `connections_short`, `memory_short`, `route_shed`, `service_limit`"];
     /// Client connections closed because of the limit per client address.
     CONNECTIONS_REJECTED_TOTAL: Counter = "troop_connections_rejected_total";
     /// Client connections without a request that a full worker closed to make room for new ones.

@@ -228,7 +228,6 @@ impl<'c> RequestState<'c> {
 
     /// The worker is overloaded: 503 without any phase.
     fn shed_request(&mut self, request: &ClientRequest) -> Result<UpstreamResponse, ProxyOutcome> {
-        self.client.worker.metrics.shed.increment();
         self.keep_alive =
             HeaderScan::scan(HeaderOverlay::unedited(&request.headers)).wants_keep_alive(request.version);
         Err(ProxyError::Refused(Refusal::Overloaded).into())

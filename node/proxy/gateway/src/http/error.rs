@@ -8,6 +8,7 @@ use crate::http::error_pages::{ErrorPages, ErrorType};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use std::borrow::Cow;
+use troop_traffic::Cause;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProxyError {
@@ -76,6 +77,26 @@ pub(crate) enum Refusal {
     RouteShed,
     /// The service has `max_concurrent_requests`, and the request cannot wait.
     ServiceLimit,
+}
+
+impl Refusal {
+    pub const ALL: [Refusal; 5] = [
+        Refusal::Overloaded,
+        Refusal::ConnectionsShort,
+        Refusal::MemoryShort,
+        Refusal::RouteShed,
+        Refusal::ServiceLimit,
+    ];
+
+    pub fn cause(self) -> Cause {
+        match self {
+            Refusal::Overloaded => Cause::Overloaded,
+            Refusal::ConnectionsShort => Cause::ConnectionsShort,
+            Refusal::MemoryShort => Cause::MemoryShort,
+            Refusal::RouteShed => Cause::RouteShed,
+            Refusal::ServiceLimit => Cause::ServiceLimit,
+        }
+    }
 }
 
 /// Seconds until an overloaded worker may be asked again. It measures its load ten times a second, and

@@ -4,6 +4,7 @@
 //! workers.
 
 use super::{counter::Counter, response_times::WorkerResponseTimes};
+use crate::http::error::Refusal;
 use std::sync::Arc;
 
 /// The counters of one worker.
@@ -21,7 +22,7 @@ pub(crate) struct WorkerMetrics {
     pub access_lines_dropped: Counter,
     pub rejected: Counter,
     pub evicted: Counter,
-    pub shed: Counter,
+    pub refused: [Counter; Refusal::ALL.len()],
     /// Idle connections to upstreams.
     pub upstream_idle: Counter,
     /// Responses with a status of 500 or more.
@@ -66,6 +67,8 @@ pub struct CounterSnapshot {
     pub connections_evicted_total: u64,
     /// Requests answered with 503 because a worker was overloaded.
     pub requests_shed_total: u64,
+    /// Requests and sessions refused to protect the node or a service, by cause.
+    pub requests_refused_total: [(&'static str, u64); Refusal::ALL.len()],
     /// Stored records that could not be compiled.
     pub records_skipped_total: u64,
     /// Responses with a status of 500 or more.
@@ -76,6 +79,12 @@ impl CounterSnapshot {
     pub(crate) fn total(metrics: &[Arc<WorkerMetrics>], records_skipped_total: u64) -> Self {
         let sum = |counter: fn(&WorkerMetrics) -> &Counter| {
             metrics.iter().map(|worker| counter(worker).get()).sum::<u64>()
+        };
+        let refused = |refusal: Refusal| {
+            metrics
+                .iter()
+                .map(|worker| worker.refused[refusal as usize].get())
+                .sum::<u64>()
         };
         let accepted = sum(|p| &p.accepted);
         let active = metrics.iter().map(|worker| worker.open()).sum::<u64>();
@@ -94,7 +103,8 @@ impl CounterSnapshot {
             access_lines_dropped_total: sum(|p| &p.access_lines_dropped),
             connections_rejected_total: sum(|p| &p.rejected),
             connections_evicted_total: sum(|p| &p.evicted),
-            requests_shed_total: sum(|p| &p.shed),
+            requests_shed_total: refused(Refusal::Overloaded),
+            requests_refused_total: Refusal::ALL.map(|refusal| (refusal.cause().as_str(), refused(refusal))),
             records_skipped_total,
             server_errors_total: sum(|p| &p.server_errors),
         }

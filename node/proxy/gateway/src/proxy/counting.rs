@@ -2,7 +2,7 @@
 //! 4xx or 5xx is. A request without an error costs a search in the worker's table and one addition.
 
 use crate::{
-    http::error::{ProxyError, Refusal},
+    http::error::ProxyError,
     proxy::{ProxyOutcome, RequestState},
 };
 use http::StatusCode;
@@ -72,6 +72,11 @@ impl RequestState<'_> {
     /// Keeps why the gateway or a plugin responds. The status is that of HTTP, also if the client gets one of gRPC.
     #[cold]
     pub fn record_outcome(&mut self, outcome: &ProxyOutcome) {
+        if let ProxyOutcome::Error(ProxyError::Refused(refusal)) = outcome {
+            self.client.worker.metrics.refused[*refusal as usize].increment();
+            let (cause, request, route) = (refusal.cause().as_str(), self.id.as_str(), self.routing.route);
+            tracing::warn!(cause, request, %route, "request refused");
+        }
         let kind = match outcome {
             ProxyOutcome::Error(error) => self.kind_of(error),
             ProxyOutcome::PluginResponse(plugin, reply) => {
@@ -129,11 +134,7 @@ impl RequestState<'_> {
             ProxyError::NameResolution | ProxyError::NameServer { .. } => Cause::NoAddress,
             ProxyError::NoBackend => Cause::NoTarget,
             ProxyError::NoService | ProxyError::NoBackendService(_) => Cause::NoService,
-            ProxyError::Refused(Refusal::Overloaded) => Cause::Overloaded,
-            ProxyError::Refused(Refusal::ConnectionsShort) => Cause::ConnectionsShort,
-            ProxyError::Refused(Refusal::MemoryShort) => Cause::MemoryShort,
-            ProxyError::Refused(Refusal::RouteShed) => Cause::RouteShed,
-            ProxyError::Refused(Refusal::ServiceLimit) => Cause::ServiceLimit,
+            ProxyError::Refused(refusal) => refusal.cause(),
             ProxyError::BodyLost => Cause::BodyLost,
             ProxyError::NoClientCertificate => Cause::NoClientCertificate,
         };

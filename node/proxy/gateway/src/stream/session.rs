@@ -196,7 +196,10 @@ impl StreamSession {
     /// From now on the connection is not closed for another.
     pub async fn admit(&self, service: &Service) -> Result<Share, StreamError> {
         self.slot.request_started();
-        let refused = |refusal| StreamError::NoBackend(ProxyError::Refused(refusal));
+        let refused = |refusal: Refusal| {
+            self.worker.metrics.refused[refusal as usize].increment();
+            StreamError::NoBackend(ProxyError::Refused(refusal))
+        };
         let mut share = self.worker.admit(service.holder()).map_err(refused)?;
         if let Some(limit) = &service.limit {
             let turn = Box::pin(limit.take(service.timeouts.connect)).await;

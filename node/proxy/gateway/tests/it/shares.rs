@@ -168,6 +168,8 @@ async fn a_service_gets_no_more_requests_at_once_than_it_allows() {
     .await;
     get(harness.address(), "/", "").await.expecting(503);
     assert_eq!(origin.hits(), 1);
+    let refused = harness.gateway.status().counters().requests_refused_total;
+    assert!(refused.contains(&("service_limit", 3)), "{refused:?}");
     drop(running);
     waiting.read_response().await.expecting(200);
     harness.close().await;
