@@ -53,8 +53,8 @@ pub struct RunArgs {
     /// Seed of the schedule [default: random]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Faults by name, `all` (the default), or `none`. Each must happen for the run to be valid. A fault
-    /// named twice happens twice as often
+    /// Faults by name, `greedy` (stuck backends, scripts and the like), `all` others (the default), or `none`. Each
+    /// must happen for the run to be valid. A fault named twice happens twice as often
     #[arg(long, value_delimiter = ',')]
     pub faults: Vec<String>,
     /// Most faults that overlap
@@ -202,7 +202,7 @@ impl RunArgs {
     }
 
     /// The requested kinds of faults. `all` means all that are possible with these capabilities and this
-    /// number of nodes.
+    /// number of nodes, except the greedy ones, which change the limits of the nodes.
     pub fn kinds(&self, capabilities: Capabilities) -> Result<Vec<Kind>, String> {
         let mut kinds = Vec::new();
         let all = ["all".to_owned()];
@@ -214,10 +214,11 @@ impl RunArgs {
         for name in names {
             match name.as_str() {
                 "none" => {}
-                "all" => kinds.extend(
+                "all" | "greedy" => kinds.extend(
                     KINDS
                         .iter()
                         .map(|entry| entry.kind)
+                        .filter(|kind| kind.is_greedy() == (name == "greedy"))
                         .filter(|kind| capabilities.allow(*kind) && kind.min_voters() <= self.nodes),
                 ),
                 name => {
@@ -246,18 +247,30 @@ impl RunArgs {
 
     /// The requested workloads. `all` means all that are possible with these faults.
     pub fn workloads(&self, kinds: &[Kind]) -> Result<Vec<&'static str>, String> {
-        let is_possible = |name: &str| !kinds.contains(&Kind::Upgrade) || !workload::NEW.contains(&name);
+        let obstacle = |name: &str| {
+            if kinds.contains(&Kind::Upgrade) && workload::NEW.contains(&name) {
+                Some("the fault upgrade, because the previous version does not support it")
+            } else if kinds.iter().any(|kind| kind.is_greedy()) && workload::PROXIED.contains(&name) {
+                Some("greedy faults, because it expects every proxy to respond at all times")
+            } else {
+                None
+            }
+        };
         let mut names = Vec::new();
         for name in &self.workloads {
             match workload::NAMES.iter().find(|known| *known == name) {
-                Some(known) if is_possible(known) => names.push(*known),
                 Some(known) => {
-                    return Err(format!(
-                        "the workload {known} is not possible with the fault upgrade, because the previous version does not support it"
-                    ));
+                    if let Some(obstacle) = obstacle(known) {
+                        return Err(format!("the workload {known} is not possible with {obstacle}"));
+                    }
+                    names.push(*known);
                 }
                 None if name == "all" => {
-                    names.extend(workload::NAMES.into_iter().filter(|name| is_possible(name)));
+                    names.extend(
+                        workload::NAMES
+                            .into_iter()
+                            .filter(|name| obstacle(name).is_none()),
+                    );
                 }
                 None => return Err(format!("there is no workload {name}; `list` shows them")),
             }
@@ -289,7 +302,7 @@ mod tests {
     #[test]
     fn all_selects_every_possible_fault() {
         let args = run(&[]);
-        assert_eq!(args.kinds(ALL).unwrap().len(), KINDS.len());
+        assert_eq!(args.kinds(ALL).unwrap().len(), KINDS.len() - 5);
         assert!(
             args.kinds(Capabilities::default())
                 .unwrap()
@@ -315,6 +328,15 @@ mod tests {
                 .unwrap_err()
                 .contains("the workload backup is not possible")
         );
+    }
+
+    #[test]
+    fn greedy_faults_need_no_privileges_and_exclude_workloads_that_use_the_proxy() {
+        let args = run(&["--faults", "greedy"]);
+        let kinds = args.kinds(Capabilities::default()).unwrap();
+        assert!(kinds.len() == 5 && kinds.iter().all(|kind| kind.is_greedy()));
+        let names = args.workloads(&kinds).unwrap();
+        assert!(names.contains(&"set") && !names.contains(&"served"), "{names:?}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 pub mod events;
 pub mod guards;
 pub mod health;
+pub mod isolation;
 pub mod order;
 pub mod restored;
 pub mod revisions;

@@ -8,6 +8,7 @@
 pub mod damage;
 pub mod disk;
 mod identity;
+pub mod log_pipe;
 mod membership;
 pub mod node;
 pub mod node_table;

@@ -1,6 +1,7 @@
 //! The kinds of faults that a run can inject. Which node is hit is decided when the fault begins, because
 //! only then is the leader known.
 
+pub mod greedy;
 mod io_faults;
 mod link_faults;
 pub mod log;
@@ -118,6 +119,16 @@ pub enum Kind {
     ClockDaysLeader,
     /// A majority is killed or paused for a long time, and returns.
     LostMajority,
+    /// Requests pile up for a backend that never responds.
+    StuckBackend,
+    /// Requests or idle connections need more files than a node may open.
+    FewFiles,
+    /// Plugins buffer more bodies than fit into the memory of a node.
+    LargeBodies,
+    /// Nobody reads the standard error of a node while it logs.
+    BlockedLog,
+    /// A script on one route does not return.
+    SpinningScript,
 }
 
 /// What a fault requires.
@@ -176,7 +187,7 @@ const fn entry(kind: Kind, name: &'static str, needs: Requirement) -> Entry {
     Entry { kind, name, needs }
 }
 
-pub const KINDS: [Entry; 54] = [
+pub const KINDS: [Entry; 59] = [
     entry(Kind::KillOne, "kill-one", Requirement::Nothing),
     entry(Kind::KillLeader, "kill-leader", Requirement::Nothing),
     entry(Kind::KillMajority, "kill-majority", Requirement::Nothing),
@@ -231,6 +242,11 @@ pub const KINDS: [Entry; 54] = [
     entry(Kind::ClockDays, "clock-days", Requirement::Shim),
     entry(Kind::ClockDaysLeader, "clock-days-leader", Requirement::Shim),
     entry(Kind::LostMajority, "lost-majority", Requirement::Nothing),
+    entry(Kind::StuckBackend, "stuck-backend", Requirement::Nothing),
+    entry(Kind::FewFiles, "few-files", Requirement::Nothing),
+    entry(Kind::LargeBodies, "large-bodies", Requirement::Nothing),
+    entry(Kind::BlockedLog, "blocked-log", Requirement::Nothing),
+    entry(Kind::SpinningScript, "spinning-script", Requirement::Nothing),
 ];
 
 impl Kind {
@@ -284,6 +300,14 @@ impl Kind {
             .iter()
             .find(|entry| entry.name == name)
             .map(|entry| entry.kind)
+    }
+
+    /// Whether it takes what the routes of a node share. All nodes of such a run have few files and little memory.
+    pub fn is_greedy(self) -> bool {
+        matches!(
+            self,
+            Kind::StuckBackend | Kind::FewFiles | Kind::LargeBodies | Kind::BlockedLog | Kind::SpinningScript
+        )
     }
 
     /// Whether the process stops and later continues.
@@ -383,18 +407,19 @@ impl Kind {
 
     /// Whether it needs a quorum, or rules of its own for the network. Such a fault never overlaps another one.
     pub fn is_exclusive(self) -> bool {
-        matches!(
-            self,
-            Kind::Replace
-                | Kind::LoseDirectory
-                | Kind::CopyDirectory
-                | Kind::Learner
-                | Kind::RollingRestart
-                | Kind::Upgrade
-                | Kind::BitFlip
-                | Kind::RemovedReturns
-                | Kind::EdgeAlone
-                | Kind::SwapVoter
-        )
+        self.is_greedy()
+            || matches!(
+                self,
+                Kind::Replace
+                    | Kind::LoseDirectory
+                    | Kind::CopyDirectory
+                    | Kind::Learner
+                    | Kind::RollingRestart
+                    | Kind::Upgrade
+                    | Kind::BitFlip
+                    | Kind::RemovedReturns
+                    | Kind::EdgeAlone
+                    | Kind::SwapVoter
+            )
     }
 }

@@ -6,10 +6,11 @@ use crate::{
     check::{
         Findings,
         health::{evidence::Tally, named},
+        isolation::{self, Observations},
     },
     cluster::{Cluster, ClusterConfig, disk::Disk, voters_of},
     conditions::ConditionLog,
-    fault::{Capabilities, Kind, Requirement, log, nemesis::Nemesis, schedule::Schedule},
+    fault::{Capabilities, Kind, Requirement, greedy, log, nemesis::Nemesis, schedule::Schedule},
     history::recorder::Clock,
     network::{Network, namespaces::Namespaces},
     report::{Report, RunSettings, document, page, timeline},
@@ -84,7 +85,10 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     let setting = RunSettings::of(args, seed, &kinds, &names, version(&program));
     let need = |requirement| kinds.iter().any(|kind| kind.needs() == requirement);
     let limits_staleness = names.contains(&health::NAME) && has_flag(&program, "--ready-max-staleness");
-    let config = ClusterConfig {
+    let is_greedy = kinds.iter().any(|kind| kind.is_greedy());
+    let mut config = ClusterConfig {
+        files_max: is_greedy.then_some(greedy::NODE_FILES_MAX),
+        pipes_log: kinds.contains(&Kind::BlockedLog),
         program,
         staleness_max: limits_staleness.then_some(health::STALENESS_MAX),
         conditions: ConditionLog::default(),
@@ -112,6 +116,13 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
             false => None,
         },
     };
+    if is_greedy {
+        greedy::raise_file_limit()?;
+        if has_flag(&config.program, "--memory-limit") {
+            let limit = format!("{}m", isolation::MEMORY_MAX_BYTES >> 20);
+            config.new_flags.extend(["--memory-limit".to_owned(), limit]);
+        }
+    }
     if config.own_disks {
         Disk::prepare()?;
     }
@@ -213,6 +224,8 @@ struct TestRun {
     /// How long clients and faults ran.
     lasted: Duration,
     fault_log: log::FaultLog,
+    /// Of each greedy fault.
+    observations: Vec<Observations>,
     findings: Findings,
     invalid: Vec<String>,
     /// Whether the faults ended because the cluster did not recover.
@@ -252,6 +265,7 @@ impl TestRun {
             seed,
             lasted: Duration::ZERO,
             fault_log: log::FaultLog::default(),
+            observations: Vec::new(),
             findings: Findings::default(),
             invalid: Vec::new(),
             ended_early: false,
@@ -330,6 +344,7 @@ impl TestRun {
         );
         let result = nemesis.run(schedule, kinds, until, &mut ended).await;
         let was_stalled = nemesis.was_stalled;
+        self.observations = std::mem::take(&mut nemesis.observations);
         match result {
             Ok(()) => {
                 let rest = until.saturating_sub(self.context.clock.elapsed());
@@ -357,6 +372,32 @@ impl TestRun {
         }
     }
 
+    /// Reported like a workload. Its clients belong to the greedy faults, so no run has these without their checks.
+    fn isolation_result(&self) -> Option<(&'static str, workload::WorkloadResult)> {
+        if self.observations.is_empty() {
+            return None;
+        }
+        let (findings, tallies) = isolation::check(&self.observations, &self.context.stall_watch.stalls());
+        let mut result = workload::WorkloadResult {
+            findings,
+            tallies,
+            ..Default::default()
+        };
+        for seen in &self.observations {
+            for attempt in seen.on_new_connections.iter().chain(&seen.on_kept_connections) {
+                result.counts.ok += u64::from(attempt.failure.is_none());
+                result.counts.fail += u64::from(attempt.failure.is_some());
+            }
+        }
+        let readings = self.observations.iter().flat_map(|seen| &seen.memory);
+        if let Some(bytes) = readings.filter_map(|(_, bytes)| *bytes).max() {
+            result
+                .remarks
+                .push(format!("a node used at most {} MiB", bytes >> 20));
+        }
+        Some(("bystander", result))
+    }
+
     fn evaluate(mut self, setting: RunSettings, requested: &[Kind]) -> Report {
         for text in std::mem::take(&mut self.cluster.unexpected_exits) {
             self.findings.violated("processes", "cluster", 0, text);
@@ -380,6 +421,7 @@ impl TestRun {
             .workloads
             .iter()
             .map(|workload| (workload.name(), workload.evaluate()))
+            .chain(self.isolation_result())
             .collect();
         let ok: u64 = workload_results
             .iter()

@@ -35,6 +35,9 @@ pub const NAMES: [&str; 11] = [
 /// Those that the previous version does not support, so that they are left out of a run with an upgrade.
 pub const NEW: [&str; 5] = ["rollback", "guard", "confirm", "backup", "health"];
 
+/// Those that expect every proxy to respond, which it need not in the first seconds of a greedy fault.
+pub const PROXIED: [&str; 3] = ["served", "guard", "health"];
+
 pub fn by_name(name: &str, context: &RunContext) -> Option<Box<dyn Workload>> {
     Some(match name {
         "register" => Box::new(register::Registers::new(context)),

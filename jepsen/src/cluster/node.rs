@@ -1,6 +1,6 @@
 //! One node: a process of the program under test with its data directory, log and disk.
 
-use super::disk::Disk;
+use super::{disk::Disk, log_pipe::LogPipe};
 use crate::conditions::{ConditionLog, Trouble};
 use crate::host::Host;
 use crate::shim::{SharedMemory, Shim};
@@ -33,6 +33,10 @@ pub struct ClusterConfig {
     pub new_flags: Vec<String>,
     /// Whether each node has its own disk.
     pub own_disks: bool,
+    /// The soft and hard limit on open files. With one, the proxy also takes HTTP/2, whose streams can exhaust it.
+    pub files_max: Option<u64>,
+    /// Whether standard error is a pipe that can be blocked.
+    pub pipes_log: bool,
     /// The library that injects I/O and clock faults, if used.
     pub shim: Option<Shim>,
     /// The value of `ready_max_staleness` for most nodes, if the run sets it.
@@ -59,6 +63,7 @@ pub struct Node {
     join: Option<(String, String)>,
     id: Option<u64>,
     process: Option<Child>,
+    log_pipe: Option<LogPipe>,
     disk: Option<Disk>,
     /// Whether its power is cut. Several faults can hit one node at once, and the first that ends restores it.
     is_off: bool,
@@ -99,6 +104,7 @@ impl Node {
             join,
             id: None,
             process: None,
+            log_pipe: None,
             disk,
             is_off: false,
             is_filled: false,
@@ -140,6 +146,18 @@ impl Node {
         self.host.admin
     }
 
+    pub fn proxy(&self) -> SocketAddr {
+        self.host.proxy
+    }
+
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Child::id)
+    }
+
+    pub fn log_pipe(&self) -> Option<&LogPipe> {
+        self.log_pipe.as_ref()
+    }
+
     /// The member id, once it is known.
     pub fn id(&self) -> Option<u64> {
         self.id
@@ -178,7 +196,14 @@ impl Node {
         let log = File::options().create(true).append(true).open(self.log_path());
         let log = log.with_context(|| format!("opening {}", self.log_path().display()))?;
         let mut command = self.command();
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.stdin(Stdio::null()).stdout(log.try_clone()?);
+        if self.config.pipes_log {
+            let (pipe, writer) = LogPipe::open(log).context("a pipe for the log")?;
+            self.log_pipe = Some(pipe);
+            command.stderr(writer);
+        } else {
+            command.stderr(log);
+        }
         self.config.conditions.process_starts(self.number);
         self.process = Some(command.spawn().with_context(|| format!("starting {command:?}"))?);
         self.exit_expected = false;
@@ -188,7 +213,17 @@ impl Node {
     fn command(&self) -> Command {
         let host = &self.host;
         let program = self.config.previous.as_ref().unwrap_or(&self.config.program);
-        let mut command = host.command(program);
+        let (mut command, proxy_listen) = match self.config.files_max {
+            Some(files) => {
+                let mut command = host.command(Path::new("prlimit"));
+                command
+                    .arg(format!("--nofile={files}:{files}"))
+                    .arg("--")
+                    .arg(program);
+                (command, format!("{} http2", host.proxy))
+            }
+            None => (host.command(program), host.proxy.to_string()),
+        };
         // The program also reads settings from the environment.
         command
             .env_clear()
@@ -199,9 +234,10 @@ impl Node {
             &format!("node-{}", self.number),
             "--proxy-access-log",
             "off",
+            "--proxy-listen",
+            &proxy_listen,
         ]);
         for (flag, address) in [
-            ("--proxy-listen", host.proxy),
             ("--admin-listen", host.admin),
             ("--status-listen", host.status),
             ("--peer-listen", host.peer),

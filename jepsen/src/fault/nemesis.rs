@@ -4,11 +4,14 @@
 //! not, that is a violation and the run ends.
 
 use super::{
-    Kind, link_faults,
+    Kind,
+    greedy::GreedyFault,
+    link_faults,
     log::{self, FaultLog, FaultRecord},
     schedule::{Schedule, ScheduledStep},
 };
 use crate::{
+    check::isolation::Observations,
     cluster::{Cluster, RECOVERY, damage::Aftermath},
     conditions::Trouble,
     history::{Nanos, nanos, recorder::Clock},
@@ -78,6 +81,7 @@ pub(super) enum Repair {
         number: usize,
     },
     Heal,
+    EndLoad(GreedyFault),
 }
 
 impl Repair {
@@ -115,6 +119,8 @@ pub struct Nemesis<'c> {
     fault_log: FaultLog,
     /// Whether the machine has stalled too much to tell if the cluster would have recovered.
     pub was_stalled: bool,
+    /// Of each greedy fault.
+    pub observations: Vec<Observations>,
 }
 
 impl<'c> Nemesis<'c> {
@@ -132,6 +138,7 @@ impl<'c> Nemesis<'c> {
             voters,
             fault_log,
             was_stalled: false,
+            observations: Vec::new(),
         }
     }
 
@@ -272,6 +279,11 @@ impl<'c> Nemesis<'c> {
             | Kind::RemovedReturns
             | Kind::SwapVoter
             | Kind::NewAuthority
+            | Kind::StuckBackend
+            | Kind::FewFiles
+            | Kind::LargeBodies
+            | Kind::BlockedLog
+            | Kind::SpinningScript
             | Kind::ClockJump => {
                 active.truncate(1);
                 active
@@ -407,7 +419,28 @@ impl<'c> Nemesis<'c> {
             | Kind::SwapVoter
             | Kind::LostMajority
             | Kind::NewAuthority => self.inject_node_fault(fault, random).await,
+            kind if kind.is_greedy() => self.inject_greedy_fault(fault).await,
             _ => self.inject_network_fault(fault, random),
+        }
+    }
+
+    async fn inject_greedy_fault(&mut self, fault: &mut ActiveFault) {
+        let node = fault.nodes[0];
+        match GreedyFault::begin(self.cluster, self.clock, fault.kind, node, &self.observations).await {
+            Ok(greedy) => {
+                fault.began = self.clock.now();
+                fault.repair = Some(Repair::EndLoad(greedy));
+            }
+            Err(error) => {
+                fault.proof = Err(format!("{error:#}"));
+                // So the run is not clean, even if this kind has happened before.
+                self.observations.push(Observations {
+                    fault: fault.kind.name(),
+                    node,
+                    span: fault.began..fault.began,
+                    ..Observations::default()
+                });
+            }
         }
     }
 
@@ -538,6 +571,12 @@ impl<'c> Nemesis<'c> {
             Some(Repair::Remove { number }) => self.cluster.remove(number).await.map_err(text)?,
             Some(Repair::Authority { old }) => {
                 fault.proof = Ok(self.cluster.wait_authority_replaced(&old).await.map_err(text)?);
+            }
+            Some(Repair::EndLoad(mut greedy)) => {
+                let (seen, proof) = greedy.end(self.cluster).await;
+                self.observations.push(seen);
+                fault.proof = proof;
+                greedy.delete_entities().await.map_err(text)?;
             }
             Some(Repair::Reconnect) => self.cluster.set_links(Rules::default()),
             Some(Repair::Heal) => {

@@ -15,6 +15,8 @@ const PAUSE_MS: std::ops::RangeInclusive<u64> = 1_000..=20_000;
 /// How long all faults of a lasting step are present together, in milliseconds: some seconds more than the cluster may
 /// take to deal with them.
 const LASTING_MS: std::ops::RangeInclusive<u64> = 13_000..=16_000;
+/// How long a greedy fault lasts: the deadline, and as long again for the requests that count.
+const GREEDY: Duration = Duration::from_secs(20);
 /// Time without faults between two steps, in milliseconds. Clients need it to make progress.
 const GAP_MS: std::ops::RangeInclusive<u64> = 500..=1_500;
 /// Probability of each further fault that may begin in a step.
@@ -70,7 +72,9 @@ impl Schedule {
         let duration = Duration::from_millis(self.lasting_random.random_range(LASTING_MS));
         let any = |is: fn(Kind) -> bool| is(kind) || others.iter().copied().any(is);
         let is_first_named = any(Kind::must_be_named) && !std::mem::replace(&mut self.has_named_one, true);
-        if any(Kind::always_lasts) || is_first_named || by_chance && !kind.is_exclusive() {
+        if kind.is_greedy() {
+            GREEDY
+        } else if any(Kind::always_lasts) || is_first_named || by_chance && !kind.is_exclusive() {
             duration
         } else {
             Duration::ZERO
@@ -180,6 +184,7 @@ mod tests {
             steps.filter(|step| step.lasts > Duration::from_secs(10)).count()
         };
         assert_eq!(lasting(Kind::LostMajority, 0), 200);
+        assert_eq!(lasting(Kind::FewFiles, 0), 200);
         assert_eq!(lasting(Kind::Loss, 0), 0);
         assert!((70..130).contains(&lasting(Kind::Loss, 50)));
         assert_eq!(

@@ -123,7 +123,7 @@ fn checks(report: &Report, page: &mut String) {
     if report.tallies().next().is_none() {
         return;
     }
-    let _ = writeln!(page, "\n## Checks of health\n");
+    let _ = writeln!(page, "\n## Checks of health and isolation\n");
     let _ = writeln!(
         page,
         "| check | kept | of them under a fault | worst | violated | undecided | undecided time |"
