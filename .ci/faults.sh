@@ -19,6 +19,12 @@ fault_test() {
     "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --seed 27 --network "$network"
 }
 
+# Each greedy fault once, for 20 s. Needs no privileges. Snapshots are frequent, so that the store needs new files.
+isolation_fault_test() {
+    "$target/debug/troop-jepsen" run --nodes 3 --edges 0 --minutes 1 --seed 27 --network off --faults greedy \
+        --workloads register,set --pace-ms 400 --snapshot-every 100 --out "$target/faults/isolation"
+}
+
 long_fault_run() { # [ARGUMENTS OF TROOP-JEPSEN RUN]
     setup --debug
     install_fault_tools

@@ -29,6 +29,7 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
     if [ "$tier" != quick ]; then
         run_ignored_tests
         [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the fault test' fault_test
+        [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the isolation test' isolation_fault_test
     fi
     report_tests
 }
