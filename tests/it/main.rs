@@ -49,6 +49,7 @@ mod exit_transformer;
 mod failed_disks;
 mod failover;
 mod feature_level_5;
+mod few_files;
 mod first_steps;
 mod forward_auth;
 mod full_disks;

@@ -185,9 +185,21 @@ impl Node {
 
     /// The same with environment variables, for this run only.
     pub fn start_with_env(&mut self, variables: &[(&str, &str)]) {
+        self.spawn(self.command(), variables);
+    }
+
+    /// The same with a limit on open files.
+    pub fn start_with_files(&mut self, files: u32) {
+        let (node, mut shell) = (self.command(), Command::new("/bin/sh"));
+        shell.args(["-c", &format!("ulimit -n {files} && exec \"$@\""), "-"]);
+        shell.arg(node.get_program()).args(node.get_args());
+        shell.env_clear().current_dir(self.home.path());
+        self.spawn(shell, &[]);
+    }
+
+    fn spawn(&mut self, mut command: Command, variables: &[(&str, &str)]) {
         assert!(self.process.is_none(), "{} runs already", self.name);
         self.runs += 1;
-        let mut command = self.command();
         let output =
             |name: String| Stdio::from(File::create(self.home.path().join(name)).expect("a file for output"));
         command.envs(variables.iter().copied()).stdin(Stdio::null());
