@@ -16,7 +16,6 @@ list_test_programs() { # [ARGUMENTS OF CARGO TEST]
             --) break ;;
             --package=*) packages+=("${argument#*=}") ;;
             --lib | --bin* | --test* | --all-targets) has_targets=true ;;
-            --release | -r | --profile* | --doc) die "test: for that, use cargo test $argument" ;;
         esac
         previous=$argument
     done

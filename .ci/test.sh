@@ -13,6 +13,10 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
     local tier=quick logs=$target/test-logs notes=() unprovided=0 programs began=$SECONDS
     case ${1:-} in --all | --rest | --old-releases) tier=${1#--} && shift ;; esac
     install_test_tools
+    if [[ " $* " =~ \ (--release|-r|--doc|--profile)[\ =] ]]; then
+        run_tests_with_cargo "$@"
+        return
+    fi
     setup --debug
     programs=$(list_test_programs "$@") || die "FAILED: the tests do not compile"
     # A test program keeps the listeners of its finished tests, which can be more than the usual 1,024 files.
@@ -32,6 +36,18 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
         [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the isolation test' isolation_fault_test
     fi
     report_tests
+}
+
+# Other profiles need the optimised RocksDB, and examples in docs are no test programs.
+run_tests_with_cargo() { # ARGUMENTS OF CARGO TEST
+    local selection=(--workspace) profile=dev
+    [ "$tier" = quick ] || die "test: --$tier takes the debug build"
+    [[ ! " $* " =~ \ (-p|--package)[\ =] ]] || selection=()
+    [[ ! " $* " =~ \ (--release|-r)\  ]] || profile=release
+    [[ ! " $* " =~ \ --profile[\ =]([^ ]+) ]] || profile=${BASH_REMATCH[1]}
+    if [ "$profile" = dev ]; then setup --debug; else setup; fi
+    [[ " $* " == *' --doc '* ]] || cargo build --locked --profile "$profile" --workspace --bin troop --tests
+    cargo test --locked "${selection[@]}" "$@"
 }
 
 run_ignored_tests() {
