@@ -3,7 +3,6 @@
 //! A worker has room for a number of connections to clients and to backends, of which each service gets a share. When
 //! the process runs short of files or memory, whatever has taken them, that room shrinks to a little more than is in use.
 
-pub(crate) mod concurrency;
 pub(crate) mod connections;
 pub(crate) mod memory;
 pub(crate) mod shares;
@@ -14,6 +13,7 @@ use crate::{
         memory::MemoryWatch,
         shares::{FACTOR, Load, Share, Shares},
     },
+    config::compile::Service,
     http::error::Refusal,
     observe::metrics::WorkerMetrics,
     options::GatewayOptions,
@@ -194,7 +194,16 @@ impl Room {
     }
 }
 
-impl Holder<'_> {
+impl<'a> Holder<'a> {
+    #[inline]
+    pub fn of(service: &'a Service) -> Self {
+        Holder {
+            kind: "service",
+            entity: service.matched(),
+            needs_socket: !service.http2,
+        }
+    }
+
     fn name(&self) -> String {
         match self.entity.name {
             Some(name) => format!("{} {name}", self.kind),

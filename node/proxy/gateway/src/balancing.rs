@@ -3,6 +3,7 @@
 
 pub(crate) mod affinity;
 pub(crate) mod clock;
+pub(crate) mod concurrency;
 pub(crate) mod endpoint_changes;
 mod endpoints;
 pub(crate) mod health_check;

@@ -14,9 +14,9 @@
 //! | `downstream` | listeners, PROXY protocol, TLS termination, HTTP/1.1 and HTTP/2 connections, WebSocket tunnels |
 //! | `proxy` | the phases of a request: validate, route, plugins, forward, respond, log |
 //! | `upstream` | retries, connection pools, HTTP/1.1 and HTTP/2 towards the service |
+//! | `admission` | room for connections and requests, and the share of each service |
 //! | `observe` | access log, span export, metrics, traffic by route |
 //! | `config` | the compiled configuration of one revision, and how events turn one into the next |
-//! | `admission` | room for connections and requests, and the share of each service |
 //! | `policy` | filters, timeouts, retries and weights of routes |
 //! | `lookup` | consumers and credentials: cache and store reader |
 //! | `balancing` | targets, DNS, health checks, hashing inputs |

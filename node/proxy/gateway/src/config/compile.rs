@@ -2,8 +2,7 @@
 //! never while a request waits.
 
 use crate::{
-    admission::{Holder, concurrency::ConcurrencyLimit},
-    balancing::retry_budget::RetryBudget,
+    balancing::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget},
     http::host::{in_brackets, split_host},
     limits::Timeouts,
     policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
@@ -108,15 +107,6 @@ impl Service {
             enabled: record.enabled,
             raw,
         })
-    }
-
-    #[inline]
-    pub fn holder(&self) -> Holder<'_> {
-        Holder {
-            kind: "service",
-            entity: self.matched(),
-            needs_socket: !self.http2,
-        }
     }
 
     /// The entity as plugins see it.

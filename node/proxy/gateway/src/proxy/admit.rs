@@ -1,7 +1,8 @@
 //! The `admit` phase: a request takes a part of its service's share of the worker, before a plugin can make it wait.
 
 use crate::{
-    admission::{Holder, concurrency::ConcurrencyLimit},
+    admission::Holder,
+    balancing::concurrency::ConcurrencyLimit,
     http::error::{ProxyError, Refusal},
     proxy::{RequestState, client::Client, routed_request::RoutedRequest, worker::ConfigHandle},
 };
@@ -16,7 +17,7 @@ impl RequestState<'_> {
     ) -> Result<(), ProxyError> {
         let route = routed.found.payload;
         let holder = match &route.service {
-            Some(service) => service.holder(),
+            Some(service) => Holder::of(service),
             None => Holder {
                 kind: "route",
                 entity: route.settings.matched(),

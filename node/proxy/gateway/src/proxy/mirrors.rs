@@ -4,7 +4,7 @@
 //! clients, so they are neither counted nor logged as such, and end with the worker.
 
 use crate::{
-    admission::shares::Share,
+    admission::{Holder, shares::Share},
     balancing::affinity::HashInputs,
     config::compile::Service,
     http::{
@@ -136,7 +136,7 @@ impl RequestState<'_> {
         let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
         Some(Rc::new(RequestCopy {
             load: worker.mirror_loads.admit(service.id, worker.timers.now_ms())?,
-            _share: worker.admit(service.holder()).ok()?.unwatched(),
+            _share: worker.admit(Holder::of(service)).ok()?.unwatched(),
             worker: Rc::clone(worker),
             timer: worker.timers.register(),
             config: Rc::clone(config),

@@ -1,7 +1,7 @@
 //! A TCP or UDP session before data is forwarded: route, plugins, and connecting to a backend.
 
 use crate::{
-    admission::{connections::ConnectionSlot, shares::Share},
+    admission::{Holder, connections::ConnectionSlot, shares::Share},
     balancing::affinity::HashInputs,
     config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
@@ -200,7 +200,7 @@ impl StreamSession {
             self.worker.metrics.refused[refusal as usize].increment();
             StreamError::NoBackend(ProxyError::Refused(refusal))
         };
-        let mut share = self.worker.admit(service.holder()).map_err(refused)?;
+        let mut share = self.worker.admit(Holder::of(service)).map_err(refused)?;
         if let Some(limit) = &service.limit {
             let turn = Box::pin(limit.take(service.timeouts.connect)).await;
             share.turn = Some(turn.ok_or_else(|| refused(Refusal::ServiceLimit))?);
