@@ -4,16 +4,9 @@ use crate::cpu_clock::CpuClock;
 use criterion::Criterion;
 use http::{HeaderName, HeaderValue};
 use serde_json::json;
-use test_exchange::{TestExchange, configured};
 use troop_lua::{Options, Runtime, plugins};
 use troop_plugin_api::{AccessResult, Exchange, Handler, Phases};
-
-#[allow(dead_code, reason = "the tests of plugins use the rest")]
-#[path = "../../node/plugins/src/test_exchange.rs"]
-mod test_exchange;
-#[allow(dead_code, reason = "the tests of plugins use the rest")]
-#[path = "../../node/plugins/src/test_records.rs"]
-mod test_records;
+use troop_plugins_testing::{TestExchange, configured};
 
 struct InRust;
 

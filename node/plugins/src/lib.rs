@@ -1,30 +1,25 @@
-//! The bundled plugins, in families. A family imports only `shared`; `observe` also the token counts of `ai`, and `ai`
-//! the counters of `traffic`.
+//! The list of bundled plugins. Each family is a crate that imports no other family, only `shared`.
 //!
 //! The file named after a plugin has its name, priority and configuration fields, `handler.rs` in the folder
 //! beside it the code. To add a plugin, create both and add a line in [`bundled_with`].
 
-pub mod ai;
-pub mod auth;
 #[cfg(test)]
 mod malformed_requests;
-pub mod observe;
-pub mod security;
-pub mod serverless;
-mod shared;
-#[cfg(test)]
-mod test_exchange;
-#[cfg(test)]
-mod test_records;
-pub mod traffic;
-pub mod transform;
 
 use std::sync::Arc;
 use troop_plugin_api::{NoScripts, Plugin, Scripts};
+use troop_plugins_ai as ai;
+use troop_plugins_auth as auth;
+use troop_plugins_observe as observe;
+use troop_plugins_security as security;
+use troop_plugins_serverless as serverless;
+use troop_plugins_shared as shared;
+use troop_plugins_traffic as traffic;
+use troop_plugins_transform as transform;
 
-pub use ai::budgets::{ledger::Ledger, ledger_file::LedgerFile, ledger_sync::LedgerSync};
-pub use auth::openid::token_issuer::TokenIssuer;
-pub use traffic::limits::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
+pub use ai::{Ledger, LedgerFile, LedgerSync};
+pub use auth::TokenIssuer;
+pub use shared::limits::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
 
 /// All plugins, on a node without a cluster and without Lua.
 pub fn bundled() -> Vec<Arc<dyn Plugin>> {
@@ -43,7 +38,7 @@ pub fn bundled_with(
     scripts: &Arc<dyn Scripts>,
 ) -> Vec<Arc<dyn Plugin>> {
     let redis_clients = shared::redis_client::RedisClients::default();
-    let identity_providers = auth::openid::providers::Providers::default();
+    let identity_providers = auth::Providers::default();
     vec![
         Arc::new(auth::acl::Acl),
         Arc::new(security::acme::Acme::default()),

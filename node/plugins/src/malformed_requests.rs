@@ -1,11 +1,9 @@
 //! Malformed and oversized input: no handler panics or answers with a 500.
 
-use crate::{
-    test_exchange::{TestExchange, configured, consumer},
-    transform::request_transformer::RequestTransformer,
-};
+use crate::transform::request_transformer::RequestTransformer;
 use serde_json::{Value, json};
 use troop_plugin_api::{Identity, Plugin};
+use troop_plugins_testing::{TestExchange, configured, consumer};
 
 /// Four times the maximum size of a request head.
 const LONG: usize = 128 * 1024;

@@ -12,16 +12,12 @@ mod odd_calls;
 mod pdk;
 mod phases;
 mod reference;
-#[allow(dead_code, reason = "other plugins use the rest")]
-#[path = "../../../plugins/src/test_exchange.rs"]
-mod test_exchange;
-mod test_records;
 
 use crate::{Options, Runtime, plugins};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use test_exchange::{TestExchange, TestResult, configured};
 use troop_plugin_api::{Handler, ReplyBody};
+use troop_plugins_testing::{TestExchange, TestResult, configured};
 
 /// `pre-function` with this configuration.
 fn handler_with(options: Options, config: Value) -> Arc<dyn Handler> {

@@ -99,7 +99,7 @@ fn scripts_find_the_token_that_jwt_accepted() {
     // `{"iss": "key-of-ann"}`, signed with `secret-of-ann` by HS256.
     let token = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJrZXktb2YtYW5uIn0.\
                  4Obg5D0BTun_LYHfsc4SUC5MnisvEflYNodvI-mTUF8";
-    let ann = test_exchange::consumer(1, "ann");
+    let ann = troop_plugins_testing::consumer(1, "ann");
     let secret = json!({"key": "key-of-ann", "secret": "secret-of-ann", "consumer": ann.id.to_string()});
     let test = TestExchange {
         target: Box::leak(format!("/x?jwt={token}").into_boxed_str()),

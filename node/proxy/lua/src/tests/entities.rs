@@ -1,15 +1,13 @@
 //! Records for scripts: the plugin `tenants` with an entity of its own, `kong.db`, caches, events and routes.
 
-use super::{
-    on_worker,
-    test_exchange::{TestExchange, consumer},
-};
+use super::on_worker;
 use crate::{Options, Records, Runtime, admin_endpoints, installed, stage::Origin, vm::Vm};
 use http::{HeaderMap, Method};
 use serde_json::{Value, json};
 use std::{fs, rc::Rc, sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CurrentCatalog};
 use troop_plugin_api::{AdminRequest, ClusterEvent, Handler, Identity, Node, Plugin};
+use troop_plugins_testing::{TestExchange, consumer};
 use troop_schema::Registry;
 use troop_store::{MemoryStore, Op, RequestId, Store, Txn};
 use uuid::Uuid;

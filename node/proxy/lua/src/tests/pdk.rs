@@ -338,7 +338,7 @@ fn a_slash_at_the_end_of_a_vault_reference_names_no_key() {
 
 #[test]
 fn a_consumer_has_its_tags() {
-    let mut consumer = Arc::unwrap_or_clone(test_exchange::consumer(7, "ada"));
+    let mut consumer = Arc::unwrap_or_clone(troop_plugins_testing::consumer(7, "ada"));
     consumer.tags = vec!["gold".to_owned()];
     let identity = troop_plugin_api::Identity {
         consumer: Arc::new(consumer),

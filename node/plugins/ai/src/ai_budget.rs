@@ -1,0 +1,167 @@
+//! `ai-budget`: limits the tokens or the money that consumers and groups spend on models in a day or a month. Unlike a
+//! rate limit, a budget holds across restarts, and against calls that run at the same time.
+
+mod endpoints;
+mod handler;
+
+use crate::{
+    budgets::{account::Per, ledger::Ledger},
+    call_limits::Measure,
+    conditions,
+};
+use serde_json::Value;
+use std::sync::{Arc, OnceLock};
+use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign};
+use troop_schema::{Field, FieldError, PluginSchema};
+use uuid::Uuid;
+
+/// Each costs a call an account and a header.
+const BUDGETS_MAX: usize = 64;
+
+/// Names are part of headers.
+const NAME_MAX_BYTES: usize = 64;
+
+pub struct AiBudget {
+    ledger: Arc<Ledger>,
+    endpoints: Arc<endpoints::SpendingEndpoints>,
+    first_contact: Arc<handler::FirstContact>,
+}
+
+impl AiBudget {
+    pub fn with(ledger: &Arc<Ledger>) -> Self {
+        AiBudget {
+            ledger: Arc::clone(ledger),
+            endpoints: Arc::new(endpoints::SpendingEndpoints {
+                ledger: Arc::clone(ledger),
+                store: OnceLock::new(),
+            }),
+            first_contact: Arc::default(),
+        }
+    }
+
+    fn handler(&self, setup: &Setup<'_>, group: Option<Uuid>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        self.ledger.mark_needed();
+        self.endpoints
+            .store
+            .get_or_init(|| Arc::clone(setup.background_tasks));
+        let handler = handler::BudgetGuard::new(setup.read(self)?, &self.ledger, &self.first_contact, group)?;
+        Ok(Arc::new(handler))
+    }
+}
+
+impl Plugin for AiBudget {
+    fn name(&self) -> &'static str {
+        "ai-budget"
+    }
+
+    fn priority(&self) -> i32 {
+        904
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let fields = vec![
+            (
+                "budgets",
+                Field::array(budget())
+                    .required()
+                    .len_min(1)
+                    .custom(are_distinct)
+                    .describe("A call needs room in all budgets that apply to it."),
+            ),
+            (
+                "reserved_completion_tokens",
+                Field::integer()
+                    .required()
+                    .default(4_096)
+                    .between(0, 1_000_000)
+                    .describe("What is reserved for the completion of a call that has no `max_tokens`."),
+            ),
+            (
+                "aborted_calls",
+                Field::string()
+                    .required()
+                    .default("reserved")
+                    .one_of(["reserved", "estimated"])
+                    .describe("What a call costs that ends before the provider has counted it: at least its reservation, or an estimate of prompt and text so far."),
+            ),
+            (
+                "fault_tolerant",
+                flag(true).describe("Whether a node admits calls while it does not know what a majority of the members have spent."),
+            ),
+            (
+                "hide_client_headers",
+                flag(false).describe("Whether responses lack the headers `X-AI-Budget-Remaining-NAME`."),
+            ),
+        ];
+        PluginSchema::new(self.name(), fields)
+    }
+
+    fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {
+        Some(Arc::clone(&self.endpoints) as Arc<dyn AdminEndpoints>)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        self.handler(setup, None)
+    }
+
+    fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
+        self.handler(setup, Some(group))
+    }
+}
+
+fn budget() -> Field {
+    Field::record(vec![
+        (
+            "name",
+            Field::string()
+                .required()
+                .custom(is_name)
+                .describe("Budgets of all instances share their spending if they have the same `name`, `per`, `period` and `tokens_count_strategy`."),
+        ),
+        (
+            "limit",
+            Field::number().required().between(0, 1e13).describe("Maximum number of tokens, or maximum cost, in a period."),
+        ),
+        (
+            "period",
+            Field::string().required().default("month").one_of(["day", "month"]).describe("A period of the calendar, in UTC."),
+        ),
+        (
+            "per",
+            Field::string()
+                .required()
+                .default("consumer")
+                .one_of(Per::ALL.map(Per::name))
+                .describe("Whom the limit is for: each consumer, each consumer group, or all clients together."),
+        ),
+        ("tokens_count_strategy", Measure::field()),
+        (
+            "match",
+            conditions::field(false).describe("Conditions that must all hold for the budget to apply; null for all calls."),
+        ),
+    ])
+}
+
+fn is_name(name: &Value) -> Result<(), FieldError> {
+    let name = name.as_str().unwrap_or_default();
+    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    match name.len() <= NAME_MAX_BYTES && name.bytes().all(fits) {
+        true => Ok(()),
+        false => Err(format!("expected at most {NAME_MAX_BYTES} of a-z, 0-9 and '-'").into()),
+    }
+}
+
+fn are_distinct(budgets: &Value) -> Result<(), FieldError> {
+    let budgets = budgets.as_array().map(Vec::as_slice).unwrap_or_default();
+    if budgets.len() > BUDGETS_MAX {
+        return Err(format!("at most {BUDGETS_MAX} budgets are allowed").into());
+    }
+    for (at, budget) in budgets.iter().enumerate() {
+        if budgets[..at].iter().any(|other| other["name"] == budget["name"]) {
+            return Err(format!("two budgets have the name {}", budget["name"]).into());
+        }
+    }
+    Ok(())
+}

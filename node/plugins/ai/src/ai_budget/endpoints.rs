@@ -1,0 +1,194 @@
+//! `GET /ai-budget/spending`: the accounts of the current and the previous period, as this node knows them. It needs no
+//! quorum.
+
+use crate::{
+    budgets::{
+        account::{Account, AccountKey, Per},
+        ledger::Ledger,
+    },
+    call_limits::Measure,
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Method, Response, StatusCode, header};
+use serde_json::{Value, json};
+use std::sync::{Arc, OnceLock};
+use troop_plugin_api::{AdminEndpoints, AdminRequest, BackgroundTasks};
+use troop_stdx::clock::now_s;
+use troop_web::query::{arguments, encoded};
+use uuid::Uuid;
+
+const PATH: &str = "/ai-budget/spending";
+
+/// As for entities.
+const SIZE_DEFAULT: usize = 100;
+const SIZE_MAX: usize = 1_000;
+
+const DAY_S: u64 = 86_400;
+
+pub(super) struct SpendingEndpoints {
+    pub ledger: Arc<Ledger>,
+    /// For the names of owners. It is known once an instance was configured.
+    pub store: OnceLock<Arc<dyn BackgroundTasks>>,
+}
+
+#[derive(Default)]
+struct Filter {
+    budget: Option<String>,
+    owner: Option<(Per, String)>,
+    is_previous: bool,
+    offset: usize,
+    size: usize,
+    /// The arguments that the next page needs too.
+    kept: String,
+}
+
+/// The entity of the owners, its field with their names, and the member that shows one.
+fn entity(per: Per) -> (&'static str, &'static str, &'static str) {
+    match per {
+        Per::ConsumerGroup => ("consumer_groups", "name", "consumer_group"),
+        Per::Consumer | Per::All => ("consumers", "username", "consumer"),
+    }
+}
+
+impl Filter {
+    fn read(query: &str) -> Result<Self, String> {
+        let mut filter = Filter {
+            size: SIZE_DEFAULT,
+            ..Filter::default()
+        };
+        for argument in arguments(query) {
+            let (name, value) = (argument.name, argument.value.unwrap_or_default());
+            if name != "offset" {
+                filter.kept += &format!("{}={}&", encoded(&name), encoded(&value));
+            }
+            match (name.as_str(), value.as_str()) {
+                ("budget", _) => filter.budget = Some(value),
+                ("consumer" | "consumer_group", _) if filter.owner.is_some() => {
+                    return Err("only one consumer or consumer_group can be given".to_owned());
+                }
+                ("consumer", _) => filter.owner = Some((Per::Consumer, value)),
+                ("consumer_group", _) => filter.owner = Some((Per::ConsumerGroup, value)),
+                ("period", "current" | "previous") => filter.is_previous = value == "previous",
+                ("period", _) => return Err("period must be current or previous".to_owned()),
+                ("offset", _) => filter.offset = value.parse().map_err(|_| "invalid offset")?,
+                ("size", _) => {
+                    let size = value.parse().ok().filter(|size| (1..=SIZE_MAX).contains(size));
+                    filter.size = size.ok_or(format!("size must be an integer between 1 and {SIZE_MAX}"))?;
+                }
+                _ => {
+                    return Err(
+                        "the arguments are budget, consumer, consumer_group, period, size and offset"
+                            .to_owned(),
+                    );
+                }
+            }
+        }
+        Ok(filter)
+    }
+
+    fn takes(&self, key: &AccountKey, now_s: u64) -> bool {
+        let is_of_owner = |(per, owner): &(Per, String)| key.per == *per && key.owner == *owner;
+        self.budget.as_ref().is_none_or(|budget| key.budget == *budget)
+            && self.owner.as_ref().is_none_or(is_of_owner)
+            && (key.ends_s <= now_s) == self.is_previous
+            && !key.is_expired(now_s)
+    }
+}
+
+impl SpendingEndpoints {
+    async fn list(&self, query: &str) -> Result<Value, (StatusCode, String)> {
+        let mut filter = Filter::read(query).map_err(|message| (StatusCode::BAD_REQUEST, message))?;
+        if let Some((per, owner)) = &mut filter.owner
+            && let Some(id) = self.id_of(*per, owner).await?
+        {
+            *owner = id;
+        }
+        // First: what is read afterwards is at least as new.
+        let is_synchronized = self.ledger.is_synchronized();
+        let (mut accounts, now_s) = (self.ledger.accounts(), now_s());
+        accounts.retain(|account| filter.takes(&account.key, now_s));
+        let mut data = Vec::new();
+        for account in accounts.iter().skip(filter.offset).take(filter.size) {
+            data.push(self.shown(account).await);
+        }
+        let end = filter.offset.saturating_add(filter.size);
+        let next = (end < accounts.len()).then(|| format!("{PATH}?{}offset={end}", filter.kept));
+        Ok(
+            json!({"data": data, "next": next, "synchronized": is_synchronized, "saved": self.ledger.is_saved()}),
+        )
+    }
+
+    /// `None` if the text is an id already, as may be any that no entity has as its name.
+    async fn id_of(&self, per: Per, name: &str) -> Result<Option<String>, (StatusCode, String)> {
+        let Some(store) = self
+            .store
+            .get()
+            .filter(|_| !name.is_empty() && Uuid::try_parse(name).is_err())
+        else {
+            return Ok(None);
+        };
+        let (entity, field, _) = entity(per);
+        let found = store.records().find(entity, field, name).await;
+        let found = found.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        Ok(found.and_then(|record| Some(record.get("id")?.as_str()?.to_owned())))
+    }
+
+    async fn shown(&self, account: &Account) -> Value {
+        let (key, total, limit) = (&account.key, account.total(), account.limit());
+        let number = |amount: u64| match key.measure {
+            Measure::Cost => Value::from(amount as f64 / key.measure.scale()),
+            _ => Value::from(amount),
+        };
+        let mut shown = json!({
+            "budget": key.budget,
+            "per": key.per.name(),
+            "consumer": null,
+            "consumer_group": null,
+            "period": if key.ends_s.saturating_sub(key.starts_s) > DAY_S { "month" } else { "day" },
+            "starts_at": key.starts_s,
+            "ends_at": key.ends_s,
+            "tokens_count_strategy": key.measure.name(),
+            "limit": number(limit),
+            "spent": number(total.spent()),
+            "reserved": number(total.reserved),
+            "remaining": number(limit.saturating_sub(total.used)),
+        });
+        if !key.owner.is_empty() {
+            let (entity, field, member) = entity(key.per);
+            let mut name = None;
+            if let Some((store, id)) = self.store.get().zip(Uuid::try_parse(&key.owner).ok()) {
+                // An owner that was deleted has no name.
+                let record = store.record(entity, id).await.ok().flatten();
+                name = record.and_then(|mut record| record.remove(field));
+            }
+            shown[member] = json!({"id": key.owner, field: name});
+        }
+        shown
+    }
+}
+
+impl AdminEndpoints for SpendingEndpoints {
+    fn paths(&self) -> Vec<String> {
+        vec![PATH.to_owned()]
+    }
+
+    fn methods(&self, path: &str) -> Option<Vec<Method>> {
+        (path.trim_end_matches('/') == PATH).then(|| vec![Method::GET])
+    }
+
+    fn respond(&self, request: AdminRequest) -> BoxFuture<'_, Response<Bytes>> {
+        Box::pin(async move {
+            let query = request.target.split_once('?').map_or("", |(_, query)| query);
+            let (status, document) = match self.list(query).await {
+                Ok(document) => (StatusCode::OK, document),
+                Err((status, message)) => (status, json!({ "message": message })),
+            };
+            let mut response = Response::new(Bytes::from(document.to_string()));
+            *response.status_mut() = status;
+            let json = HeaderValue::from_static("application/json; charset=utf-8");
+            response.headers_mut().insert(header::CONTENT_TYPE, json);
+            response
+        })
+    }
+}

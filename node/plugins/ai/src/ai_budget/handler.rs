@@ -1,0 +1,317 @@
+//! Reserves what a call may take in all budgets that apply to it, and replaces that by what it took.
+//! A call is admitted while spending and reservations are below the limit, so the last one may exceed it.
+
+use crate::{
+    budgets::{
+        account::{AccountKey, Amounts, Per, TEXT_MAX_BYTES},
+        ledger::{Denial, Ledger, Reservation},
+    },
+    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent},
+    conditions::{self, ConditionOptions, Conditions},
+    request::error,
+};
+use futures_util::future::LocalBoxFuture;
+use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
+use serde_json::json;
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+use troop_plugin_api::{
+    AccessResult, Action, ConsumerGroups, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+};
+use troop_plugins_shared::limits::{period::Period, set_number};
+use troop_stdx::clock::now_s;
+use uuid::Uuid;
+
+/// A node that has just started gives the others this long to tell what they have spent.
+const FIRST_CONTACT_MAX: Duration = Duration::from_secs(2);
+const FIRST_CONTACT_POLL: Duration = Duration::from_millis(10);
+
+/// While only reservations fill a budget. Most calls end within it.
+const RESERVED_RETRY_AFTER_S: u64 = 5;
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    budgets: Vec<BudgetOptions>,
+    reserved_completion_tokens: u64,
+    aborted_calls: String,
+    fault_tolerant: bool,
+    hide_client_headers: bool,
+}
+
+#[derive(Deserialize)]
+struct BudgetOptions {
+    name: String,
+    limit: f64,
+    period: String,
+    per: Per,
+    tokens_count_strategy: Measure,
+    #[serde(rename = "match")]
+    conditions: Option<Vec<ConditionOptions>>,
+}
+
+/// When this node got its first call with a budget.
+#[derive(Default)]
+pub(super) struct FirstContact(OnceLock<Instant>);
+
+pub(super) struct BudgetGuard {
+    budgets: Arc<Budgets>,
+    /// The one that the instance is limited to.
+    group: Option<Uuid>,
+    needs_groups: bool,
+}
+
+struct Budgets {
+    all: Vec<Budget>,
+    ledger: Arc<Ledger>,
+    first_contact: Arc<FirstContact>,
+    reserved_completion_tokens: u64,
+    charges_reservation: bool,
+    fault_tolerant: bool,
+    hides_headers: bool,
+}
+
+struct Budget {
+    name: String,
+    /// In the units of the measure.
+    limit: u64,
+    period: Period,
+    per: Per,
+    measure: Measure,
+    conditions: Conditions,
+}
+
+/// The positions of the budgets that apply to a request, whichever model it gets, each with those who pay.
+struct RequestBudgets {
+    budgets: Arc<Budgets>,
+    owners: Vec<(usize, Vec<String>)>,
+}
+
+struct Reservations {
+    all: Vec<(Measure, Reservation)>,
+    prices: Prices,
+    charges_reservation: bool,
+}
+
+impl BudgetGuard {
+    pub fn new(
+        options: Options,
+        ledger: &Arc<Ledger>,
+        first_contact: &Arc<FirstContact>,
+        group: Option<Uuid>,
+    ) -> Result<Self, Misconfigured> {
+        let budget = |options: BudgetOptions| {
+            Ok(Budget {
+                limit: (options.limit * options.tokens_count_strategy.scale()).round() as u64,
+                period: if options.period == "day" {
+                    Period::Day
+                } else {
+                    Period::Month
+                },
+                per: options.per,
+                measure: options.tokens_count_strategy,
+                conditions: Conditions::new(options.conditions.as_deref())?,
+                name: options.name,
+            })
+        };
+        let all: Vec<Budget> = options
+            .budgets
+            .into_iter()
+            .map(budget)
+            .collect::<Result<_, Misconfigured>>()?;
+        Ok(BudgetGuard {
+            needs_groups: all
+                .iter()
+                .any(|own| own.per == Per::ConsumerGroup || own.conditions.need_groups()),
+            group,
+            budgets: Arc::new(Budgets {
+                all,
+                ledger: Arc::clone(ledger),
+                first_contact: Arc::clone(first_contact),
+                reserved_completion_tokens: options.reserved_completion_tokens,
+                charges_reservation: options.aborted_calls != "estimated",
+                fault_tolerant: options.fault_tolerant,
+                hides_headers: options.hide_client_headers,
+            }),
+        })
+    }
+
+    async fn select(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let groups = conditions::groups(exchange, self.needs_groups).await?;
+        let owners = self.budgets.all.iter().enumerate().filter_map(|(at, budget)| {
+            budget.conditions.hold_for_request(exchange, &groups)?;
+            Some((at, self.owners(budget, exchange, &groups)))
+        });
+        let budgets = RequestBudgets {
+            budgets: Arc::clone(&self.budgets),
+            owners: owners.collect(),
+        };
+        call_limits::add(&mut exchange.shared, Arc::new(budgets))?;
+        Ok(Action::Continue)
+    }
+
+    /// Clients without a consumer or a group share one account. Addresses would be free for the taking.
+    fn owners(&self, budget: &Budget, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Vec<String> {
+        let owners: Vec<String> = match (budget.per, self.group) {
+            (Per::All, _) => Vec::new(),
+            (Per::Consumer, _) => consumer_id(exchange).into_iter().collect(),
+            (Per::ConsumerGroup, Some(group)) => vec![group.to_string()],
+            (Per::ConsumerGroup, None) => {
+                let included = groups.iter().filter(|group| budget.conditions.include(group));
+                included.map(|group| group.id.to_string()).collect()
+            }
+        };
+        if owners.is_empty() {
+            vec![String::new()]
+        } else {
+            owners
+        }
+    }
+}
+
+/// A script or an identity provider may give any text, or only a credential.
+fn consumer_id(exchange: &Exchange<'_>) -> Option<String> {
+    let identity = exchange.identity()?;
+    let of_credential = identity.credential.as_ref().map(|credential| &credential.id_text);
+    let mut ids = [Some(&identity.consumer.id_text), of_credential]
+        .into_iter()
+        .flatten();
+    let id = String::from_utf8_lossy(ids.find(|id| !id.is_empty())?.as_bytes());
+    Some(id[..id.floor_char_boundary(TEXT_MAX_BYTES)].to_owned())
+}
+
+impl Handler for BudgetGuard {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(self.select(exchange))
+    }
+}
+
+impl Budgets {
+    /// Whether this node may decide by what it knows.
+    async fn may_decide(&self) -> bool {
+        let first = self.first_contact.0.get_or_init(Instant::now);
+        while !self.ledger.is_synchronized() && first.elapsed() < FIRST_CONTACT_MAX {
+            tokio::time::sleep(FIRST_CONTACT_POLL).await;
+        }
+        self.fault_tolerant || self.ledger.is_synchronized()
+    }
+}
+
+impl RequestBudgets {
+    async fn reserve(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Reply> {
+        let budgets = &*self.budgets;
+        let mut applying: Vec<_> = self
+            .owners
+            .iter()
+            .map(|(at, owners)| (&budgets.all[*at], owners))
+            .collect();
+        applying.retain(|(budget, _)| {
+            budget
+                .conditions
+                .hold_for_model(call.provider, call.model)
+                .is_some()
+        });
+        if !applying.is_empty() && !budgets.may_decide().await {
+            return Err(error(503, "the spending of the other nodes is unknown"));
+        }
+        let (tokens, now_s) = (call.demand.tokens(budgets.reserved_completion_tokens), now_s());
+        let (mut all, mut remaining) = (Vec::new(), Edits::new());
+        for (budget, owners) in applying {
+            let amount = budget.measure.amount(tokens, call.prices_for(budget.measure)?);
+            let mut left = budget.limit;
+            for owner in owners {
+                let reserved = budgets
+                    .ledger
+                    .reserve(budget.key(owner, now_s), amount, budget.limit);
+                let reservation = reserved.map_err(|denial| budget.refusal(&denial, now_s))?;
+                left = left.min(budget.limit.saturating_sub(reservation.used_before));
+                all.push((budget.measure, reservation));
+            }
+            if let Ok(name) = HeaderName::try_from(format!("x-ai-budget-remaining-{}", budget.name)) {
+                set_number(&mut remaining, name, left as f64 / budget.measure.scale());
+            }
+        }
+        if !budgets.hides_headers {
+            headers.append(remaining);
+        }
+        Ok(Box::new(Reservations {
+            all,
+            prices: call.prices.unwrap_or_default(),
+            charges_reservation: budgets.charges_reservation,
+        }))
+    }
+}
+
+impl CallLimit for RequestBudgets {
+    fn admit<'a>(
+        &'a self,
+        call: &'a PlannedCall<'a>,
+        headers: &'a mut Edits,
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>> {
+        Box::pin(self.reserve(call, headers))
+    }
+}
+
+impl Budget {
+    fn key(&self, owner: &str, now_s: u64) -> AccountKey {
+        AccountKey {
+            budget: self.name.clone(),
+            per: self.per,
+            owner: owner.to_owned(),
+            measure: self.measure,
+            starts_s: self.period.start_s(now_s),
+            ends_s: self.period.end_s(now_s),
+        }
+    }
+
+    fn refusal(&self, denial: &Denial, now_s: u64) -> Reply {
+        match denial {
+            Denial::UsedUp(amounts) => self.used_up(*amounts, now_s),
+            Denial::TooManyAccounts => error(503, "budgets have too many accounts"),
+        }
+    }
+
+    /// With the codes of OpenAI. Its libraries and those of Anthropic obey `X-Should-Retry`.
+    fn used_up(&self, amounts: Amounts, now_s: u64) -> Reply {
+        let (name, period) = (&self.name, self.period.name());
+        let is_spent = amounts.spent() >= self.limit;
+        let (message, code, retry_after_s) = match is_spent {
+            true => (
+                format!("the budget '{name}' is used up for this {period}"),
+                "insufficient_quota",
+                self.period.end_s(now_s) - now_s,
+            ),
+            false => (
+                format!("the rest of the budget '{name}' is reserved for calls that have not ended"),
+                "rate_limit_exceeded",
+                RESERVED_RETRY_AFTER_S,
+            ),
+        };
+        let should_retry = HeaderValue::from_static(if is_spent { "false" } else { "true" });
+        Reply::json(
+            429,
+            &json!({"error": {"message": message, "type": code, "code": code}}),
+        )
+        .with_header(header::RETRY_AFTER, retry_after_s.into())
+        .with_header(HeaderName::from_static("x-should-retry"), should_retry)
+    }
+}
+
+impl Permit for Reservations {
+    fn settle(self: Box<Self>, spent: Spent) {
+        for (measure, reservation) in self.all {
+            let least = if spent.is_cut && self.charges_reservation {
+                reservation.amount
+            } else {
+                0
+            };
+            reservation.settle(measure.amount(spent.tokens, self.prices).max(least));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! `ai-mcp-proxy`: the Model Context Protocol. It serves the operations of HTTP APIs as tools, or stands in front of an
+//! MCP server, with access lists for tools in both cases.
+
+mod access;
+mod call_log;
+mod fields;
+mod json_schema;
+mod list_filter;
+mod message;
+mod options;
+mod parameter;
+mod passthrough;
+mod server;
+mod tool;
+mod tool_request;
+mod tool_result;
+
+use options::{Mode, NAME, Options};
+use serde::Deserialize as _;
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{refuse_foreign, wrong};
+use troop_schema::{FieldError, PluginSchema};
+
+pub struct AiMcpProxy;
+
+impl Plugin for AiMcpProxy {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn priority(&self) -> i32 {
+        820
+    }
+
+    /// Kong Enterprise's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        PluginSchema::new(self.name(), fields::all())
+            .without_consumer()
+            .config_rule(fits_together)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let options: Options = setup.read(self)?;
+        let of_tools = |reason: String| wrong("tools", &reason);
+        if options.mode == Mode::PassthroughListener {
+            return Ok(Arc::new(
+                passthrough::Passthrough::new(&options).map_err(of_tools)?,
+            ));
+        }
+        if options.mode == Mode::ConversionOnly && setup.scope.route.is_none() {
+            tracing::warn!(plugin = NAME, id = %setup.id, "an instance without a route offers no tools");
+        }
+        let tools = tool::compile_all(&options).map_err(of_tools)?;
+        Ok(Arc::new(server::Server::new(setup, &options, tools)))
+    }
+}
+
+fn fits_together(config: &Value) -> Result<(), FieldError> {
+    // Fields of a wrong type have errors of their own.
+    let Ok(options) = Options::deserialize(config) else {
+        return Ok(());
+    };
+    match options.mode {
+        Mode::Listener if options.server.tag.is_none() && options.tools().is_empty() => {
+            Err("the mode 'listener' needs server.tag, or tools of its own".into())
+        }
+        Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options).map(drop)?),
+        _ => Ok(tool::compile_all(&options).map(drop)?),
+    }
+}

@@ -1,0 +1,343 @@
+//! The modes that convert: the gateway is the MCP server, and each call of a tool is a subrequest through its routes.
+//! There are no sessions and no streams, so any node can serve any message.
+
+use super::{
+    access::{Acl, Subjects},
+    call_log::{self, Logging},
+    message::{self, INVALID_PARAMS, INVALID_REQUEST, LIST_TOOLS, METHOD_NOT_FOUND, Message, RpcError},
+    options::{Mode, NAME, Options},
+    tool::Tool,
+    tool_request::{self, Caller},
+    tool_result,
+};
+use http::{HeaderMap, HeaderValue};
+use serde_json::{Value, json};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+use troop_plugin_api::{
+    AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Setup,
+    gateway::{self, Gateway, Offer, Subrequest},
+};
+use troop_plugins_shared::{
+    forwarded_request,
+    stop::{Stop, finish},
+};
+use troop_schema::Record;
+use uuid::Uuid;
+
+/// Of the protocol, the newest first.
+const VERSIONS: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
+
+/// Of a tool's response, which is held in memory. It is more than a model can read.
+const RESPONSE_MAX_BYTES: usize = 8 << 20;
+
+pub(super) struct Server {
+    mode: Mode,
+    own: Arc<ToolSet>,
+    tag: Option<String>,
+    /// For the tools of other instances that have no lists.
+    default_acl: Acl,
+    has_acls: bool,
+    subjects: Subjects,
+    logging: Logging,
+    body_max_bytes: usize,
+    timeout: Duration,
+    forwards_headers: bool,
+    /// The names of the tools' fixed headers and query arguments, which are mostly keys.
+    secrets: Vec<String>,
+}
+
+/// The tools of one instance.
+struct ToolSet {
+    instance: Uuid,
+    route: Option<Uuid>,
+    tools: Vec<Tool>,
+}
+
+/// Tools with the record of their route.
+type RoutedTools = (Arc<ToolSet>, Arc<Record>);
+
+/// A tool as one listener serves it.
+struct Served<'a> {
+    name: String,
+    tool: &'a Tool,
+    instance: Uuid,
+    route: &'a Record,
+}
+
+impl Handler for Server {
+    fn phases(&self) -> Phases {
+        match self.mode {
+            Mode::ConversionOnly => Phases::NONE,
+            _ => Phases::ACCESS,
+        }
+    }
+
+    fn secrets(&self) -> &[String] {
+        &self.secrets
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        let is_offered = self.mode != Mode::Listener && self.own.route.is_some();
+        is_offered.then(|| Arc::clone(&self.own) as Offer)
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.serve(exchange).await) })
+    }
+}
+
+impl Server {
+    pub fn new(setup: &Setup<'_>, options: &Options, tools: Vec<Tool>) -> Self {
+        let headers = tools
+            .iter()
+            .flat_map(|tool| tool.headers.keys())
+            .map(ToString::to_string);
+        let arguments = tools.iter().flat_map(|tool| tool.query.keys()).cloned();
+        let mut secrets: Vec<String> = headers.chain(arguments).collect();
+        secrets.sort();
+        secrets.dedup();
+        Server {
+            mode: options.mode,
+            tag: options.server.tag.clone(),
+            default_acl: options.default_acl(),
+            has_acls: tools.iter().any(|tool| tool.acl.is_set()),
+            subjects: options.subjects(),
+            logging: options.logging,
+            body_max_bytes: options.body_max_bytes(),
+            timeout: Duration::try_from_secs_f64(options.server.timeout / 1_000.0).unwrap_or_default(),
+            forwards_headers: options.server.forward_client_headers,
+            secrets,
+            own: Arc::new(ToolSet {
+                instance: setup.id,
+                route: setup.scope.route,
+                tools,
+            }),
+        }
+    }
+
+    async fn serve(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let gateway = gateway::current().ok_or_else(|| PluginError::new("this thread is no worker"))?;
+        let sender = gateway.sender_of(&exchange.info.client);
+        if sender == Some(self.own.instance) {
+            return Ok(Action::Continue);
+        }
+        if self.mode == Mode::ConversionListener && (sender.is_some() || !self.is_mcp(exchange).await?) {
+            // Else everybody could do what the lists forbid, by leaving out MCP.
+            if self.has_acls {
+                return Err(Reply::error(403, "This route serves only MCP requests").into());
+            }
+            return Ok(Action::Continue);
+        }
+        if exchange.request.method() != "POST" {
+            return Err(message::method_not_allowed("POST"));
+        }
+        let body = message::read(exchange, self.body_max_bytes).await?;
+        let message = Message::parse(&exchange.request, &body)?;
+        let log = self.logging.begin(exchange, &message, &body);
+        let reply = if message.id().is_null() || message.method().is_none() {
+            Reply::empty(202)
+        } else {
+            match self.answer(exchange, &*gateway, &message).await? {
+                Ok(result) => Reply::json(
+                    200,
+                    &json!({"jsonrpc": "2.0", "id": message.id(), "result": result}),
+                ),
+                Err(error) => error.reply(message.id()),
+            }
+        };
+        if let Some(mut log) = log {
+            if let ReplyBody::Exact { bytes, .. } = &reply.body {
+                log.add_response(bytes);
+            }
+            log.end(&exchange.shared);
+        }
+        Ok(reply.into())
+    }
+
+    /// The route serves its API too. MCP clients accept event streams; people with curl may not say so.
+    async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> Result<bool, Stop> {
+        let request = &mut exchange.request;
+        if request.has_header("mcp-protocol-version")
+            || message::mentions(request, "accept", "text/event-stream")
+        {
+            return Ok(true);
+        }
+        let may_be_message = request.method() == "POST"
+            && message::mentions(request, "content-type", "application/json")
+            && !message::declares_more(request, self.body_max_bytes);
+        if !may_be_message {
+            return Ok(false);
+        }
+        match request.body().read().await {
+            Ok(body) => Ok(message::is_json_rpc(&body)),
+            // No message is that large, and the service still gets all of the body.
+            Err(BodyError::TooLarge { .. }) => Ok(false),
+            Err(BodyError::Broken(reason)) => {
+                Err(Reply::error(400, format!("The body cannot be read: {reason}")).into())
+            }
+        }
+    }
+
+    async fn answer(
+        &self,
+        exchange: &mut Exchange<'_>,
+        gateway: &dyn Gateway,
+        message: &Message,
+    ) -> Result<Result<Value, RpcError>, PluginError> {
+        let version = exchange.request.first_header("mcp-protocol-version");
+        let is_known = version.is_none_or(|own| VERSIONS.iter().any(|known| known.as_bytes() == own));
+        match message.method() {
+            Some("initialize") => Ok(Ok(initialized(message))),
+            _ if !is_known => {
+                let text = format!("Unsupported protocol version; use one of {}", VERSIONS.join(", "));
+                Ok(Err(RpcError::new(400, INVALID_REQUEST, text)))
+            }
+            Some("ping") => Ok(Ok(json!({}))),
+            method if method == Some(LIST_TOOLS) || message.called_tool().is_some() => {
+                self.use_tools(exchange, gateway, message).await
+            }
+            _ => Ok(Err(RpcError::new(200, METHOD_NOT_FOUND, "Method not found"))),
+        }
+    }
+
+    /// Lists the tools, or calls one.
+    async fn use_tools(
+        &self,
+        exchange: &mut Exchange<'_>,
+        gateway: &dyn Gateway,
+        message: &Message,
+    ) -> Result<Result<Value, RpcError>, PluginError> {
+        let sets = self.tool_sets(exchange, gateway).await?;
+        let subject = self.subjects.of(exchange).await?;
+        let (mut tools, called) = (served(&sets), message.called_tool());
+        tools.retain(|own| called.is_none_or(|name| name == own.name));
+        if called.is_some() && tools.is_empty() {
+            return Ok(Err(RpcError::new(200, INVALID_PARAMS, "Unknown tool")));
+        }
+        let mut audit = Vec::new();
+        tools.retain(|own| {
+            let acl = own.tool.acl.or(&self.default_acl);
+            if self.logging.log_audits {
+                audit.push(acl.audit(&subject, &own.name));
+            }
+            acl.allows(&subject)
+        });
+        call_log::set_audit(&mut exchange.shared, audit);
+        Ok(match (called, tools.first()) {
+            (None, _) => Ok(json!({"tools": tools.iter().map(Served::listing).collect::<Vec<_>>()})),
+            (Some(_), None) => Err(RpcError::forbidden()),
+            (Some(_), Some(tool)) => {
+                let result = self
+                    .call(exchange, gateway, tool, &message.params()["arguments"])
+                    .await;
+                Ok(result.unwrap_or_else(|reason| tool_result::failure(&reason)))
+            }
+        })
+    }
+
+    /// In the order of the names of their routes.
+    async fn tool_sets(
+        &self,
+        exchange: &Exchange<'_>,
+        gateway: &dyn Gateway,
+    ) -> Result<Vec<RoutedTools>, PluginError> {
+        let mut sets = vec![Arc::clone(&self.own)];
+        if let Some(tag) = self.tag.as_ref().filter(|_| self.mode == Mode::Listener) {
+            let offers = gateway.offers(NAME, tag).into_iter();
+            sets.extend(offers.filter_map(|offer| offer.downcast::<ToolSet>().ok()));
+        }
+        let mut routed: Vec<RoutedTools> = Vec::new();
+        for set in sets {
+            let Some(route) = set.route.or(exchange.info.route.map(|own| own.id)) else {
+                continue;
+            };
+            let route = exchange.lookup().cached_record("routes", route).await;
+            let route = route.map_err(|error| PluginError::caused_by("route lookup failed", error))?;
+            routed.extend(route.map(|route| (set, route)));
+        }
+        routed.sort_by_cached_key(|(set, route)| (name_of(route).to_owned(), set.instance));
+        Ok(routed)
+    }
+
+    async fn call(
+        &self,
+        exchange: &Exchange<'_>,
+        gateway: &dyn Gateway,
+        served: &Served<'_>,
+        arguments: &Value,
+    ) -> Result<Value, String> {
+        let (request, scheme) = tool_request::build(
+            served.tool,
+            served.route,
+            arguments,
+            self.caller(exchange, served),
+        )?;
+        let subrequest = Subrequest::new(request, scheme, served.instance, RESPONSE_MAX_BYTES);
+        let response = tokio::time::timeout(self.timeout, gateway.send(&exchange.info, subrequest)).await;
+        let response = response.map_err(|_| format!("No response within {} ms", self.timeout.as_millis()))?;
+        let response = response.map_err(|error| format!("The call failed: {error}"))?;
+        tool_result::of(&response, served.tool.output.as_ref())
+    }
+
+    fn caller(&self, exchange: &Exchange<'_>, served: &Served<'_>) -> Caller {
+        let arrived = exchange.request.arrived();
+        let host = arrived.first("host").unwrap_or(exchange.info.host.as_bytes());
+        let mut caller = Caller {
+            scheme: exchange.info.scheme,
+            host: HeaderValue::from_bytes(host).unwrap_or(HeaderValue::from_static("localhost")),
+            headers: HeaderMap::new(),
+        };
+        let mut forward = |name: &str, value: &[u8]| caller.forward(name, value);
+        match (self.forwards_headers, served.instance == self.own.instance) {
+            (false, _) => {}
+            // The plugins of this route run again, and need what they have hidden.
+            (true, true) => arrived.each(&mut forward),
+            // Without the credentials that the plugins of this route hide from services.
+            (true, false) => forwarded_request::each_header(exchange, &mut forward),
+        }
+        caller
+    }
+}
+
+impl Served<'_> {
+    fn listing(&self) -> Value {
+        let mut listing = self.tool.listing.clone();
+        listing["name"] = self.name.as_str().into();
+        listing
+    }
+}
+
+/// Of several tools with one name only the first.
+fn served(sets: &[RoutedTools]) -> Vec<Served<'_>> {
+    let (mut all, mut names) = (Vec::new(), HashSet::new());
+    for (set, route) in sets {
+        for (at, tool) in set.tools.iter().enumerate() {
+            let numbered = || format!("{}-{}", name_of(route), at + 1);
+            let name = tool.name.clone().unwrap_or_else(numbered);
+            if names.insert(name.clone()) {
+                all.push(Served {
+                    name,
+                    tool,
+                    instance: set.instance,
+                    route,
+                });
+            }
+        }
+    }
+    all
+}
+
+fn name_of(route: &Record) -> &str {
+    let text = |field: &str| route.get(field).and_then(Value::as_str);
+    text("name").or_else(|| text("id")).unwrap_or_default()
+}
+
+fn initialized(message: &Message) -> Value {
+    let wanted = &message.params()["protocolVersion"];
+    let version = VERSIONS.into_iter().find(|own| wanted.as_str() == Some(*own));
+    json!({
+        "protocolVersion": version.unwrap_or(VERSIONS[0]),
+        "capabilities": {"tools": {"listChanged": false}},
+        "serverInfo": {"name": "troop", "version": env!("CARGO_PKG_VERSION")},
+    })
+}

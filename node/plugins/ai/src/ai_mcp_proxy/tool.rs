@@ -1,0 +1,235 @@
+//! A tool, compiled from its configuration: what clients learn of it, and the operation behind it.
+
+use super::{
+    access::Acl,
+    json_schema::Schema,
+    options::{Annotations, Options, ToolOptions},
+    parameter::{Parameter, Place},
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, HashSet};
+use troop_plugin_api::Scheme;
+use troop_plugins_shared::media_type;
+
+/// The argument for the request body.
+pub(super) const BODY: &str = "body";
+
+const FORM: &str = "application/x-www-form-urlencoded";
+
+pub(super) struct Tool {
+    /// `None` if it is named after its route.
+    pub name: Option<String>,
+    /// Its own, or else the default of its instance.
+    pub acl: Acl,
+    /// Its entry in `tools/list`, without the name.
+    pub listing: Value,
+    pub input: Schema,
+    pub output: Option<Output>,
+    pub method: Option<Method>,
+    pub scheme: Option<Scheme>,
+    pub host: Option<HeaderValue>,
+    pub path: String,
+    pub headers: HeaderMap,
+    pub query: BTreeMap<String, Vec<String>>,
+    pub parameters: Vec<Parameter>,
+    pub body: Option<Body>,
+}
+
+pub(super) struct Body {
+    pub content_type: HeaderValue,
+    pub is_form: bool,
+    is_required: bool,
+    schema: Value,
+}
+
+pub(super) struct Output {
+    pub schema: Schema,
+    /// MCP's structured results are objects. Another response is the member `result` of one.
+    pub is_wrapped: bool,
+}
+
+pub(super) fn compile_all(options: &Options) -> Result<Vec<Tool>, String> {
+    let (default_acl, mut names) = (options.default_acl(), HashSet::new());
+    let mut tools = Vec::new();
+    for (at, tool) in options.tools().iter().enumerate() {
+        if tool.name().is_some_and(|name| !names.insert(name)) {
+            return Err(format!("tools[{at}]: another tool has the same name"));
+        }
+        tools.push(compile(tool, &default_acl).map_err(|reason| format!("tools[{at}].{reason}"))?);
+    }
+    Ok(tools)
+}
+
+/// The error begins with the name of a field.
+fn compile(options: &ToolOptions, default_acl: &Acl) -> Result<Tool, String> {
+    let (headers, query) = (headers(options)?, options.query.clone().unwrap_or_default());
+    let path = options.path.clone().unwrap_or_default();
+    let mut parameters = parameters(options)?;
+    parameters.retain(|own| match own.place {
+        Place::Query => !query.contains_key(&own.name),
+        Place::Header => !headers.contains_key(own.name.as_str()),
+        Place::Path | Place::Cookie => true,
+    });
+    check_path(&path, &parameters).map_err(|reason| format!("path: {reason}"))?;
+    let body = options.request_body.as_ref().map(body).transpose()?.flatten();
+    let input = Schema::of_openapi(input(&parameters, body.as_ref()));
+    let input = input.map_err(|reason| format!("parameters or request_body: {reason}"))?;
+    let output = options.responses.as_ref().and_then(output).transpose();
+    let output = output.map_err(|reason| format!("responses: {reason}"))?;
+    let mut listing = json!({"description": options.description, "inputSchema": input.document});
+    if let Some(output) = &output {
+        listing["outputSchema"] = output.schema.document.clone();
+    }
+    if let Some(own) = &options.annotations {
+        listing["annotations"] = annotations(own);
+    }
+    let method = options.method.as_deref().map(Method::try_from).transpose();
+    let host = options.host.as_deref().map(HeaderValue::try_from).transpose();
+    Ok(Tool {
+        name: options.name().map(str::to_owned),
+        acl: options
+            .acl
+            .as_ref()
+            .map_or(default_acl, |own| own.or(default_acl))
+            .clone(),
+        method: method.map_err(|_| "method: not a method")?,
+        scheme: options.scheme.as_deref().map(|scheme| match scheme {
+            "https" => Scheme::Https,
+            _ => Scheme::Http,
+        }),
+        host: host.map_err(|_| "host: not a host")?,
+        listing,
+        input,
+        output,
+        path,
+        headers,
+        query,
+        parameters,
+        body,
+    })
+}
+
+/// The gateway writes these itself.
+pub(super) fn is_framing(header: &str) -> bool {
+    const NAMES: &str =
+        "connection content-length expect host keep-alive te trailer transfer-encoding upgrade";
+    NAMES.split(' ').any(|name| name.eq_ignore_ascii_case(header))
+}
+
+fn headers(options: &ToolOptions) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (name, values) in options.headers.iter().flatten() {
+        let wrong = || format!("headers: {name} cannot be set, or not to this value");
+        let parsed = HeaderName::try_from(name).ok().filter(|_| !is_framing(name));
+        let parsed = parsed.ok_or_else(wrong)?;
+        for value in values {
+            let value = HeaderValue::try_from(value).map_err(|_| wrong())?;
+            headers.try_append(&parsed, value).map_err(|_| wrong())?;
+        }
+    }
+    Ok(headers)
+}
+
+fn parameters(options: &ToolOptions) -> Result<Vec<Parameter>, String> {
+    let mut all: Vec<Parameter> = Vec::new();
+    for (at, object) in options.parameters.iter().flatten().enumerate() {
+        let own = Parameter::read(object).map_err(|reason| format!("parameters[{at}]: {reason}"))?;
+        if own.place == Place::Header && is_framing(&own.name) {
+            return Err(format!("parameters[{at}]: this header cannot be set"));
+        }
+        if all.iter().any(|other| other.argument == own.argument) {
+            return Err(format!("parameters[{at}]: another parameter has the same name"));
+        }
+        all.push(own);
+    }
+    Ok(all)
+}
+
+fn check_path(path: &str, parameters: &[Parameter]) -> Result<(), String> {
+    if path.contains('?') {
+        return Err("has a query; use `query` or `parameters`".to_owned());
+    }
+    let mut rest = path.to_owned();
+    for parameter in parameters.iter().filter(|own| own.place == Place::Path) {
+        let placeholder = format!("{{{}}}", parameter.name);
+        if !rest.contains(&placeholder) {
+            return Err(format!("lacks {placeholder}"));
+        }
+        rest = rest.replace(&placeholder, "");
+    }
+    if rest.contains(['{', '}']) {
+        return Err("has a placeholder that is no parameter in `path`".to_owned());
+    }
+    Ok(())
+}
+
+/// The first of OpenAPI's media types that fits, with its schema.
+fn content_of(object: &Value, fits: fn(&str) -> bool) -> Option<(&str, Value)> {
+    let mut types = object["content"].as_object()?.iter();
+    let (name, content) = types.find(|(name, _)| fits(name))?;
+    let schema = content.get("schema").filter(|schema| schema.is_object());
+    Some((name.as_str(), schema.cloned().unwrap_or_else(|| json!({}))))
+}
+
+fn body(object: &Value) -> Result<Option<Body>, String> {
+    if object.as_object().is_some_and(Map::is_empty) {
+        return Ok(None);
+    }
+    let is_form: fn(&str) -> bool = |name| media_type::essence(name) == FORM;
+    let unsupported = || format!("request_body: needs `content` with application/json or {FORM}");
+    let content = content_of(object, media_type::is_json).or_else(|| content_of(object, is_form));
+    let (name, mut schema) = content.ok_or_else(unsupported)?;
+    if is_form(name) {
+        schema["type"] = "object".into();
+    }
+    if object["description"].is_string() {
+        schema["description"] = object["description"].clone();
+    }
+    Ok(Some(Body {
+        content_type: HeaderValue::try_from(name).map_err(|_| unsupported())?,
+        is_form: is_form(name),
+        is_required: object["required"] == true,
+        schema,
+    }))
+}
+
+/// Unknown arguments are refused: a misspelt filter must not select everything.
+fn input(parameters: &[Parameter], body: Option<&Body>) -> Value {
+    let arguments = parameters
+        .iter()
+        .map(|own| (own.argument.as_str(), &own.schema, own.is_required));
+    let (mut properties, mut required) = (Map::new(), Vec::<&str>::new());
+    for (name, schema, is_required) in arguments.chain(body.map(|own| (BODY, &own.schema, own.is_required))) {
+        properties.insert(name.to_owned(), schema.clone());
+        required.extend(is_required.then_some(name));
+    }
+    json!({"type": "object", "properties": properties, "required": required, "additionalProperties": false})
+}
+
+fn output(responses: &Value) -> Option<Result<Output, String>> {
+    let mut successes = responses
+        .as_object()?
+        .iter()
+        .filter(|(status, _)| status.starts_with('2'));
+    let (_, mut schema) = successes.find_map(|(_, response)| content_of(response, media_type::is_json))?;
+    let is_wrapped = schema["type"] != "object" || schema["nullable"] == true;
+    if is_wrapped {
+        schema = json!({"type": "object", "properties": {"result": schema}, "required": ["result"]});
+    }
+    Some(Schema::of_openapi(schema).map(|schema| Output { schema, is_wrapped }))
+}
+
+fn annotations(own: &Annotations) -> Value {
+    let members = [
+        ("title", json!(own.title)),
+        ("readOnlyHint", json!(own.read_only_hint)),
+        ("destructiveHint", json!(own.destructive_hint)),
+        ("idempotentHint", json!(own.idempotent_hint)),
+        ("openWorldHint", json!(own.open_world_hint)),
+    ];
+    members
+        .into_iter()
+        .filter(|(_, value)| !value.is_null())
+        .collect()
+}

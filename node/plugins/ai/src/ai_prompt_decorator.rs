@@ -1,0 +1,160 @@
+//! `ai-prompt-decorator`: adds messages to chats.
+
+use crate::{
+    json::Json,
+    native::{ClientFormat, Message},
+    request::{body_max_bytes, read_json, refusal},
+    schema::{llm_format_field, max_body_field},
+};
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
+use troop_plugins_shared::stop::{Stop, finish};
+use troop_schema::{Check, Field, PluginSchema, Record, Rule};
+
+pub struct AiPromptDecorator;
+
+impl Plugin for AiPromptDecorator {
+    fn name(&self) -> &'static str {
+        "ai-prompt-decorator"
+    }
+
+    fn priority(&self) -> i32 {
+        772
+    }
+
+    /// Kong's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let message = || {
+            Field::record(vec![
+                (
+                    "role",
+                    Field::string()
+                        .required()
+                        .default("system")
+                        .one_of(["system", "assistant", "user"])
+                        .describe("Who says it."),
+                ),
+                (
+                    "content",
+                    Field::string()
+                        .required()
+                        .len_min(1)
+                        .rule(Rule::LenMax(500))
+                        .describe("What is said."),
+                ),
+            ])
+        };
+        let messages = |text| Field::array(message()).rule(Rule::LenMax(15)).describe(text);
+        let prompts = Field::record(vec![
+            ("prepend", messages("Messages before those of the client.")),
+            ("append", messages("Messages after those of the client.")),
+        ]);
+        PluginSchema::new(
+            "ai-prompt-decorator",
+            vec![
+                ("prompts", prompts.nullable().describe("Messages that are added.")),
+                ("max_request_body_size", max_body_field()),
+                ("llm_format", llm_format_field()),
+            ],
+        )
+        .check(Check::AtLeastOneOf(vec![
+            "config.prompts.prepend",
+            "config.prompts.append",
+        ]))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(Decorator::configure(setup.config)))
+    }
+}
+
+struct Decorator {
+    before: Vec<Message>,
+    after: Vec<Message>,
+    format: ClientFormat,
+    max_bytes: usize,
+}
+
+impl Decorator {
+    fn configure(config: &Record) -> Self {
+        let messages = |list: &str| {
+            let list = config
+                .get("prompts")
+                .and_then(|prompts| prompts.get(list)?.as_array());
+            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+            let messages = list.into_iter().flatten();
+            messages
+                .map(|message| (text(&message["role"]), text(&message["content"])))
+                .collect()
+        };
+        Decorator {
+            before: messages("prepend"),
+            after: messages("append"),
+            format: ClientFormat::configure(config),
+            max_bytes: body_max_bytes(config),
+        }
+    }
+
+    async fn decorate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let document = read_json::<Json>(exchange, self.max_bytes).await?;
+        let mut document =
+            document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
+        if !self.format.decorate(&mut document, &self.before, &self.after) {
+            return Err(refusal("this LLM route only supports llm/chat type requests"));
+        }
+        exchange.request.body().replace(document.to_string().into());
+        Ok(Action::Continue)
+    }
+}
+
+impl Handler for Decorator {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.decorate(exchange).await) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use troop_plugins_testing::{TestExchange, TestResult, configured};
+
+    fn run(body: &'static str) -> TestResult {
+        let prompts = json!({"prepend": [{"role": "system", "content": "sys"}], "append": [{"role": "user", "content": "bye"}]});
+        let exchange = TestExchange {
+            target: "/",
+            headers: vec![("content-type", "application/json")],
+            body,
+            ..TestExchange::default()
+        };
+        exchange.run(&*configured(&AiPromptDecorator, json!({"prompts": prompts})))
+    }
+
+    #[test]
+    fn messages_are_added_to_chats_only() {
+        let body = run(r#"{"messages":[{"role":"user","content":"hello"}]}"#).body;
+        let body: Value = serde_json::from_str(&body.expect("a body")).expect("JSON");
+        let texts: Vec<&Value> = body["messages"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|one| &one["content"])
+            .collect();
+        assert_eq!(texts, ["sys", "hello", "bye"]);
+        for (body, message) in [
+            (
+                r#"{"prompt":"x"}"#,
+                "this LLM route only supports llm/chat type requests",
+            ),
+            ("x", "this LLM route only supports application/json requests"),
+        ] {
+            let expected = json!({"error": {"message": message}}).to_string();
+            assert_eq!(run(body).refused(), Some((400, expected)));
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! `ai-prompt-guard`: refuses prompts by patterns.
+
+mod ambiguity;
+mod texts;
+
+use crate::{
+    native::ClientFormat,
+    pattern::with_escaped_braces,
+    request::{body_max_bytes, read_json, refusal},
+    schema::{llm_format_field, max_body_field},
+};
+use ambiguity::is_ambiguous;
+use regex::RegexSet;
+use serde_json::Value;
+use std::sync::Arc;
+use texts::TextSearch;
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
+use troop_plugins_shared::{
+    config::{Config, flag, wrong},
+    stop::{Stop, finish, read_body},
+};
+use troop_schema::{Check, Field, Match, PluginSchema, Record, Rule};
+
+pub struct AiPromptGuard;
+
+impl Plugin for AiPromptGuard {
+    fn name(&self) -> &'static str {
+        "ai-prompt-guard"
+    }
+
+    fn priority(&self) -> i32 {
+        771
+    }
+
+    /// Kong's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let patterns = |text| {
+            let pattern = Field::string().len_min(1).rule(Rule::LenMax(500));
+            Field::array(pattern).rule(Rule::LenMax(10)).describe(text)
+        };
+        PluginSchema::new(
+            "ai-prompt-guard",
+            vec![
+                (
+                    "allow_patterns",
+                    patterns("Regular expressions of which a prompt must match one; null admits all."),
+                ),
+                (
+                    "deny_patterns",
+                    patterns("Regular expressions of which a prompt must match none."),
+                ),
+                (
+                    "allow_all_conversation_history",
+                    flag(false).describe("Whether only the last message of a chat is checked."),
+                ),
+                ("max_request_body_size", max_body_field()),
+                (
+                    "match_all_roles",
+                    flag(false)
+                        .describe("Whether messages of all roles are checked, instead of those of the user."),
+                ),
+                ("llm_format", llm_format_field()),
+            ],
+        )
+        .check(Check::AtLeastOneOf(vec![
+            "config.allow_patterns",
+            "config.deny_patterns",
+        ]))
+        .check(Check::conditional(
+            "config.match_all_roles",
+            Match::eq(true),
+            "config.allow_all_conversation_history",
+            Match::eq(false),
+        ))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(Guard::configure(setup.config)?))
+    }
+}
+
+struct Guard {
+    allowed: Option<RegexSet>,
+    denied: RegexSet,
+    checks_last_only: bool,
+    checks_all_roles: bool,
+    format: ClientFormat,
+    max_bytes: usize,
+}
+
+impl Guard {
+    fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let format = ClientFormat::configure(config);
+        let config = Config(config);
+        let patterns = |field| {
+            let patterns = config.optional_strings(field)?.unwrap_or_default();
+            let patterns = patterns.iter().map(|pattern| with_escaped_braces(pattern));
+            RegexSet::new(patterns).map_err(|_| wrong(field, "not a regular expression"))
+        };
+        Ok(Guard {
+            allowed: Some(patterns("allow_patterns")?).filter(|allowed| !allowed.is_empty()),
+            denied: patterns("deny_patterns")?,
+            checks_last_only: config.flag("allow_all_conversation_history")?,
+            checks_all_roles: config.flag("match_all_roles")?,
+            format,
+            max_bytes: body_max_bytes(config.0),
+        })
+    }
+
+    /// The messages as one text, which an allowed pattern must match. Kong: the last message comes first.
+    fn prompt(&self, request: &Value) -> Option<String> {
+        if let Some(prompt) = request["prompt"].as_str() {
+            return Some(prompt.to_owned());
+        }
+        let messages = self.format.messages(request)?.into_iter().rev();
+        let mut texts = messages
+            .filter(|(role, _)| role == "user" || self.checks_all_roles)
+            .map(|(_, text)| text);
+        if self.checks_last_only {
+            return Some(texts.next().unwrap_or_default());
+        }
+        Some(texts.collect::<Vec<_>>().join(" "))
+    }
+
+    async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let document = read_json::<Value>(exchange, self.max_bytes).await?;
+        let document =
+            document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
+        let body = read_body(exchange).await?;
+        let denied = TextSearch {
+            patterns: &self.denied,
+            checks_last_only: self.checks_last_only,
+            checks_all_roles: self.checks_all_roles,
+        };
+        let is_refused = is_ambiguous(&exchange.request, &body, &document)
+            || (!self.denied.is_empty() && denied.finds(&document));
+        let is_allowed = !is_refused
+            && self.prompt(&document).is_some_and(|prompt| {
+                let is_listed = self
+                    .allowed
+                    .as_ref()
+                    .is_none_or(|allowed| allowed.is_match(&prompt));
+                is_listed && !self.denied.is_match(&prompt)
+            });
+        // Kong: clients are not told that prompts are checked.
+        match is_allowed {
+            true => Ok(Action::Continue),
+            false => Err(refusal("bad request")),
+        }
+    }
+}
+
+impl Handler for Guard {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.check(exchange).await) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    mod hidden_texts;
+
+    use super::*;
+    use serde_json::json;
+    use troop_plugins_testing::{TestExchange, configured};
+
+    #[track_caller]
+    fn check(config: Value, body: &'static str, is_allowed: bool) {
+        let exchange = TestExchange {
+            target: "/",
+            headers: vec![("content-type", "application/json")],
+            body,
+            ..TestExchange::default()
+        };
+        let refused = exchange.run(&*configured(&AiPromptGuard, config)).refused();
+        let expected = (400, r#"{"error":{"message":"bad request"}}"#.to_owned());
+        assert_eq!(refused, (!is_allowed).then_some(expected), "{body}");
+    }
+
+    #[test]
+    fn a_prompt_must_match_one_allowed_pattern_and_no_denied_one() {
+        let config = json!({"deny_patterns": ["secret"], "allow_patterns": ["hello.*", "ok"]});
+        for (body, is_allowed) in [
+            (r#"{"messages":[{"role":"user","content":"hello"}]}"#, true),
+            (
+                r#"{"messages":[{"role":"user","content":"secret hello"}]}"#,
+                false,
+            ),
+            (r#"{"messages":[{"role":"user","content":"other"}]}"#, false),
+            (r#"{"nothing":1}"#, false),
+            (r#"{"prompt":"ok"}"#, true),
+        ] {
+            check(config.clone(), body, is_allowed);
+        }
+    }
+
+    #[test]
+    fn a_pattern_can_have_a_brace() {
+        check(
+            json!({"deny_patterns": ["{secret"]}),
+            r#"{"prompt":"a {secret"}"#,
+            false,
+        );
+    }
+
+    #[test]
+    fn a_chat_in_which_the_model_called_tools_is_allowed() {
+        let called = r#"{"messages":[{"role":"user","content":"hello"},{"role":"assistant","content":null,"tool_calls":[{"id":"1","function":{"name":"f","arguments":"secret"}}]},{"role":"tool","tool_call_id":"1","content":"x"}]}"#;
+        check(json!({"deny_patterns": ["secret"]}), called, true);
+        check(
+            json!({"deny_patterns": ["secret"], "match_all_roles": true}),
+            called,
+            false,
+        );
+        check(
+            json!({"deny_patterns": ["bad"]}),
+            r#"{"messages":[{"role":"user"}]}"#,
+            false,
+        );
+    }
+
+    #[test]
+    fn history_and_other_roles_are_checked_as_configured() {
+        let history = r#"{"messages":[{"role":"user","content":"bad"},{"role":"assistant","content":"worse"},{"role":"user","content":"good"}]}"#;
+        check(json!({"deny_patterns": ["bad"]}), history, false);
+        check(
+            json!({"deny_patterns": ["bad"], "allow_all_conversation_history": true}),
+            history,
+            true,
+        );
+        check(json!({"deny_patterns": ["worse"]}), history, true);
+        check(
+            json!({"deny_patterns": ["worse"], "match_all_roles": true}),
+            history,
+            false,
+        );
+    }
+}

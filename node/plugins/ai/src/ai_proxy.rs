@@ -1,0 +1,67 @@
+//! `ai-proxy`: sends chats and prompts in OpenAI's format to a model of any provider.
+
+mod credentials;
+pub(crate) mod handler;
+pub(crate) mod options;
+mod passed_request;
+pub(crate) mod resource;
+mod response;
+mod translated_request;
+mod upstream_request;
+
+use crate::schema::{llm_format_field, max_body_field, model_shape};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_schema::{Check, Field, Match, PluginSchema};
+
+const FORMAT: &str = "config.llm_format";
+
+pub struct AiProxy;
+
+impl Plugin for AiProxy {
+    fn name(&self) -> &'static str {
+        "ai-proxy"
+    }
+
+    fn priority(&self) -> i32 {
+        770
+    }
+
+    /// Kong's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let fields = vec![
+            (
+                "response_streaming",
+                Field::string()
+                    .default("allow")
+                    .one_of(["allow", "deny", "always"])
+                    .describe("Whether clients may ask for streamed responses, may not, or always get them."),
+            ),
+            ("max_request_body_size", max_body_field()),
+            (
+                "model_name_header",
+                Field::boolean()
+                    .default(true)
+                    .describe("Whether responses have the header `X-Kong-LLM-Model`."),
+            ),
+            ("llm_format", llm_format_field()),
+        ];
+        PluginSchema::with_config("ai-proxy", model_shape(fields))
+            .check(
+                Check::conditional(FORMAT, Match::one_of(["bedrock", "gemini"]), "config.route_type", Match::eq("llm/v1/chat"))
+                    .or_say("native provider options in llm_format can only be used with the 'llm/v1/chat' route_type"),
+            )
+            .check(needs_provider("bedrock", "native llm_format 'bedrock' can only be used with the 'bedrock' model.provider"))
+            .check(needs_provider("gemini", "native llm_format 'gemini' can only be used with the 'gemini' model.provider"))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let options = options::ProxyOptions::configure(setup.config, setup)?;
+        Ok(Arc::new(handler::ModelProxy::new(setup.id, options)))
+    }
+}
+
+/// A provider's own format is for that provider only.
+fn needs_provider(name: &'static str, text: &'static str) -> Check {
+    Check::conditional(FORMAT, Match::eq(name), "config.model.provider", Match::eq(name)).or_say(text)
+}

@@ -1,0 +1,343 @@
+//! The phases of a call: its request, its response, and its statistics.
+
+use super::{
+    options::ProxyOptions,
+    passed_request,
+    response::{BodyFilter, translate_whole},
+    translated_request,
+    upstream_request::send_instead,
+};
+use crate::{
+    call::model_call,
+    call_limits::{self, Demand, Permits, PlannedCall, Spent},
+    formats::Format,
+    native::ClientFormat,
+    options::RouteType,
+    request::error,
+    stream::{relayed::RelayedStream, translated::TranslatedStream},
+    tokens::Meter,
+};
+use futures_util::future::LocalBoxFuture;
+use http::{HeaderName, HeaderValue, header};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
+use troop_plugin_api::{
+    AccessResult, Action, Chunk, Exchange, Handler, LogRecord, Phases, PluginError, Response, Shared, Source,
+};
+use troop_plugins_shared::{
+    log_fields,
+    stop::{Stop, finish},
+    usage::{self, ModelCall},
+};
+use uuid::Uuid;
+
+/// The name under which the call is shared.
+const CALL: &str = "ai-proxy";
+
+/// The part of log records with the call. Kong: under `ai`.
+const LOG_PART: &str = "proxy";
+
+const MODEL_HEADER: HeaderName = HeaderName::from_static("x-kong-llm-model");
+
+/// Payloads in logs: more than any answer, less than a queue can hold.
+const PAYLOAD_MAX_BYTES: usize = 256 * 1024;
+
+/// nginx's status for a request whose client left before there was a response.
+const CLIENT_LEFT: u16 = 499;
+
+pub(crate) struct ModelProxy {
+    id: Uuid,
+    options: ProxyOptions,
+}
+
+/// The call of a request. All phases have the same; only one runs at a time.
+struct Call {
+    /// A route may have both `ai-proxy` and `ai-proxy-advanced`.
+    instance: Uuid,
+    name: String,
+    streams: bool,
+    asks_for_usage: bool,
+    has_prompt: bool,
+    demand: Demand,
+    started: Instant,
+    progress: Mutex<Progress>,
+}
+
+struct Progress {
+    filter: BodyFilter,
+    meter: Meter,
+    /// Whether the provider has run the model, whatever the client gets.
+    was_served: bool,
+    /// When a whole response arrived.
+    ended: Option<Instant>,
+    payload: Vec<u8>,
+    permits: Permits,
+}
+
+impl Call {
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ModelProxy {
+    pub const PHASES: Phases = Phases::ACCESS
+        .and(Phases::RESPONSE)
+        .and(Phases::HEADER_FILTER)
+        .and(Phases::BODY_FILTER)
+        .and(Phases::LOG);
+
+    /// `id` is that of the instance.
+    pub fn new(id: Uuid, options: ProxyOptions) -> Self {
+        ModelProxy { id, options }
+    }
+
+    /// The name that the configuration gives the model for this request.
+    pub fn model_name(&self, exchange: &Exchange<'_>) -> Result<Option<String>, Stop> {
+        Ok(self.options.model(exchange)?.name.clone())
+    }
+
+    fn own_call<'a>(&self, shared: &'a Shared) -> Option<&'a Call> {
+        shared.get::<Call>(CALL).filter(|call| call.instance == self.id)
+    }
+
+    fn translates(&self) -> bool {
+        self.options.client_format == ClientFormat::OpenAi
+            && self.options.caller.model.route_type != RouteType::Preserve
+    }
+
+    /// Turns the request into one for the model, if `allows` takes its provider and name, and no limit is reached.
+    pub async fn call(
+        &self,
+        exchange: &mut Exchange<'_>,
+        allows: &dyn Fn(&str, &str) -> bool,
+    ) -> Result<(), Stop> {
+        let prepared = match self.translates() {
+            true => translated_request::prepare(&self.options, exchange).await?,
+            false => passed_request::prepare(&self.options, exchange).await?,
+        };
+        let model = &self.options.caller.model;
+        if !allows(&model.provider, &prepared.model_name) {
+            return Err(error(403, "this model is not allowed for this request").into());
+        }
+        let planned = PlannedCall {
+            provider: &model.provider,
+            model: &prepared.model_name,
+            prices: model.options.costs,
+            demand: prepared.demand,
+        };
+        let permits = match prepared.estimated_prompt_tokens {
+            Some(_) => call_limits::admit(&exchange.shared, &planned, &mut exchange.response_headers).await?,
+            None => Permits::default(),
+        };
+        send_instead(exchange, prepared.request, prepared.keeps_body, model)?;
+        if let Some((name, _)) = &model.auth.query {
+            exchange.shared.hide(name);
+        }
+        // Other responses may be files or sound, or streams that nothing in the request has announced.
+        if self.translates() {
+            exchange.request.edits_mut().upstream_mut().buffer_response = !prepared.streams;
+        }
+        usage::expect_calls(&mut exchange.shared);
+        let call = Call {
+            instance: self.id,
+            demand: prepared.demand,
+            name: prepared.model_name,
+            streams: prepared.streams,
+            asks_for_usage: prepared.asks_for_usage,
+            has_prompt: prepared.estimated_prompt_tokens.is_some(),
+            started: Instant::now(),
+            progress: Mutex::new(Progress {
+                filter: BodyFilter::Pass,
+                meter: Meter::for_prompt(prepared.estimated_prompt_tokens.unwrap_or_default()),
+                was_served: false,
+                ended: None,
+                payload: Vec::new(),
+                permits,
+            }),
+        };
+        exchange.shared.put(CALL, call);
+        Ok(())
+    }
+
+    /// The call has failed, and counts against no limit.
+    pub fn release(&self, shared: &Shared) {
+        if let Some(call) = self.own_call(shared) {
+            call.progress().permits.release();
+        }
+    }
+
+    /// `is_whole` is whether the response was read to its end.
+    fn spent(&self, call: &Call, meter: &Meter, is_whole: bool) -> Spent {
+        // In a request that is not translated, it is the client who asks for the count or not.
+        let is_clients_choice = !self.translates() && (call.streams || call.demand.is_in_background);
+        let may_lack_count = !is_whole || is_clients_choice;
+        Spent {
+            tokens: meter.limited_tokens(call.demand.prompt_tokens),
+            is_cut: may_lack_count && !meter.has_completion_count(),
+        }
+    }
+
+    /// Tells the limits what the call took.
+    fn settle(&self, call: &Call, progress: &mut Progress, is_whole: bool) {
+        match progress.was_served {
+            true => progress
+                .permits
+                .settle(self.spent(call, &progress.meter, is_whole)),
+            false => progress.permits.release(),
+        }
+    }
+
+    /// The `log` phase. Returns what the call took, also if the client has given it up.
+    pub fn end(&self, record: &LogRecord<'_>) -> Option<ModelCall> {
+        let call = self.own_call(record.shared)?;
+        let (model, progress) = (&self.options.caller.model, &mut *call.progress());
+        if !progress.was_served && record.status == CLIENT_LEFT && !record.attempts.is_empty() {
+            // The provider does not stop for that.
+            progress.permits.settle(Spent::unanswered(call.demand));
+        }
+        let is_whole = progress.ended.is_some();
+        self.settle(call, progress, is_whole);
+        if !progress.was_served {
+            return None;
+        }
+        let took = progress.ended.unwrap_or_else(Instant::now) - call.started;
+        let logged = model.logs_statistics.then_some((LOG_PART, self.id));
+        let ended = model_call(model, &call.name, &progress.meter, took);
+        usage::record(record.shared, ended.clone(), logged);
+        if model.logs_payloads {
+            let payload = std::mem::take(&mut progress.payload);
+            let payload = String::from_utf8_lossy(&payload).into_owned();
+            log_fields::set_late(record.shared, "ai.proxy.payload.response", payload.into());
+        }
+        Some(ended)
+    }
+
+    /// For a response of the provider that no plugin has replaced.
+    fn body_filter_for(&self, call: &Call, response: &mut Response<'_>, meter: &mut Meter) -> BodyFilter {
+        let (model, is_ok) = (&self.options.caller.model, response.status() == 200);
+        match (self.translates(), model.format) {
+            (false, _) if is_ok && call.has_prompt => BodyFilter::counting(response, meter),
+            (false, _) => BodyFilter::Pass,
+            (true, Format::OpenAi) if !is_ok => BodyFilter::Pass,
+            (true, _) if !is_ok => BodyFilter::of_error(response),
+            // It was too large to be read whole.
+            (true, _) if !call.streams => BodyFilter::counting(response, meter),
+            (true, Format::OpenAi) => BodyFilter::Relay(RelayedStream::new(call.asks_for_usage)),
+            (true, format) => {
+                response.set_header(
+                    header::CONTENT_TYPE,
+                    HeaderValue::from_static("text/event-stream"),
+                );
+                let stream = TranslatedStream::new(format, model.route_type, &call.name, call.asks_for_usage);
+                BodyFilter::Translate(stream)
+            }
+        }
+    }
+}
+
+impl Handler for ModelProxy {
+    fn phases(&self) -> Phases {
+        ModelProxy::PHASES
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if exchange.shared.get::<Call>(CALL).is_some() {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(async move {
+            let called = self.call(exchange, &|_, _| true).await;
+            finish(called.map(|()| Action::Continue))
+        })
+    }
+
+    /// Translates a response that was read whole.
+    fn response<'a>(
+        &'a self,
+        shared: &'a mut Shared,
+        response: &'a mut Response<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), PluginError>> {
+        Box::pin(async move {
+            let is_served = response.status() == 200 && response.source() == Source::Upstream;
+            let Some(call) = self.own_call(shared).filter(|_| is_served) else {
+                return Ok(());
+            };
+            if !self.translates() || call.streams {
+                // Another plugin has asked for the whole response, and may replace it before any filter counts it.
+                if let Some(body) = response.body().filter(|_| call_limits::apply_to(shared)) {
+                    let mut meter = Meter::default();
+                    let mut whole = Chunk {
+                        data: body.clone(),
+                        last: true,
+                    };
+                    BodyFilter::counting(response, &mut meter).apply(&mut whole, &mut meter);
+                    call.progress().permits.settle(self.spent(call, &meter, true));
+                }
+                return Ok(());
+            }
+            let mut progress = call.progress();
+            let reply = translate_whole(
+                &self.options.caller.model,
+                &call.name,
+                response.body(),
+                &mut progress.meter,
+            );
+            progress.was_served = true;
+            if reply.is_some() || response.body().is_some() {
+                progress.ended = Some(Instant::now());
+            }
+            if let Some(reply) = reply {
+                response.respond(reply);
+            }
+            Ok(())
+        })
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let Some(call) = self.own_call(shared) else {
+            return Ok(());
+        };
+        let progress = &mut *call.progress();
+        if shared.get::<()>(Shared::REPLAYED).is_some() {
+            progress.permits.release();
+        }
+        if progress.ended.is_none() && response.source() == Source::Upstream {
+            progress.was_served |= response.status() == 200;
+            progress.filter = self.body_filter_for(call, response, &mut progress.meter);
+        }
+        if self.options.has_model_header && response.status() == 200 {
+            let name = format!("{}/{}", self.options.caller.model.provider, call.name);
+            if let Ok(name) = HeaderValue::try_from(name) {
+                response.set_header(MODEL_HEADER, name);
+            }
+        }
+        Ok(())
+    }
+
+    fn body_filter(&self, shared: &mut Shared, chunk: &mut Chunk) -> Result<(), PluginError> {
+        let Some(call) = self.own_call(shared) else {
+            return Ok(());
+        };
+        let progress = &mut *call.progress();
+        progress.filter.apply(chunk, &mut progress.meter);
+        // Before the client has the end, and sends its next request.
+        if chunk.last {
+            self.settle(call, progress, true);
+        }
+        if self.options.caller.model.logs_payloads {
+            let room = PAYLOAD_MAX_BYTES - progress.payload.len();
+            let part = &chunk.data[..chunk.data.len().min(room)];
+            progress.payload.extend_from_slice(part);
+        }
+        Ok(())
+    }
+
+    fn log(&self, record: &LogRecord<'_>) {
+        self.end(record);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,85 @@
+//! The configuration of an instance, and the checks of a request that follow from it.
+
+use super::{credentials, resource::Resource};
+use crate::{
+    call::ModelCaller,
+    model::Model,
+    native::ClientFormat,
+    request::{body_max_bytes, named_value, refusal},
+};
+use std::borrow::Cow;
+use troop_plugin_api::{Exchange, Misconfigured, Setup};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    stop::Stop,
+};
+use troop_schema::Record;
+
+pub(crate) struct ProxyOptions {
+    pub caller: ModelCaller,
+    pub client_format: ClientFormat,
+    /// `None` leaves it to the client.
+    pub streams: Option<bool>,
+    pub has_model_header: bool,
+    pub max_bytes: usize,
+    /// Limits a preserved request to a part of the API.
+    pub resource: Option<Resource>,
+}
+
+impl ProxyOptions {
+    /// `model` has the fields of `schema.rs`; the others are those of the instance.
+    pub fn configure(model: &Record, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let caller = ModelCaller::configure(model, setup)?;
+        let client_format = ClientFormat::configure(setup.config);
+        let needed = match client_format {
+            ClientFormat::OpenAi => None,
+            ClientFormat::Bedrock => Some("bedrock"),
+            ClientFormat::Gemini => Some("gemini"),
+        };
+        if needed.is_some_and(|provider| caller.model.provider != provider) {
+            return Err(wrong("llm_format", "needs a model of the same provider"));
+        }
+        Ok(ProxyOptions {
+            caller,
+            client_format,
+            streams: match config.text("response_streaming") {
+                Some("deny") => Some(false),
+                Some("always") => Some(true),
+                _ => None,
+            },
+            has_model_header: config.flag("model_name_header").unwrap_or(true),
+            max_bytes: body_max_bytes(setup.config),
+            resource: None,
+        })
+    }
+
+    /// The model, with what its configuration takes from the request.
+    pub fn model(&self, exchange: &Exchange<'_>) -> Result<Cow<'_, Model>, Stop> {
+        let read = |source: &str, name: &str| named_value(exchange, source, name);
+        let model = self.caller.model.for_request(&read);
+        let model = model.map_err(|reason| refusal(&reason))?;
+        Ok(credentials::with_key_in_query(model, exchange.request.query()))
+    }
+
+    pub fn check_streaming(&self, streams: bool) -> Result<(), Stop> {
+        match streams && self.streams == Some(false) {
+            true => Err(refusal("response streaming is not enabled for this LLM")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The name of the model: the configured one, which the client must not contradict, or else the client's.
+pub(super) fn model_name(model: &Model, sent: Option<&str>) -> Result<Option<String>, Stop> {
+    match (model.name.as_deref(), sent.filter(|name| !name.is_empty())) {
+        (Some(own), Some(sent)) if own != sent => {
+            Err(refusal(&format!("cannot use own model - must be: {own}")))
+        }
+        (own, sent) => Ok(own.or(sent).map(str::to_owned)),
+    }
+}
+
+pub(super) fn no_model() -> Stop {
+    refusal("model parameter not found in request, nor in gateway configuration")
+}

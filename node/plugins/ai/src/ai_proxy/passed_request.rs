@@ -1,0 +1,242 @@
+//! A request that is not translated: one that is preserved, or in the provider's own format.
+//!
+//! Method, query and body stay as they are, byte for byte, except for credentials.
+
+use super::{
+    credentials,
+    options::{ProxyOptions, model_name, no_model},
+    upstream_request::{Prepared, failure},
+};
+use crate::{
+    call_limits::{self, Demand},
+    json::Json,
+    model::{Model, Target},
+    native::ClientFormat,
+    request::{error, refusal, too_large},
+    tokens::estimated_prompt_tokens,
+};
+use bytes::Bytes;
+use http::Method;
+use percent_encoding::percent_decode_str;
+use troop_plugin_api::{BodyError, Exchange, PluginError};
+use troop_plugins_shared::{json_object::JsonObject, log_fields, stop::Stop};
+use troop_web::multipart::Multipart;
+
+/// Kong: the name of the model in logs, if nothing tells it.
+const UNKNOWN_MODEL: &str = "UNSPECIFIED";
+
+#[derive(Default)]
+struct Body {
+    /// `None` if it is too large for the memory, and passes as it arrives.
+    bytes: Option<Bytes>,
+    is_changed: bool,
+    model_name: Option<String>,
+    streams: bool,
+    estimated_prompt_tokens: u64,
+    demand: Demand,
+}
+
+pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
+    let model = options.model(exchange)?;
+    let body = read(options, &model, exchange).await?;
+    let path = match &options.resource {
+        Some(resource) => resource.path(exchange.request.raw_path())?,
+        None => exchange.request.raw_path().to_owned(),
+    };
+    let is_free = options.resource.as_ref().is_some_and(|own| own.is_free(&path));
+    let (in_path, operation) = model_in(&path, &model).unzip();
+    let operation = operation.flatten();
+    let is_native = options.client_format != ClientFormat::OpenAi;
+    // `…/converse-stream` or `…:streamGenerateContent`; the route may have the word in its path.
+    let call = path.rsplit(['/', ':']).next().filter(|_| is_native).or(operation);
+    let streams = body.streams || call.is_some_and(|call| call.contains("stream"));
+    options.check_streaming(streams)?;
+    let name = match model.name.clone().or(body.model_name).or(in_path) {
+        Some(name) => name,
+        None if is_native => return Err(no_model()),
+        None => UNKNOWN_MODEL.to_owned(),
+    };
+    let query = credentials::harmless_query(exchange, &model);
+    let target = Target {
+        name: &name,
+        streams,
+        path: if is_native { "" } else { &path },
+        operation,
+        query: Some(&query),
+    };
+    let method = Method::try_from(exchange.request.method());
+    let method = method.map_err(|error| PluginError::caused_by("ai-proxy: no valid method", error))?;
+    let has_prompt = !is_free && body.bytes.as_ref().is_none_or(|bytes| !bytes.is_empty());
+    let own_method = (!is_native).then_some(method);
+    let request = options
+        .caller
+        .request(&model, target, own_method, body.bytes.unwrap_or_default());
+    Ok(Prepared {
+        request: request.await.map_err(|reason| failure(exchange, &reason))?,
+        keeps_body: !body.is_changed,
+        model_name: name,
+        streams,
+        asks_for_usage: false,
+        estimated_prompt_tokens: has_prompt.then_some(body.estimated_prompt_tokens),
+        demand: body.demand,
+    })
+}
+
+/// Model and operation in the paths of Gemini and Bedrock.
+fn model_in<'a>(path: &'a str, model: &Model) -> Option<(String, Option<&'a str>)> {
+    let (rest, separator) = match &*model.provider {
+        "gemini" => (path.split_once("/models/")?.1, ':'),
+        // Names on Bedrock have colons themselves.
+        "bedrock" => (path.split_once("/model/")?.1, '/'),
+        _ => return None,
+    };
+    let (name, operation) = rest.split_once(separator).unwrap_or((rest, ""));
+    let is_word = !operation.is_empty()
+        && operation
+            .bytes()
+            .all(|byte| byte.is_ascii_alphabetic() || byte == b'-');
+    let name = percent_decode_str(name.split('/').next()?).decode_utf8_lossy();
+    Some((name.into_owned(), is_word.then_some(operation)))
+}
+
+async fn read(options: &ProxyOptions, model: &Model, exchange: &mut Exchange<'_>) -> Result<Body, Stop> {
+    let content_type = exchange.request.header("content-type").unwrap_or_default();
+    let content_type = String::from_utf8_lossy(&content_type);
+    let has_type = |start: &str| content_type.to_ascii_lowercase().starts_with(start);
+    let is_form = has_type("multipart/form-data");
+    // Whether the gateway has something to check in a body, or to add to it.
+    let is_native = options.client_format != ClientFormat::OpenAi;
+    let is_checked = (model.name.is_some() || options.streams == Some(false)) && !is_native;
+    let bytes = match exchange.request.body().read().await {
+        Ok(bytes) => bytes,
+        // Kong: uploads pass unread. Anything else could hide another model behind its size.
+        Err(BodyError::TooLarge { .. })
+            if (is_form || !is_checked) && !options.caller.signs() && model.auth.body.is_none() =>
+        {
+            if !is_form && options.max_bytes != usize::MAX {
+                return Err(too_large());
+            }
+            return Ok(Body::default());
+        }
+        Err(BodyError::TooLarge { .. }) => return Err(error(413, "Payload too large").into()),
+        Err(error) => return Err(PluginError::caused_by("request body cannot be read", error).into()),
+    };
+    if is_form && let Some(form) = Multipart::read(&content_type, &bytes) {
+        return of_form(form, bytes, model, exchange);
+    }
+    if bytes.len() > options.max_bytes {
+        return Err(too_large());
+    }
+    // Some providers read JSON whatever the type is said to be.
+    if let Some((object, document)) = JsonObject::read(&bytes).zip(Json::parse(&bytes)) {
+        return of_json(object, document, options, model, exchange);
+    }
+    let may_be_read = is_form
+        || exchange.request.has_header("content-encoding")
+        || content_type.contains("json")
+        || bytes.iter().take(8).any(|byte| *byte == b'{');
+    if is_checked && may_be_read && !bytes.is_empty() {
+        return Err(refusal(
+            "content-type header does not match request body, or bad JSON formatting",
+        ));
+    }
+    Ok(Body {
+        bytes: Some(bytes),
+        ..Body::default()
+    })
+}
+
+/// Each removal reads all members, and no honest client sends more than one or two credentials.
+fn few(credentials: &[String]) -> Result<&[String], Stop> {
+    match credentials.len() <= 16 {
+        true => Ok(credentials),
+        false => Err(refusal("the request body has too many credentials")),
+    }
+}
+
+fn of_form(mut form: Multipart, bytes: Bytes, model: &Model, exchange: &Exchange<'_>) -> Result<Body, Stop> {
+    let (mut body, mut withheld) = (Body::default(), Vec::new());
+    for (name, value) in form.fields() {
+        if name == "model" {
+            body.model_name = model_name(model, Some(&value))?;
+        }
+        body.streams |= name == "stream" && value.eq_ignore_ascii_case("true");
+        if credentials::is_in_member(&name, Some(&value), exchange, model) {
+            withheld.push(name);
+        }
+    }
+    few(&withheld)?.iter().for_each(|name| form.remove(name));
+    body.is_changed = !withheld.is_empty();
+    if let Some((name, key)) = &model.auth.body
+        && (form.values(name).is_empty() || !model.auth.keeps_clients_key)
+    {
+        form.set(name, key.as_bytes());
+        body.is_changed = true;
+    }
+    body.bytes = Some(if body.is_changed { form.write() } else { bytes });
+    Ok(body)
+}
+
+/// `object` has the bytes of `document`.
+fn of_json(
+    mut object: JsonObject,
+    mut document: Json,
+    options: &ProxyOptions,
+    model: &Model,
+    exchange: &mut Exchange<'_>,
+) -> Result<Body, Stop> {
+    let mut body = Body {
+        estimated_prompt_tokens: estimated_prompt_tokens(&document),
+        is_changed: true,
+        ..Body::default()
+    };
+    if call_limits::apply_to(&exchange.shared) {
+        body.demand = Demand::of(&document, None);
+    }
+    let members = document.members();
+    let withheld =
+        members.filter(|(name, value)| credentials::is_in_member(name, value.as_str(), exchange, model));
+    let withheld: Vec<String> = withheld.map(|(name, _)| name.to_owned()).collect();
+    for name in few(&withheld)? {
+        object.remove(name);
+        document.take(name);
+    }
+    if options.client_format == ClientFormat::OpenAi {
+        // Each of them, as the provider may read another one than the last.
+        for (name, value) in object.members() {
+            if name.eq_ignore_ascii_case("model") {
+                let sent = Json::parse(value).unwrap_or_default();
+                body.model_name = model_name(model, sent.as_str())?;
+            }
+            body.streams |= name.eq_ignore_ascii_case("stream") && value == b"true";
+        }
+        // Other bodies, such as those for files and threads, have no place for these members.
+        let has = |name: &str| !document[name].is_null() && !matches!(&*model.provider, "bedrock" | "gemini");
+        let generates =
+            has("messages") || has("prompt") || exchange.request.raw_path().ends_with("/responses");
+        if let Some(name) = &model.name
+            && (generates || has("input"))
+            && document["model"].is_empty()
+        {
+            object.set("model", &name.as_str().into());
+        }
+        if generates && options.streams == Some(true) && !body.streams {
+            object.set("stream", &true.into());
+            body.streams = true;
+        }
+    }
+    if model.logs_payloads {
+        log_fields::set(
+            &mut exchange.shared,
+            "ai.proxy.payload.request",
+            document.to_string().into(),
+        );
+    }
+    if let Some((name, key)) = &model.auth.body
+        && (document[&**name].is_null() || !model.auth.keeps_clients_key)
+    {
+        object.set(name, &key.as_str().into());
+    }
+    body.bytes = Some(object.write());
+    Ok(body)
+}

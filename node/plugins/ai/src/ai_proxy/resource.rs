@@ -1,0 +1,41 @@
+//! A part of a provider's API with several paths, such as `/v1/files` and `/v1/files/ID`. The end of the client's path
+//! chooses among them, and cannot lead to another part.
+
+use crate::request::refusal;
+use troop_plugins_shared::stop::Stop;
+
+const COUNT_TOKENS: &str = "/count_tokens";
+
+pub(crate) enum Resource {
+    /// With all paths below this one.
+    Collection(String),
+    /// Anthropic's messages at this path. Batches are below it too, but their tokens cannot be counted.
+    Messages(String),
+}
+
+impl Resource {
+    /// The provider's path for that of the client.
+    pub(super) fn path(&self, requested: &str) -> Result<String, Stop> {
+        let (Resource::Collection(own) | Resource::Messages(own)) = self;
+        let name = own.rsplit('/').next().unwrap_or_default();
+        let segments: Vec<&str> = requested.trim_end_matches('/').split('/').collect();
+        let at = segments.iter().rposition(|segment| *segment == name);
+        let below = &segments[at.map_or(segments.len(), |at| at + 1)..];
+        let rest: String = below.iter().flat_map(|segment| ["/", segment]).collect();
+        let is_within = match self {
+            Resource::Collection(_) => rest
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_/".contains(&byte)),
+            Resource::Messages(_) => rest.is_empty() || rest == COUNT_TOKENS,
+        };
+        match is_within {
+            true => Ok(format!("{own}{rest}")),
+            false => Err(refusal(&format!("this path below '{name}' is not supported"))),
+        }
+    }
+
+    /// Whether the provider runs no model for this path of its own.
+    pub(super) fn is_free(&self, path: &str) -> bool {
+        matches!(self, Resource::Messages(own) if path.strip_prefix(own.as_str()) == Some(COUNT_TOKENS))
+    }
+}

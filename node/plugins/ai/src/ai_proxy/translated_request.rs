@@ -1,0 +1,76 @@
+//! A chat or a prompt in OpenAI's format. Kong: the checks, their order and their messages.
+
+use super::{
+    credentials,
+    options::{ProxyOptions, model_name, no_model},
+    upstream_request::{Prepared, failure},
+};
+use crate::{
+    call_limits::{self, Demand},
+    json::Json,
+    model::Target,
+    options::RouteType,
+    request::{read_json, refusal},
+    tokens::estimated_prompt_tokens,
+};
+use troop_plugin_api::Exchange;
+use troop_plugins_shared::{log_fields, stop::Stop};
+
+pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
+    let model = options.model(exchange)?;
+    let document = read_json::<Json>(exchange, options.max_bytes).await?;
+    let mut document = document
+        .ok_or_else(|| refusal("content-type header does not match request body, or bad JSON formatting"))?;
+    document.retain(|name, value| !credentials::is_in_member(name, value.as_str(), exchange, &model));
+    let is_chat = !document["messages"].items().is_empty();
+    // OpenAI also takes several prompts, and tokens.
+    let is_completion = document["prompt"].as_str().is_some() || !document["prompt"].items().is_empty();
+    if !is_chat && !is_completion {
+        return Err(refusal("request body doesn't contain valid prompts"));
+    }
+    let name = model_name(&model, document["model"].as_str())?.ok_or_else(no_model)?;
+    let mismatch = match (model.route_type, is_chat) {
+        _ if is_chat && is_completion => Some("request matches multiple LLM request formats"),
+        (RouteType::Chat, false) => {
+            Some("[llm/v1/completions] message format is not compatible with [llm/v1/chat] route type")
+        }
+        (RouteType::Completions, true) => {
+            Some("[llm/v1/chat] message format is not compatible with [llm/v1/completions] route type")
+        }
+        _ => None,
+    };
+    if let Some(message) = mismatch {
+        return Err(refusal(message));
+    }
+    let streams = document["stream"].is_true() || options.streams == Some(true);
+    options.check_streaming(streams)?;
+    document.put("model", &*name);
+    document.put("stream", streams.then_some(true));
+    if model.logs_payloads {
+        log_fields::set(
+            &mut exchange.shared,
+            "ai.proxy.payload.request",
+            document.to_string().into(),
+        );
+    }
+    let asks_for_usage = document["stream_options"]["include_usage"].is_true();
+    let estimate = estimated_prompt_tokens(&document);
+    let is_limited = call_limits::apply_to(&exchange.shared);
+    let demand = is_limited.then(|| Demand::of(&document, model.options.sampling.max_tokens));
+    let body = options.caller.body(document).map_err(|reason| refusal(&reason))?;
+    let target = Target {
+        name: &name,
+        streams,
+        ..Target::default()
+    };
+    let request = options.caller.request(&model, target, None, body).await;
+    Ok(Prepared {
+        request: request.map_err(|reason| failure(exchange, &reason))?,
+        keeps_body: false,
+        model_name: name,
+        streams,
+        asks_for_usage,
+        estimated_prompt_tokens: Some(estimate),
+        demand: demand.unwrap_or_default(),
+    })
+}

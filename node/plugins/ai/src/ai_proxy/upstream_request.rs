@@ -1,0 +1,75 @@
+//! Turns the client's request into the one for the provider.
+
+use super::credentials;
+use crate::{call_limits::Demand, model::Model, request::error};
+use bytes::Bytes;
+use http::{HeaderValue, Request, header};
+use troop_plugin_api::{Destination, Exchange, PluginError};
+use troop_plugins_shared::stop::Stop;
+
+/// A request for the provider.
+pub(super) struct Prepared {
+    pub request: Request<Bytes>,
+    /// The provider gets the client's body as it arrives, instead of that of `request`.
+    pub keeps_body: bool,
+    pub model_name: String,
+    pub streams: bool,
+    /// Whether the client wants to know what a stream takes.
+    pub asks_for_usage: bool,
+    /// `None` if the request has no prompt: it may fetch an earlier response, whose tokens were counted then.
+    pub estimated_prompt_tokens: Option<u64>,
+    /// Known only if the calls of the request are limited.
+    pub demand: Demand,
+}
+
+/// The request could not be made. The reason may name servers of the operator.
+pub(super) fn failure(exchange: &mut Exchange<'_>, reason: &str) -> Stop {
+    exchange
+        .shared
+        .explain_failure(format!("the model cannot be called: {reason}"));
+    tracing::error!(reason, plugin = "ai-proxy", "the model cannot be called");
+    error(500, "LLM request failed before proxying").into()
+}
+
+/// Makes the gateway send this request instead of the client's.
+pub(super) fn send_instead(
+    exchange: &mut Exchange<'_>,
+    sent: Request<Bytes>,
+    keeps_body: bool,
+    model: &Model,
+) -> Result<(), PluginError> {
+    let (head, body) = sent.into_parts();
+    let invalid = || PluginError::new("ai-proxy: the model has no valid URL");
+    let (host, authority) = head.uri.host().zip(head.uri.authority()).ok_or_else(invalid)?;
+    let is_https = head.uri.scheme_str() == Some("https");
+    let port = head.uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
+    credentials::remove_headers(exchange, model);
+    let request = &mut exchange.request;
+    for (name, value) in &head.headers {
+        let is_clients =
+            value.is_sensitive() && model.auth.keeps_clients_key && request.has_header(name.as_str());
+        if *name != header::HOST && !is_clients {
+            request.set_header(name.clone(), value.clone());
+        }
+        if value.is_sensitive() {
+            exchange.shared.hide(name.as_str());
+        }
+    }
+    // Events and answers are read here, so they must not be compressed.
+    request.set_header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    request.set_host(HeaderValue::from_str(authority.as_str()).map_err(|_| invalid())?);
+    request.set_path(head.uri.path().to_owned());
+    request.set_query(head.uri.query().unwrap_or_default().to_owned());
+    request.set_method(head.method);
+    if !keeps_body {
+        request.body().replace(body);
+    }
+    let upstream = request.edits_mut().upstream_mut();
+    upstream.destination = Some(Destination::Host(host.trim_matches(['[', ']']).to_owned(), port));
+    upstream.tls = Some(is_https);
+    // Otherwise the service's own `tls_verify` applies.
+    if !model.has_own_url() {
+        upstream.tls_verify = Some(true);
+    }
+    Ok(())
+}

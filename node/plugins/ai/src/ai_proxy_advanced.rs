@@ -1,0 +1,101 @@
+//! `ai-proxy-advanced`: as `ai-proxy`, with several models. It balances between them, and fails over to another one as
+//! long as the client has got nothing.
+
+mod access_rules;
+mod balancer;
+mod balancer_options;
+mod handler;
+mod targets;
+
+use crate::schema::llm_format_field;
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::refuse_foreign;
+use troop_schema::{Field, FieldError, PluginSchema, Shape};
+
+pub struct AiProxyAdvanced;
+
+impl Plugin for AiProxyAdvanced {
+    fn name(&self) -> &'static str {
+        "ai-proxy-advanced"
+    }
+
+    fn priority(&self) -> i32 {
+        770
+    }
+
+    /// Kong Enterprise's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let fields = vec![
+            ("targets", targets::field()),
+            ("balancer", balancer_options::field()),
+            ("acls", access_rules::field()),
+            (
+                "response_streaming",
+                Field::string()
+                    .default("allow")
+                    .one_of(["allow", "deny", "always"])
+                    .describe("Whether clients may ask for streamed responses, may not, or always get them."),
+            ),
+            (
+                "max_request_body_size",
+                Field::integer()
+                    .default(targets::KONG_BODY_MAX_BYTES)
+                    .between(0, u32::MAX)
+                    .describe("Largest request body that is read, in bytes; others are refused. The default and 0 stand for the limit of the node, 8 MiB."),
+            ),
+            (
+                "model_name_header",
+                Field::boolean()
+                    .default(true)
+                    .describe("Whether responses have the header `X-Kong-LLM-Model`."),
+            ),
+            ("llm_format", llm_format_field().one_of(["openai", "anthropic", "bedrock", "gemini"])),
+        ];
+        // Only the algorithm `semantic` reads the first two. The category follows from `route_type`.
+        let shape = Shape::new(fields)
+            .leaving_out("embeddings", None)
+            .leaving_out("vectordb", None)
+            .leaving_out("genai_category", None);
+        PluginSchema::with_config(self.name(), shape).config_rule(fits_together)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        Ok(Arc::new(handler::BalancingProxy::configure(
+            setup,
+            &setup.read(self)?,
+        )?))
+    }
+}
+
+fn fits_together(config: &Value) -> Result<(), FieldError> {
+    let targets = config["targets"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default();
+    if targets.len() > targets::TARGETS_MAX {
+        return Err(format!("at most {} targets are allowed", targets::TARGETS_MAX).into());
+    }
+    let (balancer, format) = (
+        &config["balancer"],
+        config["llm_format"].as_str().unwrap_or("openai"),
+    );
+    let needs_prices = balancer["algorithm"] == "lowest-usage" && balancer["tokens_count_strategy"] == "cost";
+    for target in targets {
+        let (model, options) = (&target["model"], &target["model"]["options"]);
+        if format != "openai" && (model["provider"] != format || target["route_type"] != "llm/v1/chat") {
+            let text = format!(
+                "native llm_format '{format}' needs targets with that provider and the route_type 'llm/v1/chat'"
+            );
+            return Err(text.into());
+        }
+        if needs_prices && (options["input_cost"].is_null() || options["output_cost"].is_null()) {
+            return Err(
+                "tokens_count_strategy 'cost' needs input_cost and output_cost of each target".into(),
+            );
+        }
+    }
+    Ok(())
+}

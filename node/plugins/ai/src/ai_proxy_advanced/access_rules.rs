@@ -1,0 +1,70 @@
+//! The field `acls`: which clients may call which models. A rule that denies takes precedence. If there are rules that
+//! allow, one of them must hold.
+
+use crate::conditions::{self, ConditionOptions, Conditions};
+use serde::Deserialize;
+use troop_plugin_api::{Exchange, Misconfigured, PluginError};
+use troop_schema::Field;
+
+pub(super) fn field() -> Field {
+    let rules = |about| {
+        let conditions = conditions::field(false).required().len_min(1);
+        let rule = Field::record(vec![(
+            "match",
+            conditions.describe("Conditions that must all hold."),
+        )]);
+        Field::array(rule).describe(about)
+    };
+    Field::record(vec![
+        ("allow", rules("Rules of which one must hold; null allows all.")),
+        ("deny", rules("Rules of which none may hold.")),
+    ])
+    .nullable()
+    .describe("Which clients may call which models.")
+}
+
+#[derive(Deserialize)]
+pub(super) struct AccessOptions {
+    allow: Option<Vec<RuleOptions>>,
+    deny: Option<Vec<RuleOptions>>,
+}
+
+#[derive(Deserialize)]
+struct RuleOptions {
+    #[serde(rename = "match")]
+    conditions: Vec<ConditionOptions>,
+}
+
+#[derive(Default)]
+pub(super) struct AccessRules {
+    /// Each with whether it allows.
+    rules: Vec<(Conditions, bool)>,
+}
+
+impl AccessRules {
+    pub fn new(options: &AccessOptions) -> Result<Self, Misconfigured> {
+        let mut rules = Vec::new();
+        for (list, allows) in [(&options.allow, true), (&options.deny, false)] {
+            for rule in list.iter().flatten() {
+                rules.push((Conditions::new(Some(&rule.conditions))?, allows));
+            }
+        }
+        Ok(AccessRules { rules })
+    }
+
+    /// The positions of the rules that hold for the client and its request.
+    pub async fn of_request(&self, exchange: &Exchange<'_>) -> Result<Vec<usize>, PluginError> {
+        let need_groups = self.rules.iter().any(|(rule, _)| rule.need_groups());
+        let groups = conditions::groups(exchange, need_groups).await?;
+        let holds = |at: &usize| self.rules[*at].0.hold_for_request(exchange, &groups).is_some();
+        Ok((0..self.rules.len()).filter(holds).collect())
+    }
+
+    pub fn allow(&self, of_request: &[usize], provider: &str, model: &str) -> bool {
+        let any = |wanted: bool| {
+            let mut rules = of_request.iter().map(|at| &self.rules[*at]);
+            rules.any(|(rule, allows)| *allows == wanted && rule.hold_for_model(provider, model).is_some())
+        };
+        !any(false) && (any(true) || self.rules.iter().all(|(_, allows)| !allows))
+    }
+}

@@ -1,0 +1,298 @@
+//! Chooses a target for a request, and another one after a failure. The phases of the response are those of the target.
+//! Each target gets a request that is made from the client's own: nothing of an earlier one, least of all its key.
+
+use super::{
+    access_rules::{AccessOptions, AccessRules},
+    balancer::{ActiveCall, Balancer},
+    balancer_options::BalancerOptions,
+    targets::{self, Target},
+};
+use crate::{ai_proxy::handler::ModelProxy, request::refusal};
+use bytes::Bytes;
+use futures_util::future::{LocalBoxFuture, ready};
+use http::Method;
+use serde::Deserialize;
+use std::sync::Arc;
+use troop_plugin_api::{
+    AccessResult, Action, BodyError, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases,
+    PluginError, Response, Setup, Shared, UpstreamFailure,
+};
+use troop_plugins_shared::{
+    json_object::JsonObject,
+    stop::{Stop, finish},
+};
+use troop_stdx::clock::now_ms;
+
+/// The name under which the attempts are shared.
+const ATTEMPTS: &str = "ai-proxy-advanced";
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    balancer: BalancerOptions,
+    acls: Option<AccessOptions>,
+}
+
+pub(super) struct BalancingProxy {
+    targets: Vec<Target>,
+    balancer: Balancer,
+    access_rules: AccessRules,
+}
+
+/// The request as it was before any target changed it.
+struct Original {
+    /// `None` if it is too large for the memory. It can then be sent only once.
+    body: Option<Bytes>,
+    headers: Edits,
+    query: Option<String>,
+    method: Option<Method>,
+    tls_verify: Option<bool>,
+    hashed: Option<Vec<u8>>,
+    access_rules: Vec<usize>,
+}
+
+#[derive(Clone)]
+struct Attempts {
+    original: Arc<Original>,
+    /// The targets that may serve the request.
+    candidates: Vec<usize>,
+    /// Those of them that have had their turn in this round.
+    tried: Vec<usize>,
+    count: u64,
+    /// The last target, and the header changes up to and including its own.
+    current: Option<(usize, Arc<ActiveCall>)>,
+    headers: Edits,
+}
+
+impl BalancingProxy {
+    pub fn configure(setup: &Setup<'_>, options: &Options) -> Result<Self, Misconfigured> {
+        let targets = targets::configure(setup)?;
+        let weights = targets
+            .iter()
+            .map(|target| (target.weight, target.identity.clone()));
+        let access_rules = options.acls.as_ref().map(AccessRules::new).transpose()?;
+        Ok(BalancingProxy {
+            balancer: Balancer::new(options.balancer.clone(), weights),
+            access_rules: access_rules.unwrap_or_default(),
+            targets,
+        })
+    }
+
+    async fn begin(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let body = match exchange.request.body().read().await {
+            Ok(body) => Some(body),
+            Err(BodyError::TooLarge { .. }) => None,
+            Err(error) => return Err(PluginError::caused_by("request body cannot be read", error).into()),
+        };
+        let candidates = self.candidates(body.as_ref())?;
+        let header = self.balancer.options.hash_on_header.as_deref();
+        let edits = exchange.request.edits();
+        let original = Original {
+            body,
+            headers: edits.headers.clone(),
+            query: edits.query.clone(),
+            method: edits.method.clone(),
+            tls_verify: edits.upstream.as_ref().and_then(|upstream| upstream.tls_verify),
+            hashed: header.and_then(|name| exchange.request.header(&name.to_ascii_lowercase())),
+            access_rules: self.access_rules.of_request(exchange).await?,
+        };
+        let attempts = Attempts {
+            original: Arc::new(original),
+            candidates,
+            tried: Vec::new(),
+            count: 0,
+            current: None,
+            headers: Edits::new(),
+        };
+        self.attempt(exchange, attempts).await.map(|()| Action::Continue)
+    }
+
+    /// The targets with the alias that the client names, or else those without one.
+    fn candidates(&self, body: Option<&Bytes>) -> Result<Vec<usize>, Stop> {
+        let with = |alias: Option<&str>| -> Vec<usize> {
+            let positions = 0..self.targets.len();
+            positions
+                .filter(|at| self.targets[*at].alias.as_deref() == alias)
+                .collect()
+        };
+        let others = with(None);
+        if others.len() == self.targets.len() {
+            return Ok(others);
+        }
+        let object = body.and_then(JsonObject::read);
+        let sent = object.and_then(|object| serde_json::from_slice::<String>(object.value("model")?).ok());
+        let found = [with(sent.as_deref()), others]
+            .into_iter()
+            .find(|found| !found.is_empty());
+        found.ok_or_else(|| {
+            let mut aliases: Vec<_> = self
+                .targets
+                .iter()
+                .filter_map(|target| target.alias.as_deref())
+                .collect();
+            aliases.sort_unstable();
+            aliases.dedup();
+            refusal(&format!("model must be one of: {}", aliases.join(", ")))
+        })
+    }
+
+    /// Makes the request one for the next target that takes it: one may lack a feature, or have reached a limit.
+    ///
+    /// # Errors
+    /// None takes it. It is the refusal of the first, unless the client may not use that.
+    async fn attempt(&self, exchange: &mut Exchange<'_>, mut attempts: Attempts) -> Result<(), Stop> {
+        let mut refused: Option<Stop> = None;
+        loop {
+            if attempts.candidates.iter().all(|at| attempts.tried.contains(at)) {
+                attempts.tried.clear();
+            }
+            let mut untried = attempts.candidates.clone();
+            untried.retain(|at| !attempts.tried.contains(at));
+            let Some(at) = self
+                .balancer
+                .pick(&untried, attempts.original.hashed.as_deref(), now_ms())
+            else {
+                return Err(refused.unwrap_or_else(|| refusal("there is no target for this request")));
+            };
+            match self
+                .call(&self.targets[at].proxy, &attempts.original, exchange)
+                .await
+            {
+                Ok(()) => {
+                    attempts.tried.push(at);
+                    attempts.count += 1;
+                    attempts.current = Some((at, Arc::new(self.balancer.begin(at))));
+                    attempts.headers = exchange.request.edits().headers.clone();
+                    exchange.shared.put(ATTEMPTS, attempts);
+                    return Ok(());
+                }
+                Err(stop) => {
+                    attempts.candidates.retain(|other| *other != at);
+                    let tells_more =
+                        |first: &Stop| !matches!(first, Stop::Respond(reply) if reply.status == 403);
+                    refused = refused.filter(tells_more).or(Some(stop));
+                }
+            }
+        }
+    }
+
+    async fn call(
+        &self,
+        proxy: &ModelProxy,
+        original: &Original,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<(), Stop> {
+        let edits = exchange.request.edits_mut();
+        edits.headers = original.headers.clone();
+        edits.query.clone_from(&original.query);
+        edits.method.clone_from(&original.method);
+        let upstream = edits.upstream_mut();
+        upstream.tls_verify = original.tls_verify;
+        upstream.timeouts = Some(self.balancer.options.timeouts());
+        // Attempts are counted here. And a stream that breaks before its first event can still fail over.
+        (upstream.retries, upstream.await_body) = (Some(0), true);
+        if let Some(body) = original.body.as_ref().filter(|body| !body.is_empty()) {
+            let name = proxy.model_name(exchange)?;
+            exchange.request.body().replace(with_model(body, name));
+        }
+        let allows =
+            |provider: &str, model: &str| self.access_rules.allow(&original.access_rules, provider, model);
+        proxy.call(exchange, &allows).await
+    }
+
+    /// Returns whether the request is now one for another attempt.
+    async fn attempt_again(&self, exchange: &mut Exchange<'_>, failure: UpstreamFailure) -> Option<()> {
+        let attempts = exchange.shared.get::<Attempts>(ATTEMPTS)?.clone();
+        let (at, options) = (attempts.current.as_ref()?.0, &self.balancer.options);
+        self.balancer.failed(at, failure, now_ms());
+        // What it has reserved must not stand in the way of the next one.
+        self.targets[at].proxy.release(&exchange.shared);
+        let may_repeat = attempts.original.body.is_some() && attempts.count < options.attempts_max();
+        if !may_repeat || !options.fails_over(failure, exchange.request.method()) {
+            return None;
+        }
+        let edits = exchange.request.edits_mut();
+        let was_buffered = edits.upstream_mut().buffer_response;
+        let sent = edits.headers.clone();
+        let of_later_plugins = sent.filtered(|edit| attempts.headers.iter().all(|own| own != *edit));
+        let attempted = self.attempt(exchange, attempts).await;
+        let edits = exchange.request.edits_mut();
+        edits.upstream_mut().buffer_response |= was_buffered;
+        if attempted.is_err() {
+            // For the log.
+            edits.headers = sent;
+            return None;
+        }
+        edits.headers.append(of_later_plugins);
+        tracing::debug!(?failure, target = at, "a request goes to another model");
+        Some(())
+    }
+
+    fn current(&self, shared: &Shared) -> Option<(usize, &ModelProxy)> {
+        let (at, _) = shared.get::<Attempts>(ATTEMPTS)?.current.as_ref()?;
+        Some((*at, &self.targets.get(*at)?.proxy))
+    }
+}
+
+/// Clients of OpenAI have to name a model, and cannot know which target they get.
+fn with_model(body: &Bytes, name: Option<String>) -> Bytes {
+    let object = JsonObject::read(body).filter(|object| object.value("model").is_some());
+    match object.zip(name) {
+        Some((mut object, name)) => {
+            object.set("model", &name.into());
+            object.write()
+        }
+        None => body.clone(),
+    }
+}
+
+impl Handler for BalancingProxy {
+    fn phases(&self) -> Phases {
+        ModelProxy::PHASES | Phases::FAIL_OVER
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.begin(exchange).await) })
+    }
+
+    fn fail_over<'a>(
+        &'a self,
+        exchange: &'a mut Exchange<'_>,
+        failure: UpstreamFailure,
+    ) -> LocalBoxFuture<'a, bool> {
+        Box::pin(async move { self.attempt_again(exchange, failure).await.is_some() })
+    }
+
+    fn response<'a>(
+        &'a self,
+        shared: &'a mut Shared,
+        response: &'a mut Response<'_>,
+    ) -> LocalBoxFuture<'a, Result<(), PluginError>> {
+        match self.current(shared) {
+            Some((_, proxy)) => proxy.response(shared, response),
+            None => Box::pin(ready(Ok(()))),
+        }
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let current = self.current(shared);
+        current.map_or(Ok(()), |(_, proxy)| proxy.header_filter(shared, response))
+    }
+
+    fn body_filter(&self, shared: &mut Shared, chunk: &mut Chunk) -> Result<(), PluginError> {
+        // Before the client has the end, and sends its next request.
+        let attempts = shared.get::<Attempts>(ATTEMPTS).filter(|_| chunk.last);
+        if let Some((_, call)) = attempts.and_then(|attempts| attempts.current.as_ref()) {
+            call.end();
+        }
+        let current = self.current(shared);
+        current.map_or(Ok(()), |(_, proxy)| proxy.body_filter(shared, chunk))
+    }
+
+    fn log(&self, record: &LogRecord<'_>) {
+        if let Some((at, proxy)) = self.current(record.shared)
+            && let Some(call) = proxy.end(record)
+        {
+            self.balancer.served(at, &call);
+        }
+    }
+}

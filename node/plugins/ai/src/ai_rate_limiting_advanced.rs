@@ -1,0 +1,139 @@
+//! `ai-rate-limiting-advanced`: limits the tokens or the cost of calls of models in windows of time.
+
+mod handler;
+mod rules;
+
+use crate::{call_limits::Measure, conditions, schema::newer_providers};
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::{
+    config::refuse_foreign,
+    limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
+    redis_client::RedisClients,
+};
+use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_telemetry::Exposition;
+use uuid::Uuid;
+
+/// The plugin with the counters of all its instances. They survive a change of the configuration.
+#[derive(Default)]
+pub struct AiRateLimitingAdvanced {
+    counter_sets: CounterSets,
+}
+
+impl AiRateLimitingAdvanced {
+    /// Uses these counters for the strategy `cluster`, and these clients for `redis`.
+    pub fn with(cluster_counters: &Arc<ClusterCounters>, redis_clients: &RedisClients) -> Self {
+        AiRateLimitingAdvanced {
+            counter_sets: CounterSets::with(cluster_counters, redis_clients),
+        }
+    }
+
+    fn limiter(&self, setup: &Setup<'_>, group: Option<Uuid>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let limiter = handler::TokenLimiter::configure(setup, &setup.read(self)?, &self.counter_sets, group)?;
+        Ok(Arc::new(limiter))
+    }
+}
+
+impl Plugin for AiRateLimitingAdvanced {
+    fn name(&self) -> &'static str {
+        handler::PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        905
+    }
+
+    /// Kong Enterprise's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let fields = vec![
+            ("llm_providers", providers()),
+            ("policies", policies()),
+            ("tokens_count_strategy", Measure::field()),
+            (
+                "error_message",
+                Field::string()
+                    .default(handler::MESSAGE)
+                    .describe("Message of the response when a limit is reached. The providers or policies are appended."),
+            ),
+            (
+                "error_hide_providers",
+                Field::boolean().default(false).describe("Whether the message does not name the providers or policies."),
+            ),
+        ];
+        // The format is that of the proxy, costs are always exact, and the penalty is only for `requestPrompt`.
+        let shape = Shape::new(fields)
+            .leaving_out("llm_format", None)
+            .leaving_out("decrease_by_fractions_in_redis", None)
+            .leaving_out("disable_penalty", None)
+            .leaving_out("request_prompt_count_function", Some(Value::Null))
+            .leaving_out("custom_cost_count_function", Some(Value::Null));
+        window_fields::schema(handler::PLUGIN, shape).config_rule(has_limits)
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        self.limiter(setup, None)
+    }
+
+    fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
+        self.limiter(setup, Some(group))
+    }
+}
+
+fn providers() -> Field {
+    let name = Field::string()
+        .required()
+        .one_of(newer_providers())
+        .err("expected the provider of a model; 'requestPrompt' and 'customCost' are not supported, use tokens_count_strategy")
+        .describe("The provider.");
+    let lists = window_fields::lists("Maximum number of tokens, or maximum cost, in each window.");
+    let provider = Field::record([("name", name)].into_iter().chain(lists).collect());
+    Field::array(provider.custom(window_fields::check_lists))
+        .describe("Limits for each provider and `identifier`.")
+}
+
+fn policies() -> Field {
+    let limit = Field::record(vec![
+        (
+            "limit",
+            window_fields::limit()
+                .required()
+                .describe("Maximum number of tokens, or maximum cost."),
+        ),
+        (
+            "window_size",
+            window_fields::window_size()
+                .required()
+                .describe("Length of the window, in s."),
+        ),
+        ("tokens_count_strategy", Measure::field()),
+    ]);
+    let policy = Shape::new(vec![
+        (
+            "match",
+            conditions::field(true).describe("Conditions that must all hold; null for calls that no other policy matches, counted by `identifier`."),
+        ),
+        ("limits", Field::array(limit).required().len_min(1).describe("The limits of these calls.")),
+        ("window_type", window_fields::window_type()),
+    ]);
+    Field::array(Field::record_of(policy.leaving_out("id", Some(Value::Null))))
+        .describe("Limits for calls that match conditions, instead of `llm_providers`.")
+}
+
+fn has_limits(config: &Value) -> Result<(), FieldError> {
+    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+    if (count(&config["llm_providers"]) == 0) == (count(&config["policies"]) == 0) {
+        return Err("exactly one of these fields must be non-empty: 'llm_providers', 'policies'".into());
+    }
+    let mut policies = config["policies"].as_array().into_iter().flatten();
+    if policies.any(|policy| count(&policy["limits"]) > window_fields::WINDOWS_MAX) {
+        return Err(format!("a policy may have at most {} limits", window_fields::WINDOWS_MAX).into());
+    }
+    Ok(())
+}

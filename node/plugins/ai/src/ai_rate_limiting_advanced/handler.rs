@@ -1,0 +1,232 @@
+//! Refuses a call while a limit is used up, and counts what it took when it has ended.
+//! Kong: so the call that exceeds a limit is served, and so are all that run beside it.
+
+use super::rules::{self, Options, Rule};
+use crate::{
+    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent},
+    conditions,
+};
+use futures_util::future::{LocalBoxFuture, join_all};
+use http::{HeaderName, header};
+use std::sync::Arc;
+use troop_plugin_api::{
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
+};
+use troop_plugins_shared::{
+    config::Config,
+    limits::{
+        admission::CounterSets, identifiers::Identifiers, set_number, window::WindowCount,
+        window_counters::WindowCounters, window_fields::RefusalOptions,
+    },
+};
+use troop_stdx::clock::now_ms;
+use uuid::Uuid;
+
+pub(super) const PLUGIN: &str = "ai-rate-limiting-advanced";
+pub(super) const MESSAGE: &str = "AI token rate limit exceeded for provider(s): ";
+
+pub(super) struct TokenLimiter {
+    limits: Arc<Limits>,
+    identifiers: Identifiers,
+    needs_groups: bool,
+}
+
+struct Limits {
+    counters: WindowCounters,
+    rules: Vec<Rule>,
+    refusal: RefusalOptions,
+    message: String,
+    names_rules: bool,
+}
+
+/// Positions of rules, each with what is counted together.
+type Selection = Vec<(usize, Vec<u8>)>;
+
+/// The rules that hold for a request, whichever model it gets.
+struct RequestLimits {
+    limits: Arc<Limits>,
+    selection: Selection,
+}
+
+/// Those that hold for a call.
+struct CallPermit {
+    limits: Arc<Limits>,
+    selection: Selection,
+    prices: Prices,
+}
+
+impl TokenLimiter {
+    pub fn configure(
+        setup: &Setup<'_>,
+        options: &Options,
+        counter_sets: &CounterSets,
+        group: Option<Uuid>,
+    ) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
+        let rules = rules::rules(options, &counters)?;
+        Ok(TokenLimiter {
+            identifiers: Identifiers::configure(&config, group)?,
+            needs_groups: rules.iter().any(|rule| rule.conditions.need_groups()),
+            limits: Arc::new(Limits {
+                counters,
+                rules,
+                refusal: RefusalOptions::configure(&config),
+                message: options.error_message.as_deref().unwrap_or(MESSAGE).to_owned(),
+                names_rules: options.error_hide_providers != Some(true),
+            }),
+        })
+    }
+
+    async fn select(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let identifier = self.identifiers.find(exchange).await?;
+        let groups = conditions::groups(exchange, self.needs_groups).await?;
+        let selection = self.limits.rules.iter().enumerate().filter_map(|(at, rule)| {
+            let partition = rule.conditions.hold_for_request(exchange, &groups)?;
+            Some((
+                at,
+                if rule.is_by_identifier {
+                    identifier.clone()
+                } else {
+                    partition
+                },
+            ))
+        });
+        let limits = RequestLimits {
+            limits: Arc::clone(&self.limits),
+            selection: selection.collect(),
+        };
+        call_limits::add(&mut exchange.shared, Arc::new(limits))?;
+        Ok(Action::Continue)
+    }
+}
+
+impl Handler for TokenLimiter {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(self.select(exchange))
+    }
+}
+
+impl RequestLimits {
+    async fn check(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Reply> {
+        let limits = &*self.limits;
+        let selection = self.selection.iter().filter_map(|(at, start)| {
+            let rest = limits.rules[*at]
+                .conditions
+                .hold_for_model(call.provider, call.model)?;
+            Some((*at, [start.as_slice(), &rest].concat()))
+        });
+        let mut selection: Selection = selection.collect();
+        let is_specific = |(at, _): &(usize, Vec<u8>)| !limits.rules[*at].conditions.is_empty();
+        if selection.iter().any(is_specific) {
+            selection.retain(is_specific);
+        }
+        for (measure, _) in selection.iter().flat_map(|(at, _)| &limits.rules[*at].windows) {
+            call.prices_for(*measure)?;
+        }
+        let reading = selection
+            .iter()
+            .map(|(at, identifier)| limits.read(&limits.rules[*at], identifier));
+        headers.append(limits.decide(&join_all(reading).await)?);
+        Ok(Box::new(CallPermit {
+            limits: Arc::clone(&self.limits),
+            selection,
+            prices: call.prices.unwrap_or_default(),
+        }))
+    }
+}
+
+impl CallLimit for RequestLimits {
+    fn admit<'a>(
+        &'a self,
+        call: &'a PlannedCall<'a>,
+        headers: &'a mut Edits,
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>> {
+        Box::pin(self.check(call, headers))
+    }
+}
+
+impl Limits {
+    async fn read<'a>(&self, rule: &'a Rule, identifier: &[u8]) -> (&'a Rule, Vec<WindowCount<'a>>) {
+        let (now_ms, windows) = (now_ms(), rule.windows.iter());
+        let mut counts: Vec<_> = windows
+            .map(|(_, window)| window.count(identifier, now_ms))
+            .collect();
+        self.counters.read(&mut counts, identifier).await;
+        (rule, counts)
+    }
+
+    /// The headers of the response, or the refusal.
+    fn decide(&self, counted: &[(&Rule, Vec<WindowCount<'_>>)]) -> Result<Edits, Reply> {
+        let (mut headers, mut used_up, mut wait_s) = (Edits::new(), Vec::new(), 0);
+        for (rule, counts) in counted {
+            for ((measure, _), count) in rule.windows.iter().zip(counts) {
+                let own_wait_s = count.wait_s(1.0);
+                if own_wait_s > 0 {
+                    used_up.push(rule.name.as_str());
+                    wait_s = wait_s.max(own_wait_s);
+                }
+                if !self.refusal.hides_headers {
+                    write_headers(&mut headers, &rule.name, *measure, count);
+                }
+            }
+        }
+        if used_up.is_empty() {
+            return Ok(headers);
+        }
+        let retry_after_s = self.refusal.retry_after_s(wait_s);
+        if !self.refusal.hides_headers {
+            headers.set_number(HeaderName::from_static("x-ai-ratelimit-reset"), wait_s);
+            headers.set_number(
+                HeaderName::from_static("x-ai-ratelimit-retry-after"),
+                retry_after_s,
+            );
+        }
+        headers.set_number(header::RETRY_AFTER, retry_after_s);
+        used_up.dedup();
+        let names = if self.names_rules {
+            used_up.join(", ")
+        } else {
+            String::new()
+        };
+        let mut reply = Reply::error(self.refusal.status, format!("{}{names}", self.message));
+        reply.headers = headers.into_headers();
+        Err(reply)
+    }
+}
+
+fn write_headers(headers: &mut Edits, rule: &str, measure: Measure, count: &WindowCount<'_>) {
+    let rate = count.window.rate;
+    let mut set = |kind: &str, number: f64| {
+        let name = HeaderName::try_from(format!("x-ai-ratelimit-{kind}-{}-{rule}", rate.window_name()));
+        if let Ok(name) = name {
+            set_number(headers, name, number);
+        }
+    };
+    set("limit", rate.limit / measure.scale());
+    set("remaining", count.left().floor() / measure.scale());
+    let wait_s = count.wait_s(1.0);
+    if wait_s > 0 {
+        set("reset", wait_s as f64);
+        set("retry-after", wait_s as f64);
+    }
+}
+
+impl Permit for CallPermit {
+    /// It counts in the window in which it ends.
+    fn settle(self: Box<Self>, spent: Spent) {
+        let (limits, now_ms) = (&self.limits, now_ms());
+        for (at, identifier) in &self.selection {
+            for (measure, window) in &limits.rules[*at].windows {
+                let amount = measure.amount(spent.tokens, self.prices);
+                limits
+                    .counters
+                    .add(window.count(identifier, now_ms), identifier, amount);
+            }
+        }
+    }
+}

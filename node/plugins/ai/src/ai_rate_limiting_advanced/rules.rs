@@ -1,0 +1,103 @@
+//! `llm_providers` and `policies` in one form: conditions, and the windows of the calls that meet them.
+
+use crate::{
+    call_limits::Measure,
+    conditions::{ConditionOptions, Conditions},
+};
+use serde::Deserialize;
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::limits::{
+    window::{self, Rate, Window},
+    window_counters::WindowCounters,
+    window_fields,
+};
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    llm_providers: Option<Vec<ProviderOptions>>,
+    policies: Option<Vec<PolicyOptions>>,
+    tokens_count_strategy: Measure,
+    window_type: Option<String>,
+    pub error_message: Option<String>,
+    pub error_hide_providers: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct ProviderOptions {
+    name: String,
+    limit: Vec<f64>,
+    window_size: Vec<f64>,
+}
+
+#[derive(Deserialize)]
+struct PolicyOptions {
+    #[serde(rename = "match")]
+    conditions: Option<Vec<ConditionOptions>>,
+    limits: Vec<LimitOptions>,
+    window_type: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct LimitOptions {
+    limit: f64,
+    window_size: f64,
+    tokens_count_strategy: Measure,
+}
+
+pub(super) struct Rule {
+    /// In headers and messages.
+    pub name: String,
+    pub conditions: Conditions,
+    /// Whether each `identifier` has its own counters. Else the conditions tell what is counted together.
+    pub is_by_identifier: bool,
+    pub windows: Vec<(Measure, Window)>,
+}
+
+pub(super) fn rules(options: &Options, counters: &WindowCounters) -> Result<Vec<Rule>, Misconfigured> {
+    let slides = |window_type: &Option<String>| window_type.as_deref() != Some("fixed");
+    let windows = |name: &str, measure: Measure, rates: Vec<Rate>| -> Vec<(Measure, Window)> {
+        let window = |rate: Rate| {
+            let limit = (rate.limit * measure.scale()).round();
+            let subject = format!("{name}:{}", measure.name());
+            (measure, counters.window(&subject, Rate { limit, ..rate }))
+        };
+        window::distinct(rates).into_iter().map(window).collect()
+    };
+    let (mut rules, providers) = (
+        Vec::<Rule>::new(),
+        options.llm_providers.as_deref().unwrap_or_default(),
+    );
+    for ProviderOptions { name, .. } in providers {
+        // A provider may be listed once for each window.
+        if rules.iter().all(|rule| rule.name != *name) {
+            let same = providers.iter().filter(|other| other.name == *name);
+            let slides = slides(&options.window_type);
+            let rates = same.flat_map(|own| window_fields::rates(&own.limit, &own.window_size, slides));
+            rules.push(Rule {
+                name: name.clone(),
+                conditions: Conditions::of_provider(name),
+                is_by_identifier: true,
+                windows: windows(name, options.tokens_count_strategy, rates.collect()),
+            });
+        }
+    }
+    for (policy, number) in options.policies.iter().flatten().zip(1..) {
+        let (name, slides) = (format!("policy-{number}"), slides(&policy.window_type));
+        let of_measure = |measure: Measure| {
+            let limits = policy
+                .limits
+                .iter()
+                .filter(|own| own.tokens_count_strategy == measure);
+            let rates = limits.flat_map(|own| window_fields::rates(&[own.limit], &[own.window_size], slides));
+            windows(&name, measure, rates.collect())
+        };
+        let conditions = Conditions::new(policy.conditions.as_deref())?;
+        rules.push(Rule {
+            windows: Measure::ALL.into_iter().flat_map(of_measure).collect(),
+            is_by_identifier: conditions.is_empty(),
+            conditions,
+            name,
+        });
+    }
+    Ok(rules)
+}

@@ -1,0 +1,147 @@
+//! The spending of one owner under one budget in one period, as requests see it: atomic numbers, without a lock.
+
+use crate::call_limits::Measure;
+use serde::Deserialize;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+};
+
+/// Of the name of a budget, and of an owner. Their lengths are stored in one byte.
+pub(crate) const TEXT_MAX_BYTES: usize = 255;
+
+/// Who has an account of its own.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Per {
+    Consumer,
+    ConsumerGroup,
+    All,
+}
+
+impl Per {
+    /// The position is part of stored budgets.
+    pub const ALL: [Per; 3] = [Per::Consumer, Per::ConsumerGroup, Per::All];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Per::Consumer => "consumer",
+            Per::ConsumerGroup => "consumer-group",
+            Per::All => "all",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AccountKey {
+    pub budget: String,
+    pub per: Per,
+    /// The id of the consumer or group; empty for all who have none.
+    pub owner: String,
+    pub measure: Measure,
+    /// In seconds since 1970.
+    pub starts_s: u64,
+    pub ends_s: u64,
+}
+
+impl AccountKey {
+    /// An account stays for one more period, in which it can be billed.
+    pub fn is_expired(&self, now_s: u64) -> bool {
+        now_s
+            >= self
+                .ends_s
+                .saturating_add(self.ends_s.saturating_sub(self.starts_s))
+    }
+}
+
+/// In the units of the measure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Amounts {
+    /// Spent or reserved.
+    pub used: u64,
+    /// The part of it for calls that have not ended.
+    pub reserved: u64,
+}
+
+impl Amounts {
+    pub fn plus(self, other: Amounts) -> Amounts {
+        Amounts {
+            used: self.used.saturating_add(other.used),
+            reserved: self.reserved.saturating_add(other.reserved),
+        }
+    }
+
+    pub fn spent(self) -> u64 {
+        self.used.saturating_sub(self.reserved)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct AtomicAmounts {
+    used: AtomicU64,
+    reserved: AtomicU64,
+}
+
+impl AtomicAmounts {
+    pub fn get(&self) -> Amounts {
+        Amounts {
+            used: self.used.load(SeqCst),
+            reserved: self.reserved.load(SeqCst),
+        }
+    }
+
+    pub fn set(&self, amounts: Amounts) {
+        self.used.store(amounts.used, SeqCst);
+        self.reserved.store(amounts.reserved, SeqCst);
+    }
+}
+
+pub(crate) struct Account {
+    pub key: Arc<AccountKey>,
+    /// Of this process.
+    pub(super) own: AtomicAmounts,
+    /// Of all others, also the earlier ones of this node.
+    pub(super) others: AtomicAmounts,
+    /// That of the last call.
+    pub(super) limit: AtomicU64,
+    /// Whether it waits for its changes to be collected.
+    pub(super) is_changed: AtomicBool,
+}
+
+impl Account {
+    pub(super) fn new(key: Arc<AccountKey>) -> Self {
+        Account {
+            key,
+            own: AtomicAmounts::default(),
+            others: AtomicAmounts::default(),
+            limit: AtomicU64::new(0),
+            is_changed: AtomicBool::new(false),
+        }
+    }
+
+    pub fn total(&self) -> Amounts {
+        self.own.get().plus(self.others.get())
+    }
+
+    pub fn limit(&self) -> u64 {
+        self.limit.load(SeqCst)
+    }
+
+    /// Checking and reserving are one step. Returns what was used before; `None` if that has reached the limit.
+    pub(super) fn reserve(&self, amount: u64, limit: u64) -> Option<u64> {
+        self.limit.store(limit, SeqCst);
+        let others = self.others.used.load(SeqCst);
+        let with_call = |own: u64| (own.saturating_add(others) < limit).then(|| own.saturating_add(amount));
+        let before = self.own.used.fetch_update(SeqCst, SeqCst, with_call).ok()?;
+        self.own.reserved.fetch_add(amount, SeqCst);
+        Some(before.saturating_add(others))
+    }
+
+    /// Replaces a reservation by what was spent.
+    pub(super) fn settle(&self, reserved: u64, spent: u64) {
+        let settled = |used: u64| Some(used.saturating_sub(reserved).saturating_add(spent));
+        // The closure always returns a value, so this cannot fail.
+        let _ = self.own.used.fetch_update(SeqCst, SeqCst, settled);
+        self.own.reserved.fetch_sub(reserved, SeqCst);
+    }
+}

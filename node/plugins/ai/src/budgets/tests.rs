@@ -1,0 +1,240 @@
+//! Ledgers that exchange their shares and are written to files, without a network.
+
+use super::{
+    account::{AccountKey, Amounts, Per},
+    ledger::{Denial, Ledger},
+    ledger_file::LedgerFile,
+    ledger_sync::LedgerSync,
+    share::SHARES_MAX,
+};
+use crate::call_limits::Measure;
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use std::{
+    fs,
+    path::Path,
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+use troop_stdx::clock::now_s;
+
+fn key(owner: usize) -> AccountKey {
+    AccountKey {
+        budget: "b".to_owned(),
+        per: Per::Consumer,
+        owner: owner.to_string(),
+        measure: Measure::TotalTokens,
+        starts_s: 0,
+        ends_s: 1 << 40,
+    }
+}
+
+fn spend(ledger: &Ledger, owner: usize, amount: u64) {
+    let reservation = ledger.reserve(key(owner), 50, u64::MAX);
+    reservation.expect("a reservation").settle(amount);
+}
+
+fn total(ledger: &Ledger) -> Amounts {
+    let accounts = ledger.accounts();
+    accounts
+        .iter()
+        .fold(Amounts::default(), |sum, account| sum.plus(account.total()))
+}
+
+fn spent(used: u64) -> Amounts {
+    Amounts { used, reserved: 0 }
+}
+
+struct TestNode {
+    ledger: Arc<Ledger>,
+    sync: LedgerSync,
+    file: LedgerFile,
+}
+
+fn start(path: &Path) -> TestNode {
+    let ledger = Arc::new(Ledger::default());
+    let file = LedgerFile::open(path.to_owned(), Arc::clone(&ledger), |path, bytes| {
+        fs::write(path, bytes)
+    });
+    TestNode {
+        sync: LedgerSync::new(Arc::clone(&ledger)),
+        file: file.expect("a file"),
+        ledger,
+    }
+}
+
+/// Returns whether more follows.
+fn call(nodes: &mut [TestNode], from: usize, to: usize, now: Instant, loses_reply: bool) -> bool {
+    let others: Vec<u64> = (0..nodes.len() as u64)
+        .filter(|node| *node != from as u64)
+        .collect();
+    nodes[from].sync.round(&others, now);
+    let Some(call) = nodes[from].sync.call_for(to as u64, now) else {
+        return false;
+    };
+    let reply = LedgerSync::respond(&nodes[to].ledger, &call).filter(|_| !loses_reply);
+    nodes[from].sync.replied(to as u64, reply.as_deref(), now)
+}
+
+#[test]
+fn calls_at_the_same_time_exceed_a_limit_by_less_than_one() {
+    let ledger = Ledger::default();
+    let reserve = || {
+        (0..100)
+            .filter_map(|_| ledger.reserve(key(0), 30, 1_000).ok())
+            .collect::<Vec<_>>()
+    };
+    let open: Vec<_> = thread::scope(|scope| {
+        let threads = [(); 4].map(|()| scope.spawn(reserve));
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().unwrap())
+            .collect()
+    });
+    let all = Amounts {
+        used: 1_020,
+        reserved: 1_020,
+    };
+    assert_eq!(ledger.reserve(key(0), 1, 1_000).err(), Some(Denial::UsedUp(all)));
+    open.into_iter()
+        .take(10)
+        .for_each(|reservation| reservation.settle(7));
+    assert_eq!(total(&ledger), spent(70));
+}
+
+#[test]
+fn lost_replies_and_restarts_neither_lose_nor_repeat_what_was_saved() {
+    for seed in 0..20 {
+        let (directory, mut random) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
+        let paths = [0, 1, 2].map(|node| directory.path().join(node.to_string()));
+        let (mut nodes, mut now, mut expected) =
+            (paths.each_ref().map(|path| start(path)), Instant::now(), 0);
+        for _ in 0..300 {
+            now += Duration::from_millis(100);
+            let (node, step) = (random.random_range(0..3), random.random_range(1..3));
+            match random.random_range(0..10) {
+                0..4 => {
+                    spend(&nodes[node].ledger, random.random_range(0..5), 3);
+                    nodes[node].file.save(false).unwrap();
+                    expected += 3;
+                }
+                4 => nodes[node] = start(&paths[node]),
+                _ => _ = call(&mut nodes, node, (node + step) % 3, now, random.random_bool(0.3)),
+            }
+            assert!(total(&nodes[node].ledger).used <= expected, "{seed}");
+        }
+        // The last node is called by nobody, as an edge.
+        for (from, to) in [(2, 0), (1, 0)].repeat(3) {
+            now += Duration::from_secs(1);
+            call(&mut nodes, from, to, now, false);
+        }
+        assert_eq!(
+            nodes.each_ref().map(|node| total(&node.ledger)),
+            [spent(expected); 3],
+            "{seed}"
+        );
+    }
+}
+
+#[test]
+fn a_new_node_is_synchronized_when_it_has_all_and_no_longer_after_silence() {
+    let (directory, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let mut nodes = ["a", "b"].map(|name| start(&directory.path().join(name)));
+    (0..=SHARES_MAX).for_each(|owner| spend(&nodes[0].ledger, owner, 1));
+    let is_synchronized = |node: &mut TestNode, after_s| {
+        node.sync.round(&[0], now + Duration::from_secs(after_s));
+        node.ledger.is_synchronized()
+    };
+    assert!(call(&mut nodes, 1, 0, now, false));
+    assert!(!is_synchronized(&mut nodes[1], 0));
+    while call(&mut nodes, 1, 0, now, false) {}
+    assert_eq!(total(&nodes[1].ledger), spent(SHARES_MAX as u64 + 1));
+    assert!(is_synchronized(&mut nodes[1], 3) && !is_synchronized(&mut nodes[1], 4));
+}
+
+#[test]
+fn a_message_has_the_bytes_of_version_one() {
+    let ledger = Ledger::default();
+    let call = [&[1][..], &[0; 17]].concat();
+    let reply = [&[1][..], &ledger.process.to_le_bytes(), &[0; 9]].concat();
+    assert_eq!(LedgerSync::respond(&ledger, &call), Some(reply));
+    for wrong in [&[][..], &call[..17], &[2; 18], &[1; 19]] {
+        assert_eq!(LedgerSync::respond(&ledger, wrong), None);
+    }
+}
+
+#[test]
+fn a_file_that_is_cut_or_damaged_keeps_its_other_blocks() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("budgets");
+    let mut node = start(&path);
+    for (owner, amount) in [(0, 1), (1, 10), (2, 100)] {
+        spend(&node.ledger, owner, amount);
+        node.file.save(true).unwrap();
+    }
+    let whole = fs::read(&path).unwrap();
+    assert_eq!(
+        (&whole[..20], whole.len()),
+        (&b"troop budgets 1\n\x3e\0\0\0"[..], 16 + 3 * 74)
+    );
+    let mut damaged = whole.clone();
+    damaged[16 + 74 + 60] ^= 1;
+    for (bytes, expected) in [
+        (&whole[..], 111),
+        (&whole[..whole.len() - 1], 11),
+        (&damaged[..], 101),
+    ] {
+        fs::write(&path, bytes).unwrap();
+        let mut node = start(&path);
+        spend(&node.ledger, 0, 1_000);
+        node.file.save(true).unwrap();
+        assert_eq!(total(&start(&path).ledger), spent(1_000 + expected));
+    }
+    fs::write(&path, "troop budgets 2\n").unwrap();
+    assert!(LedgerFile::open(path, Arc::default(), |_, _| Ok(())).is_err());
+}
+
+#[test]
+fn a_file_does_not_grow_without_end_and_drops_old_periods() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("budgets");
+    let mut node = start(&path);
+    for _ in 0..100 {
+        (0..300).for_each(|owner| spend(&node.ledger, owner, 1));
+        node.file.save(false).unwrap();
+    }
+    assert!(fs::metadata(&path).unwrap().len() < 1_100_000);
+    for (ended_ago_s, amount) in [(3_600, 5), (86_401, 70)] {
+        let ends_s = now_s() - ended_ago_s;
+        let day = AccountKey {
+            starts_s: ends_s - 86_400,
+            ends_s,
+            ..key(0)
+        };
+        node.ledger.reserve(day, 1, 100).unwrap().settle(amount);
+    }
+    node.file.save(true).unwrap();
+    assert_eq!(total(&start(&path).ledger), spent(30_005));
+}
+
+#[test]
+fn a_budget_that_fills_the_ledger_is_named_and_leaves_room_for_others() {
+    let mut ledger = Ledger::default();
+    ledger.accounts_max = 100;
+    let admitted = |budget: &str| {
+        let keys = (0..1_000).map(|owner| AccountKey {
+            budget: budget.to_owned(),
+            ..key(owner)
+        });
+        keys.flat_map(|key| ledger.reserve(key, 1, 10)).count()
+    };
+    assert_eq!(["flooded", "other", "flooded"].map(admitted), [100, 20, 100]);
+    let (incidents, named) = (
+        troop_telemetry::incident::current(),
+        "budget flooded, which has 100",
+    );
+    assert!(
+        incidents.iter().any(|found| found.detail.contains(named)),
+        "{incidents:?}"
+    );
+}

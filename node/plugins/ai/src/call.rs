@@ -1,0 +1,308 @@
+//! Requests to a model, ready to be sent: translated, with URL, key and signature.
+
+use super::{
+    answer::Outcome,
+    call_limits::{self, Demand, Permits, PlannedCall, Spent},
+    formats::{Format, openai_servers},
+    google::GoogleAccount,
+    json::{Json, object},
+    model::{Model, Target},
+    options::Sampling,
+    pattern::with_escaped_braces,
+    tokens::{Meter, estimated_prompt_tokens},
+};
+use bytes::Bytes;
+use http::{HeaderValue, Method, Request, header};
+use regex::{Regex, RegexBuilder};
+use serde_json::Value;
+use std::{
+    env,
+    time::{Duration, Instant},
+};
+use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
+use troop_plugin_api::{Edits, Misconfigured, Reply, Setup, Shared};
+use troop_plugins_shared::usage::ModelCall;
+use troop_plugins_shared::{
+    aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
+    config::{Config, wrong},
+};
+use troop_schema::Record;
+
+/// Answers are some kilobytes.
+const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
+
+pub(crate) struct ModelCaller {
+    pub model: Model,
+    aws: Option<(CredentialProvider, String)>,
+    google: Option<GoogleAccount>,
+}
+
+impl ModelCaller {
+    /// `config` has the fields of `schema.rs`.
+    pub fn configure(config: &Record, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let (model, empty) = (Model::configure(config)?, Record::new());
+        let auth = Config(config)
+            .get("auth")
+            .and_then(Value::as_object)
+            .unwrap_or(&empty);
+        let auth = Config(auth);
+        let tasks = setup.background_tasks;
+        let aws = (model.format == Format::Bedrock).then(|| {
+            let region = model
+                .options
+                .region
+                .clone()
+                .or_else(default_region)
+                .unwrap_or_default();
+            let key = auth
+                .text("aws_access_key_id")
+                .zip(auth.text("aws_secret_access_key"));
+            (
+                CredentialProvider::new(key, None, Sources::new(&region, true), tasks),
+                region,
+            )
+        });
+        let google = match auth.flag("gcp_use_service_account") {
+            Ok(true) => {
+                let own = env::var("GCP_SERVICE_ACCOUNT").ok();
+                let own = own.filter(|file| !file.is_empty());
+                let key_file = auth.text("gcp_service_account_json").or(own.as_deref());
+                let account = GoogleAccount::new(key_file, tasks);
+                Some(account.map_err(|reason| wrong("auth", reason))?)
+            }
+            _ => None,
+        };
+        Ok(ModelCaller { model, aws, google })
+    }
+
+    /// The body for the provider, of a request in OpenAI's format.
+    ///
+    /// # Errors
+    /// What the provider does not support.
+    pub fn body(&self, request: Json) -> Result<Bytes, String> {
+        let model = &self.model;
+        let is_openai = matches!(&*model.provider, "openai" | "azure");
+        let options = Sampling {
+            top_k: model.options.sampling.top_k.filter(|_| !is_openai),
+            ..model.options.sampling
+        };
+        let (mut request, mut key) = (request, Json::Null);
+        if let Some((name, value)) = &model.auth.body {
+            let clients =
+                Some(request.take(name)).filter(|key| !key.is_null() && model.auth.keeps_clients_key);
+            key.put(name, clients.unwrap_or_else(|| value.as_str().into()));
+        }
+        let mut body = model.format.request(request, model.route_type, &options)?;
+        if model.format == Format::OpenAi {
+            if is_openai {
+                openai_servers::for_openai(&mut body);
+            } else if model.provider == "mistral" {
+                body = openai_servers::for_mistral(body)?;
+            }
+            // Without it, a stream does not tell what it took.
+            if body["stream"].is_true() && model.knows_stream_options() {
+                body.entry("stream_options").put("include_usage", true);
+            }
+        }
+        body.put_all(key);
+        Ok(body.to_string().into())
+    }
+
+    /// Whether requests are signed, which needs their whole body.
+    pub fn signs(&self) -> bool {
+        self.aws.is_some()
+    }
+
+    /// A request for the provider. `model` is the caller's own or what [`Model::for_request`] made of it. The body is JSON
+    /// unless the request is the client's own, with its method and headers.
+    ///
+    /// # Errors
+    /// Why the model cannot be called.
+    pub async fn request(
+        &self,
+        model: &Model,
+        target: Target<'_>,
+        own_method: Option<Method>,
+        body: Bytes,
+    ) -> Result<Request<Bytes>, String> {
+        let mut request = Request::post(model.url(target)?)
+            .body(body)
+            .map_err(|error| error.to_string())?;
+        match own_method {
+            Some(method) => *request.method_mut() = method,
+            None => {
+                let json = HeaderValue::from_static("application/json");
+                request.headers_mut().insert(header::CONTENT_TYPE, json);
+            }
+        }
+        let headers = request.headers_mut();
+        headers.extend(model.headers());
+        if let Some((name, value)) = &model.auth.header {
+            headers.insert(name.clone(), value.clone());
+        }
+        if let Some(google) = &self.google {
+            let token = google.token().await.map_err(|error| error.to_string())?;
+            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            headers.extend(value.map(|value| (header::AUTHORIZATION, value)));
+        }
+        if let Some((credentials, region)) = &self.aws {
+            let credentials = credentials.get().await.map_err(|error| error.to_string())?;
+            sign(&mut request, &credentials, region, "bedrock").map_err(|error| error.to_string())?;
+        }
+        Ok(request)
+    }
+}
+
+/// Calls a model for a plugin that changes requests or responses with it.
+pub(crate) struct TextTransformer {
+    caller: ModelCaller,
+    client: HttpClient,
+    prompt: String,
+    pattern: Option<Regex>,
+}
+
+impl TextTransformer {
+    /// Reads the fields of `call_fields`.
+    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let llm = Config(setup.config).get("llm").and_then(Value::as_object);
+        let proxy = |scheme: &str| {
+            let host = config.text(&format!("{scheme}_proxy_host"))?.to_owned();
+            let port = config.number(&format!("{scheme}_proxy_port"))? as u16;
+            Some(HttpProxy { host, port })
+        };
+        let trust = match config.flag("https_verify").unwrap_or(true) {
+            true => Trust::System,
+            false => Trust::Nothing,
+        };
+        let timeout = config.milliseconds("http_timeout", 60_000.0)?;
+        let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
+        // Kong: upper and lower case are equal, and `^` and `$` match at each line.
+        let pattern = config.text("transformation_extract_pattern").map(|pattern| {
+            RegexBuilder::new(&with_escaped_braces(pattern))
+                .case_insensitive(true)
+                .multi_line(true)
+                .build()
+        });
+        Ok(TextTransformer {
+            caller: ModelCaller::configure(llm.ok_or_else(|| wrong("llm", "missing"))?, setup)?,
+            client: client
+                .map_err(|reason| wrong("https_verify", reason))?
+                .through(Proxies {
+                    http: proxy("http"),
+                    https: proxy("https"),
+                }),
+            prompt: config.text("prompt").unwrap_or_default().to_owned(),
+            pattern: pattern
+                .transpose()
+                .map_err(|_| wrong("transformation_extract_pattern", "not a regular expression"))?,
+        })
+    }
+
+    pub fn logs_statistics(&self) -> bool {
+        self.caller.model.logs_statistics
+    }
+
+    /// Asks the limits of the request whether a text may be transformed.
+    ///
+    /// # Errors
+    /// The response of a limit that is reached.
+    pub async fn admit(&self, shared: &Shared, text: &str) -> Result<Permits, Reply> {
+        if !call_limits::apply_to(shared) {
+            return Ok(Permits::default());
+        }
+        let model = &self.caller.model;
+        let request = object! {"system": &*self.prompt, "prompt": text};
+        let planned = PlannedCall {
+            provider: &model.provider,
+            model: model.name.as_deref().unwrap_or_default(),
+            prices: model.options.costs,
+            demand: Demand::of(&request, model.options.sampling.max_tokens),
+        };
+        let mut permits = call_limits::admit(shared, &planned, &mut Edits::new()).await?;
+        permits.if_dropped = Some(Spent::unanswered(planned.demand));
+        Ok(permits)
+    }
+
+    /// What the model makes of a text.
+    ///
+    /// # Errors
+    /// Why there is no answer, for the client.
+    pub async fn transform(&self, text: &str, mut permits: Permits) -> Result<(String, ModelCall), String> {
+        let transformed = self.ask(text, &mut permits).await;
+        permits.release();
+        transformed
+    }
+
+    async fn ask(&self, text: &str, permits: &mut Permits) -> Result<(String, ModelCall), String> {
+        let (model, started) = (&self.caller.model, Instant::now());
+        let name = model.name.as_deref().unwrap_or_default();
+        let messages = vec![
+            object! {"role": "system", "content": &*self.prompt},
+            object! {"role": "user", "content": text},
+        ];
+        let request = object! {"model": model.name.as_deref(), "messages": messages, "stream": false};
+        let mut meter = Meter::for_prompt(estimated_prompt_tokens(&request));
+        let target = Target {
+            name,
+            ..Target::default()
+        };
+        let call = self
+            .caller
+            .request(model, target, None, self.caller.body(request)?)
+            .await;
+        // The reason may name files of the operator, so the client does not get it.
+        let call = call.map_err(|reason| {
+            tracing::error!(reason, "the model cannot be called");
+            "LLM request failed before proxying".to_owned()
+        })?;
+        let failed = |reason: String| format!("failed to introspect request with AI service: {reason}");
+        let response = self.client.send_over_idle(call).await;
+        let response = response.map_err(|error| failed(error.to_string()))?;
+        if response.status() != 200 {
+            return Err(failed(format!("status code {}", response.status().as_u16())));
+        }
+        let response = Json::parse(response.body()).unwrap_or_default();
+        meter.read(&response);
+        let answer = model.format.answer(response).unwrap_or_default();
+        meter.add_text(&answer.text);
+        let estimate = permits.if_dropped.map_or(0, |spent| spent.tokens.prompt);
+        permits.settle(Spent {
+            tokens: meter.limited_tokens(estimate),
+            is_cut: false,
+        });
+        // A text that was cut or withheld must not become the body, nor must an empty one.
+        match answer.finish.filter(|finish| finish.outcome != Outcome::Stop) {
+            // Kong: its message.
+            Some(finish) if finish.outcome == Outcome::Filtered && model.format == Format::Gemini => {
+                let message = "transformation generation candidate breached Gemini content safety";
+                return Err(failed(format!("{message}: {}", finish.reason)));
+            }
+            Some(finish) => return Err(failed(format!("the model stopped with {}", finish.reason))),
+            None if answer.text.is_empty() => return Err(failed("the response has no answer".to_owned())),
+            None => {}
+        }
+        let call = model_call(model, name, &meter, started.elapsed());
+        match &self.pattern {
+            None => Ok((answer.text, call)),
+            Some(pattern) => match pattern.find(&answer.text) {
+                Some(found) => Ok((found.as_str().to_owned(), call)),
+                None => Err("AI response did not match specified regular expression".to_owned()),
+            },
+        }
+    }
+}
+
+/// What a call of the model `name` has taken.
+pub(crate) fn model_call(model: &Model, name: &str, meter: &Meter, took: Duration) -> ModelCall {
+    let (prompt_tokens, completion_tokens) = (meter.prompt_tokens(), meter.completion_tokens());
+    ModelCall {
+        provider: model.provider.clone(),
+        request_model: name.to_owned(),
+        response_model: meter.model.clone(),
+        prompt_tokens,
+        completion_tokens,
+        cost: model.cost(prompt_tokens, completion_tokens).unwrap_or_default(),
+        latency_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+    }
+}

@@ -1,0 +1,265 @@
+//! Kong Enterprise's `match`: conditions on the client, its request and the model, all of which must hold.
+//! A condition with `partition_by` also adds its value to the name of a counter, so each value has its own.
+
+use ipnet::IpNet;
+use serde::Deserialize;
+use serde_json::Value;
+use std::{net::IpAddr, sync::Arc};
+use troop_plugin_api::{ConsumerGroup, ConsumerGroups, Exchange, Misconfigured, PluginError};
+use troop_plugins_shared::config::wrong;
+use troop_schema::{Field, FieldError, typedef};
+
+const KINDS: [&str; 7] = [
+    "consumer",
+    "consumer_group",
+    "header",
+    "ip",
+    "model",
+    "path",
+    "provider",
+];
+
+/// The field `match`. With `partitions`, conditions have `partition_by`.
+pub(crate) fn field(partitions: bool) -> Field {
+    let mut fields = vec![
+        ("type", Field::string().required().one_of(KINDS).describe("What is compared.")),
+        (
+            "key",
+            Field::string().describe("`id`, `username` or `custom_id` of a consumer, `id` or `name` of a group, or the name of a header; null for id and name."),
+        ),
+        (
+            "values",
+            Field::array(Field::string()).describe("One of them must be equal, or be a range with the address, or a path above that of the request; null for any value."),
+        ),
+    ];
+    if partitions {
+        let partition_by = Field::boolean().default(false);
+        fields.push((
+            "partition_by",
+            partition_by.describe("Whether each value is counted separately."),
+        ));
+    }
+    Field::array(Field::record(fields).custom(check))
+}
+
+fn check(condition: &Value) -> Result<(), FieldError> {
+    // The fields report their own errors.
+    match ConditionOptions::deserialize(condition) {
+        Ok(options) => Condition::new(&options).map(drop).map_err(FieldError::from),
+        Err(_) => Ok(()),
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ConditionOptions {
+    #[serde(rename = "type")]
+    kind: String,
+    key: Option<String>,
+    values: Option<Vec<String>>,
+    partition_by: Option<bool>,
+}
+
+enum Subject {
+    /// With the field; `None` for id and user name.
+    Consumer(Option<String>),
+    Group(Option<String>),
+    Header(String),
+    Address(Vec<IpNet>),
+    Path,
+    Model,
+    Provider,
+}
+
+struct Condition {
+    subject: Subject,
+    /// Empty for any value.
+    values: Vec<String>,
+    partitions: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct Conditions(Vec<Condition>);
+
+impl Conditions {
+    pub fn new(options: Option<&[ConditionOptions]>) -> Result<Self, Misconfigured> {
+        let conditions = options.unwrap_or_default().iter().map(Condition::new);
+        let conditions = conditions.collect::<Result<_, _>>();
+        conditions
+            .map(Conditions)
+            .map_err(|reason| wrong("match", reason))
+    }
+
+    pub fn of_provider(name: &str) -> Self {
+        Conditions(vec![Condition {
+            subject: Subject::Provider,
+            values: vec![name.to_owned()],
+            partitions: false,
+        }])
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn need_groups(&self) -> bool {
+        self.0.iter().any(|own| matches!(own.subject, Subject::Group(_)))
+    }
+
+    /// The partition, if the conditions on client and request hold.
+    pub fn hold_for_request(&self, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Option<Vec<u8>> {
+        let mut partition = Vec::new();
+        for condition in &self.0 {
+            if !matches!(condition.subject, Subject::Model | Subject::Provider) {
+                condition.add(&condition.find(exchange, groups)?, &mut partition);
+            }
+        }
+        Some(partition)
+    }
+
+    /// The rest of the partition, if the conditions on the model hold.
+    pub fn hold_for_model(&self, provider: &str, model: &str) -> Option<Vec<u8>> {
+        let mut partition = Vec::new();
+        for condition in &self.0 {
+            let value = match condition.subject {
+                Subject::Model => model.as_bytes(),
+                Subject::Provider => provider.as_bytes(),
+                _ => continue,
+            };
+            condition.add(condition.takes(value).then_some(value)?, &mut partition);
+        }
+        Some(partition)
+    }
+
+    /// Whether the conditions on groups name this one, or there are none.
+    pub fn include(&self, group: &ConsumerGroup) -> bool {
+        let mut on_groups = self
+            .0
+            .iter()
+            .filter(|own| matches!(own.subject, Subject::Group(_)));
+        !self.need_groups() || on_groups.any(|own| own.takes_group(group))
+    }
+}
+
+/// Those of the client, if any condition needs them.
+///
+/// # Errors
+/// They cannot be read.
+pub(crate) async fn groups(
+    exchange: &Exchange<'_>,
+    are_needed: bool,
+) -> Result<Arc<ConsumerGroups>, PluginError> {
+    if !are_needed {
+        return Ok(Arc::default());
+    }
+    let groups = exchange.consumer_groups().await;
+    let groups = groups.map_err(|error| PluginError::caused_by("consumer groups are unknown", error))?;
+    Ok(groups.unwrap_or_default())
+}
+
+impl Condition {
+    fn new(options: &ConditionOptions) -> Result<Self, &'static str> {
+        let values = options.values.clone().unwrap_or_default();
+        let range = |text: &String| {
+            text.parse()
+                .or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
+                .ok()
+        };
+        let subject = match (options.kind.as_str(), options.key.as_deref()) {
+            ("consumer", None | Some("id" | "username" | "custom_id")) => {
+                Subject::Consumer(options.key.clone())
+            }
+            ("consumer", _) => return Err("the key of a consumer is id, username or custom_id"),
+            ("consumer_group", None | Some("id" | "name")) => Subject::Group(options.key.clone()),
+            ("consumer_group", _) => return Err("the key of a consumer group is id or name"),
+            ("header", Some(name)) => Subject::Header(name.to_ascii_lowercase()),
+            ("header", None) => return Err("a header needs its name as key"),
+            ("ip", _) => {
+                let ranges = values.iter().map(range).collect::<Option<_>>();
+                Subject::Address(ranges.ok_or("a value is neither an address nor a range")?)
+            }
+            ("path", _) => Subject::Path,
+            ("model", _) => Subject::Model,
+            ("provider", _) => Subject::Provider,
+            _ => return Err("unknown type"),
+        };
+        Ok(Condition {
+            subject,
+            values,
+            partitions: options.partition_by == Some(true),
+        })
+    }
+
+    fn takes(&self, value: &[u8]) -> bool {
+        self.values.is_empty() || self.values.iter().any(|own| own.as_bytes() == value)
+    }
+
+    fn takes_group(&self, group: &ConsumerGroup) -> bool {
+        let Subject::Group(key) = &self.subject else {
+            return false;
+        };
+        let has = |field: &str, value: &str| {
+            key.as_deref().is_none_or(|key| key == field) && self.takes(value.as_bytes())
+        };
+        has("name", &group.name) || has("id", &group.id.to_string())
+    }
+
+    /// The value of the request for which the condition holds.
+    fn find(&self, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Option<Vec<u8>> {
+        match &self.subject {
+            Subject::Consumer(key) => {
+                let consumer = &exchange.identity()?.consumer;
+                let (id, username) = (Some(&consumer.id_text), consumer.username.as_ref());
+                let names = match key.as_deref() {
+                    None => [id, username],
+                    Some("id") => [id, None],
+                    Some("username") => [username, None],
+                    Some(_) => [consumer.custom_id.as_ref(), None],
+                };
+                let mut names = names.into_iter().flatten().map(|name| name.as_bytes());
+                names.find(|name| self.takes(name)).map(<[u8]>::to_vec)
+            }
+            Subject::Group(_) => {
+                let group = groups.iter().find(|group| self.takes_group(group))?;
+                Some(group.id.to_string().into_bytes())
+            }
+            Subject::Header(name) => {
+                let mut found = None;
+                exchange.request.each_header(name, &mut |value| {
+                    if found.is_none() && self.takes(value) {
+                        found = Some(value.to_vec());
+                    }
+                });
+                found
+            }
+            Subject::Address(ranges) => {
+                let address = exchange.info.client.address;
+                let is_within = |ip: IpAddr| ranges.iter().any(|range| range.contains(&ip));
+                (ranges.is_empty() || address.ip().is_some_and(is_within))
+                    .then(|| address.to_string().into_bytes())
+            }
+            // The normal form, as for routes: `//chat` must not get around a condition on `/chat`.
+            Subject::Path => {
+                let path = typedef::normalize(exchange.request.raw_path());
+                let is_above = |own: &&String| {
+                    let rest = path.strip_prefix(own.trim_end_matches('/').as_bytes());
+                    matches!(rest, Some([] | [b'/', ..]))
+                };
+                let found = self
+                    .values
+                    .iter()
+                    .find(is_above)
+                    .map(|own| own.clone().into_bytes());
+                found.or(self.values.is_empty().then_some(path))
+            }
+            Subject::Model | Subject::Provider => None,
+        }
+    }
+
+    /// With its length: a client must not reach the counter of another by moving text between values.
+    fn add(&self, value: &[u8], partition: &mut Vec<u8>) {
+        if self.partitions {
+            partition.extend_from_slice(format!("{}:", value.len()).as_bytes());
+            partition.extend_from_slice(value);
+        }
+    }
+}

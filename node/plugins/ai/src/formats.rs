@@ -1,0 +1,170 @@
+//! Translates OpenAI's requests for each provider, and its responses back.
+//!
+//! Nothing is dropped. A member of a request is translated, passed on, or refused by name; see `members.rs`. What a
+//! response has beyond OpenAI's format is passed on; see `answer.rs`.
+
+mod anthropic;
+mod bedrock;
+mod claude;
+mod cohere;
+mod gemini;
+mod llama2;
+mod ollama;
+pub(crate) mod openai;
+pub(crate) mod openai_servers;
+mod schemas;
+
+use super::{
+    answer::{Answer, Blocks},
+    chat::settings::{NEWER_LIMIT, remove_defaults},
+    json::Json,
+    members::Members,
+    options::{RouteType, Sampling},
+};
+use troop_plugins_shared::config::Config;
+use troop_schema::Record;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    OpenAi,
+    Anthropic,
+    /// The completions that Anthropic had before its messages.
+    AnthropicText,
+    Cohere,
+    Gemini,
+    Bedrock,
+    Ollama,
+    /// Llama 2 without a chat template.
+    Llama2,
+    /// Completions of Hugging Face.
+    Inputs,
+}
+
+impl Format {
+    /// `None` if the provider or its format is unknown.
+    pub fn of(provider: &str, route_type: RouteType, options: &Record) -> Option<Self> {
+        let options = Config(options);
+        let own = |field| match options.text(field) {
+            Some("ollama") => Format::Ollama,
+            Some("raw") => Format::Llama2,
+            _ => Format::OpenAi,
+        };
+        let is_prompt = route_type == RouteType::Completions;
+        let url = options.text("upstream_path").or(options.text("upstream_url"));
+        let path = url.and_then(|url| url.split('?').next());
+        Some(match provider {
+            "openai" | "azure" | "cerebras" | "deepseek" | "vllm" | "xai" => Format::OpenAi,
+            "ollama" => Format::Ollama,
+            // Anthropic itself has only messages now. Another server may have the old API.
+            "anthropic" if is_prompt && path.is_some_and(|path| !path.ends_with("/messages")) => {
+                Format::AnthropicText
+            }
+            "anthropic" => Format::Anthropic,
+            "cohere" => Format::Cohere,
+            "gemini" => Format::Gemini,
+            "bedrock" => Format::Bedrock,
+            "mistral" => own("mistral_format"),
+            "llama2" => own("llama2_format"),
+            "huggingface" if is_prompt => Format::Inputs,
+            "huggingface" => Format::OpenAi,
+            _ => return None,
+        })
+    }
+
+    /// The body for the provider. `request` has the model's name.
+    ///
+    /// # Errors
+    /// What the provider does not support, for the client.
+    pub fn request(
+        self,
+        mut request: Json,
+        route_type: RouteType,
+        options: &Sampling,
+    ) -> Result<Json, String> {
+        set_options(&mut request, options);
+        if self == Format::OpenAi {
+            return Ok(request);
+        }
+        let model = request.take_text("model").unwrap_or_default();
+        let streams = request.take("stream").is_true();
+        let mut request = Members::of(request, String::new())?;
+        remove_defaults(&mut request);
+        // The gateway itself tells the usage, and pads no events.
+        let mut stream_options = request.object("stream_options")?;
+        stream_options.take("include_usage");
+        stream_options.take_if("include_obfuscation", &false.into());
+        stream_options.finish()?;
+        let is_chat = route_type != RouteType::Completions;
+        let own = &mut request;
+        let mut translated = match self {
+            Format::Anthropic => anthropic::request(own, &model),
+            Format::AnthropicText => anthropic::text_request(own),
+            Format::Cohere if is_chat => cohere::chat_request(own),
+            Format::Cohere => cohere::generate_request(own),
+            Format::Gemini => gemini::request(own, &model),
+            Format::Bedrock => bedrock::request(own, &model),
+            Format::Ollama => ollama::request(own, is_chat),
+            _ if streams => Err("stream is not supported for this provider".to_owned()),
+            _ => llama2::request(own, self == Format::Llama2),
+        }?;
+        request.finish()?;
+        if matches!(
+            self,
+            Format::Anthropic | Format::AnthropicText | Format::Cohere | Format::Ollama
+        ) {
+            translated.put("model", Json::from(model).or_null());
+            // Ollama streams unless it is told not to.
+            translated.put("stream", (streams || self == Format::Ollama).then_some(streams));
+        }
+        Ok(translated)
+    }
+
+    /// What a response says; `None` if it has no content in this format.
+    pub fn answer(self, response: Json) -> Option<Answer> {
+        match self {
+            Format::OpenAi => openai::answer(&response),
+            Format::Anthropic | Format::AnthropicText => anthropic::answer(response),
+            Format::Cohere => cohere::answer(response),
+            Format::Gemini => gemini::answer(response),
+            Format::Bedrock => bedrock::answer(response),
+            Format::Ollama => ollama::answer(response),
+            Format::Llama2 | Format::Inputs => llama2::answer(response, self == Format::Llama2),
+        }
+    }
+
+    /// Kong: why there is no [answer](Self::answer).
+    pub fn missing(self, route: &str) -> String {
+        match self {
+            Format::OpenAi => format!("'choices' not in {route} response"),
+            Format::Anthropic => format!("'content' not in anthropic://{route} response"),
+            Format::Cohere => "'text' or 'generations' missing from cohere response body".to_owned(),
+            _ => "the response has no answer".to_owned(),
+        }
+    }
+
+    /// What an event of a streamed response adds. `kind` is Bedrock's.
+    pub fn event(self, kind: &str, event: Json, blocks: &mut Blocks) -> Answer {
+        match self {
+            Format::Anthropic | Format::AnthropicText => anthropic::event(event, blocks),
+            Format::Cohere => cohere::event(event),
+            Format::Bedrock => bedrock::event(kind, event, blocks),
+            Format::Ollama => ollama::event(event),
+            _ => self.answer(event).unwrap_or_default(),
+        }
+    }
+}
+
+/// Kong: options of the configuration take precedence over those of the request.
+fn set_options(request: &mut Json, options: &Sampling) {
+    // Some servers read only one of the names, and clients must not get around the limit.
+    if !request[NEWER_LIMIT].is_null() {
+        request.put(NEWER_LIMIT, options.max_tokens);
+    }
+    request.put("max_tokens", options.max_tokens);
+    request.put("temperature", options.temperature);
+    request.put("top_p", options.top_p);
+    request.put("top_k", options.top_k);
+}
+
+#[cfg(test)]
+mod tests;

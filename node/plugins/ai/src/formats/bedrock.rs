@@ -1,0 +1,327 @@
+//! The API `Converse` of Amazon Bedrock, which is the same for all its models.
+
+use super::claude::{self, Thinking};
+use crate::{
+    answer::{Answer, Blocks, Finish, tool_call},
+    chat::{
+        history::{PLACEHOLDER, Role, Turns, take_messages},
+        parts::{Content, File, Part, Source},
+        settings::{Effort, ResponseFormat, take_limit, take_stop, take_user},
+        tools::{Choice, Tools},
+    },
+    json::{Json, object},
+    members::Members,
+};
+
+/// Members of Bedrock's own that clients may add.
+const OWN: [&str; 7] = [
+    "additionalModelRequestFields",
+    "additionalModelResponseFieldPaths",
+    "guardrailConfig",
+    "outputConfig",
+    "performanceConfig",
+    "promptVariables",
+    "requestMetadata",
+];
+
+const REASONS: [&str; 3] = [
+    "end_turn stop_sequence tool_use",
+    "max_tokens model_context_window_exceeded",
+    "content_filtered guardrail_intervened refusal",
+];
+
+/// Media types, and Bedrock's names for them.
+const DOCUMENTS: [(&str, &str); 9] = [
+    ("application/msword", "doc"),
+    ("application/pdf", "pdf"),
+    ("application/vnd.ms-excel", "xls"),
+    (
+        "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+        "xlsx",
+    ),
+    (
+        "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
+        "docx",
+    ),
+    ("text/csv", "csv"),
+    ("text/html", "html"),
+    ("text/markdown", "md"),
+    ("text/plain", "txt"),
+];
+
+pub(super) fn request(request: &mut Members, model: &str) -> Result<Json, String> {
+    let turns = Turns::of(take_messages(request)?);
+    let mut own = settings(request, model, &turns)?;
+    own.put("toolConfig", tool_config(Tools::take(request)?)?);
+    let mut writer = BlockWriter {
+        has_tools: !own["toolConfig"].is_null(),
+        documents: 0,
+    };
+    own.put("system", writer.blocks(turns.system)?.or_null());
+    for (role, parts) in turns.turns {
+        let role = if role == Role::User { "user" } else { "assistant" };
+        let mut content = writer.blocks(parts)?;
+        let has = |kind: &str| content.items().iter().any(|block| !block[kind].is_null());
+        // Bedrock refuses a document without a text.
+        if has("document") && !has("text") {
+            content.push(object! {"text": PLACEHOLDER});
+        }
+        own.entry("messages")
+            .push(object! {"role": role, "content": content});
+    }
+    if let Some((name, schema)) = claude::output_schema(ResponseFormat::take(request)?)? {
+        let structure = object! {"jsonSchema": object! {"schema": schema.to_string(), "name": name}};
+        let format = object! {"type": "json_schema", "structure": structure};
+        own.entry("outputConfig").put("textFormat", format);
+    }
+    let mut metadata = request.object("metadata")?.into_rest();
+    metadata.put("user", take_user(request)?);
+    own.put("requestMetadata", metadata);
+    own.put(
+        "serviceTier",
+        object! {"type": request.take("service_tier")}.or_null(),
+    );
+    request.pass_on(&OWN, &mut own)?;
+    Ok(own)
+}
+
+/// Sampling and reasoning. What not all models know has the form of the model's maker.
+fn settings(request: &mut Members, model: &str, turns: &Turns) -> Result<Json, String> {
+    let (limit, effort, top_k) = (take_limit(request), Effort::take(request)?, request.take("top_k"));
+    let mut inference = request.renamed(&[("temperature", "temperature"), ("top_p", "topP")]);
+    inference.put("stopSequences", take_stop(request));
+    let (mut more, mut level) = (Json::Null, None);
+    if model.contains("amazon.nova") {
+        more.put("inferenceConfig", object! {"topK": top_k}.or_null());
+        let config = effort.map(|effort| match effort {
+            Effort::None => object! {"type": "disabled"},
+            effort => object! {"type": "enabled", "maxReasoningEffort": effort.at_least_low().name()},
+        });
+        more.put("reasoningConfig", config);
+    } else if model.contains("claude") {
+        claude::remove_neutral_top_p(&mut inference, "topP");
+        let thinking = Thinking::of(effort, model, &limit, turns)?;
+        inference.put("maxTokens", thinking.max_tokens);
+        more = object! {"top_k": top_k, "thinking": thinking.mode};
+        level = thinking.effort;
+    } else if model.contains("openai.") {
+        more = object! {"top_k": top_k, "reasoning_effort": effort.map(Effort::name)};
+    } else {
+        more.put("top_k", top_k);
+        level = effort.map(|effort| effort.at_least_low().name());
+    }
+    inference.put("maxTokens", limit);
+    Ok(object! {
+        "inferenceConfig": inference.or_null(),
+        "additionalModelRequestFields": more.or_null(),
+        "outputConfig": object! {"effort": level}.or_null(),
+    })
+}
+
+/// Null if the model must not call tools: Bedrock has no choice for that.
+fn tool_config(tools: Tools) -> Result<Json, String> {
+    tools.only_functions()?;
+    let choice = match tools.choice {
+        Choice::None => return Ok(Json::Null),
+        Choice::Auto => Json::Null,
+        Choice::Required => object! {"any": Json::empty()},
+        Choice::Function(name) => object! {"tool": object! {"name": name}},
+    };
+    let mut list = Json::Null;
+    for mut function in tools.functions {
+        let schema = claude::input_schema(&mut function)?;
+        let spec = object! {
+            "name": function.name,
+            "description": function.description,
+            "inputSchema": object! {"json": schema},
+            "strict": function.is_strict.then_some(true),
+        };
+        list.push(object! {"toolSpec": spec});
+        add_cache_point(&function.cache, &mut list);
+    }
+    Ok(object! {"tools": list, "toolChoice": choice}.or_null())
+}
+
+fn add_cache_point(cache: &Json, list: &mut Json) {
+    if !cache.is_null() {
+        list.push(object! {"cachePoint": object! {"type": "default", "ttl": &cache["ttl"]}});
+    }
+}
+
+struct BlockWriter {
+    /// Without tools, Bedrock refuses earlier calls and results. The model then reads them as texts.
+    has_tools: bool,
+    documents: usize,
+}
+
+impl BlockWriter {
+    fn blocks(&mut self, parts: Vec<Part>) -> Result<Json, String> {
+        let mut blocks = Json::List(Vec::new());
+        for part in parts.into_iter().filter(|part| !part.is_blank()) {
+            match part.content {
+                Content::Result(call, parts) if !self.has_tools => {
+                    blocks.push(object! {"text": format!("Result of the tool {}:", call.name)});
+                    for block in self.blocks(parts)?.into_items() {
+                        blocks.push(block);
+                    }
+                }
+                content => blocks.push(self.block(content, &part.path)?),
+            }
+            add_cache_point(&part.cache, &mut blocks);
+        }
+        Ok(blocks)
+    }
+
+    fn block(&mut self, content: Content, path: &str) -> Result<Json, String> {
+        Ok(match content {
+            Content::Text(text) => object! {"text": text},
+            Content::File(file) => match self.file(&file) {
+                Some(block) => block,
+                None => return Err(Content::File(file).refusal(path)),
+            },
+            Content::Call(call) if !self.has_tools => {
+                object! {"text": format!("Called the tool {} with {}", call.name, call.input)}
+            }
+            Content::Call(call) => {
+                object! {"toolUse": object! {"toolUseId": call.id, "name": call.name, "input": call.input}}
+            }
+            Content::Result(call, parts) => {
+                let mut content = self.blocks(parts)?;
+                if content.is_empty() {
+                    content.push(object! {"text": PLACEHOLDER});
+                }
+                object! {"toolResult": object! {"toolUseId": call.id, "content": content}}
+            }
+            Content::Thinking(mut block) if block["data"].is_null() => {
+                let text = block.take_text("thinking").unwrap_or_default();
+                let text = object! {"text": text, "signature": block.take("signature")};
+                object! {"reasoningContent": object! {"reasoningText": text}}
+            }
+            Content::Thinking(mut block) => {
+                object! {"reasoningContent": object! {"redactedContent": block.take("data")}}
+            }
+            other @ Content::Other(_) => return Err(other.refusal(path)),
+        })
+    }
+
+    fn file(&mut self, file: &File) -> Option<Json> {
+        let Source::Base64(data) = &file.source else {
+            return None;
+        };
+        let source = object! {"bytes": &**data};
+        match file.media_type.split_once('/')? {
+            ("image", format @ ("gif" | "jpeg" | "png" | "webp")) => {
+                Some(object! {"image": object! {"format": format, "source": source}})
+            }
+            ("audio", format) => Some(object! {"audio": object! {"format": format, "source": source}}),
+            _ => {
+                let (_, format) = DOCUMENTS.iter().find(|(own, _)| *own == file.media_type)?;
+                self.documents += 1;
+                // Names must be unique, short, and without dots and most other signs.
+                let words = file.name.as_deref().unwrap_or("document");
+                let words = words.split(|letter: char| !letter.is_ascii_alphanumeric());
+                let mut name = words
+                    .filter(|word| !word.is_empty())
+                    .collect::<Vec<_>>()
+                    .join(" ");
+                name.truncate(180);
+                let name = format!("{}({})", name, self.documents);
+                Some(object! {"document": object! {"format": *format, "name": name, "source": source}})
+            }
+        }
+    }
+}
+
+pub(super) fn answer(mut response: Json) -> Option<Answer> {
+    let blocks = response.take("output").take("message").take("content");
+    if !blocks.is_list() {
+        return None;
+    }
+    let mut answer = envelope(response);
+    for mut block in blocks.into_items() {
+        if let Some(text) = block.take_text("text") {
+            answer.text += &text;
+        } else if is_for_client(&block["toolUse"]) {
+            let mut call = block.take("toolUse");
+            answer.calls.push(tool_call(
+                call.take_text("toolUseId"),
+                call.take("name"),
+                &call["input"],
+            ));
+        } else if block["reasoningContent"].is_object() {
+            let mut reasoning = block.take("reasoningContent");
+            let text = reasoning.take("reasoningText");
+            answer.reasoning += text["text"].as_str().unwrap_or_default();
+            answer
+                .thinking
+                .push(thinking(if text.is_null() { reasoning } else { text }));
+        } else {
+            let cited = block["citationsContent"]["content"].items().iter();
+            answer.text.extend(cited.filter_map(|part| part["text"].as_str()));
+            answer.keep_part(block);
+        }
+    }
+    Some(answer)
+}
+
+/// Bedrock runs some tools itself.
+fn is_for_client(call: &Json) -> bool {
+    call.is_object() && call["type"] != "server_tool_use"
+}
+
+/// Thoughts, or a piece of them, in Anthropic's form.
+fn thinking(mut reasoning: Json) -> Json {
+    match reasoning.take("redactedContent") {
+        Json::Null => {
+            object! {"type": "thinking", "thinking": reasoning.take("text"), "signature": reasoning.take("signature")}
+        }
+        data => object! {"type": "redacted_thinking", "data": data},
+    }
+}
+
+/// What a response has beside its content.
+fn envelope(mut response: Json) -> Answer {
+    let mut answer = Answer {
+        finish: Finish::of(response.take_text("stopReason"), REASONS),
+        ..Answer::default()
+    };
+    // `p` pads events.
+    response.retain(|name, _| !matches!(name, "p" | "role" | "usage"));
+    answer.rest.put_all(response);
+    answer
+}
+
+/// `kind` is in a header of the event.
+pub(super) fn event(kind: &str, mut event: Json, blocks: &mut Blocks) -> Answer {
+    let number = event["contentBlockIndex"].as_count().unwrap_or_default();
+    let mut own = Answer::default();
+    match kind {
+        "contentBlockStart" if is_for_client(&event["start"]["toolUse"]) => {
+            let mut call = event.take("start").take("toolUse");
+            own.calls
+                .push(blocks.begin_call(number, call.take("toolUseId"), call.take("name")));
+        }
+        "contentBlockStart" => own.keep_part(event.take("start")),
+        "contentBlockDelta" => {
+            let mut delta = event.take("delta");
+            let arguments = delta["toolUse"]["input"].as_str();
+            if let Some(call) = arguments.and_then(|text| blocks.arguments(number, text)) {
+                own.calls.push(call);
+            } else if let Some(text) = delta.take_text("text") {
+                own.text = text;
+            } else if delta["reasoningContent"].is_object() {
+                let piece = thinking(delta.take("reasoningContent"));
+                own.reasoning = piece["thinking"].as_str().unwrap_or_default().to_owned();
+                own.thinking.push(blocks.thinking(number, piece));
+            } else {
+                own.keep_part(delta);
+            }
+        }
+        "contentBlockStop" => own.calls.extend(blocks.end(number)),
+        _ => {
+            own = envelope(event);
+            own.is_last = kind == "messageStop";
+        }
+    }
+    own
+}

@@ -1,0 +1,213 @@
+//! Cohere's chat and generation, in version 1 of its API.
+
+use super::schemas;
+use crate::{
+    answer::{Answer, Finish, tool_call},
+    chat::{
+        history::{Message, PLACEHOLDER, Role, take_messages},
+        parts::{Call, Content, joined},
+        settings::{ResponseFormat, take_limit, take_stop},
+        tools::{Function, Tools},
+    },
+    json::{Json, object},
+    members::{Members, unsupported},
+};
+
+/// Members of Cohere's own that clients may add to a chat.
+const OWN: [&str; 9] = [
+    "citation_quality",
+    "connectors",
+    "conversation_id",
+    "documents",
+    "force_single_step",
+    "max_input_tokens",
+    "preamble",
+    "prompt_truncation",
+    "safety_mode",
+];
+
+const REASONS: [&str; 3] = [
+    "COMPLETE STOP_SEQUENCE TOOL_CALL",
+    "ERROR_LIMIT MAX_TOKENS",
+    "ERROR_TOXIC",
+];
+
+fn settings(request: &mut Members) -> Json {
+    let mut own = request.renamed(&[
+        ("temperature", "temperature"),
+        ("top_k", "k"),
+        ("seed", "seed"),
+        ("presence_penalty", "presence_penalty"),
+        ("frequency_penalty", "frequency_penalty"),
+    ]);
+    // Cohere refuses OpenAI's default, which is 1.
+    own.put(
+        "p",
+        match request.take("top_p") {
+            all if all.as_f64() == Some(1.0) => 0.99.into(),
+            share => share,
+        },
+    );
+    own.put("max_tokens", take_limit(request));
+    own
+}
+
+pub(super) fn generate_request(request: &mut Members) -> Result<Json, String> {
+    let mut own = settings(request);
+    own.put("prompt", request.required_text("prompt")?);
+    // Unlike `stop_sequences`, they are left out of the text, as with OpenAI.
+    own.put("end_sequences", take_stop(request));
+    request.pass_on(&["truncate"], &mut own)?;
+    Ok(own)
+}
+
+pub(super) fn chat_request(request: &mut Members) -> Result<Json, String> {
+    let mut own = settings(request);
+    own.put("stop_sequences", take_stop(request));
+    let mut history = Vec::new();
+    for message in take_messages(request)? {
+        add(message, &mut history)?;
+    }
+    // The last message is the question, or has the results of tools. Those before it are the history.
+    let last = history.pop_if(|last| last["role"] == "USER" || last["role"] == "TOOL");
+    let mut last = last.unwrap_or_else(|| object! {"message": PLACEHOLDER});
+    own.put("message", last.take_text("message").unwrap_or_default());
+    own.put("tool_results", last.take("tool_results"));
+    own.put("chat_history", Json::from(history).or_null());
+    for function in Tools::take(request)?.into_offered()? {
+        own.entry("tools").push(tool(function));
+    }
+    let format = match ResponseFormat::take(request)? {
+        ResponseFormat::Text => Json::Null,
+        _ if !own["tools"].is_null() => return Err(unsupported("response_format together with tools")),
+        ResponseFormat::Json => object! {"type": "json_object"},
+        ResponseFormat::Schema { schema, .. } => {
+            object! {"type": "json_object", "schema": schemas::current(schema)}
+        }
+    };
+    own.put("response_format", format);
+    request.pass_on(&OWN, &mut own)?;
+    Ok(own)
+}
+
+fn add(message: Message, history: &mut Vec<Json>) -> Result<(), String> {
+    let named = |call: Call| object! {"name": call.name, "parameters": call.input};
+    let (mut texts, mut calls) = (Vec::new(), Json::Null);
+    for part in message.parts {
+        let part = part.uncached()?;
+        match part.content {
+            Content::Call(call) => calls.push(named(call)),
+            Content::Result(call, parts) => {
+                let text = joined(parts)?;
+                let output = Json::parse(text.as_bytes()).filter(Json::is_object);
+                let output = output.unwrap_or_else(|| object! {"output": text});
+                let results = history.pop_if(|last| last["role"] == "TOOL");
+                let mut results = results.unwrap_or_else(|| object! {"role": "TOOL"});
+                results
+                    .entry("tool_results")
+                    .push(object! {"call": named(call), "outputs": vec![output]});
+                history.push(results);
+            }
+            Content::Text(text) => texts.push(text),
+            other => return Err(other.refusal(&part.path)),
+        }
+    }
+    let role = match message.role {
+        Role::System => "SYSTEM",
+        Role::User | Role::Tool => "USER",
+        Role::Assistant => "CHATBOT",
+    };
+    let text = texts.join("\n");
+    // Cohere refuses empty messages.
+    if !text.trim().is_empty() || !calls.is_null() {
+        history.push(object! {"role": role, "message": text, "tool_calls": calls});
+    }
+    Ok(())
+}
+
+/// Parameters have a type of Python and a description, which also gets what else the schema says.
+fn tool(function: Function) -> Json {
+    let mut schema = schemas::without_top_alternatives(schemas::of_arguments(function.parameters));
+    let (required, mut parameters) = (schema.take("required"), Json::empty());
+    let required: std::collections::HashSet<&str> =
+        required.items().iter().filter_map(Json::as_str).collect();
+    for (name, mut property) in schema.take("properties").into_members() {
+        let kind = match property.take_text("type").as_deref() {
+            Some("string") => "str",
+            Some("integer") => "int",
+            Some("number") => "float",
+            Some("boolean") => "bool",
+            Some("array") => "List",
+            Some("object") => "Dict",
+            _ => "Any",
+        };
+        let description = described(property.take_text("description"), &property);
+        let is_required = required.contains(&*name);
+        parameters.put(
+            &name,
+            object! {"type": kind, "description": description, "required": is_required},
+        );
+    }
+    schema.take("type");
+    let description = described(function.description, &schema).unwrap_or_else(|| function.name.clone());
+    object! {"name": function.name, "description": description, "parameter_definitions": parameters}
+}
+
+fn described(description: Option<String>, rest: &Json) -> Option<String> {
+    match description {
+        description if rest.is_empty() => description,
+        Some(description) => Some(format!("{description}\n\n{rest}")),
+        None => Some(rest.to_string()),
+    }
+}
+
+pub(super) fn answer(mut response: Json) -> Option<Answer> {
+    let generation = response.take("generations").into_items().into_iter().next();
+    let id = response.take_text("generation_id").or(response.take_text("id"));
+    response.put("text", generation.as_ref().map(|generation| &generation["text"]));
+    response.put(
+        "finish_reason",
+        generation.as_ref().map(|generation| &generation["finish_reason"]),
+    );
+    let mut answer = Answer {
+        text: response.take_text("text")?,
+        finish: Finish::of(response.take_text("finish_reason"), REASONS),
+        calls: calls(response.take("tool_calls")),
+        id,
+        ..Answer::default()
+    };
+    // They repeat the request.
+    response.retain(|name, _| !matches!(name, "chat_history" | "prompt"));
+    answer.rest.put_all(response);
+    Some(answer)
+}
+
+fn calls(calls: Json) -> Vec<Json> {
+    let calls = calls.into_items().into_iter();
+    calls
+        .map(|mut call| tool_call(None, call.take("name"), &call["parameters"]))
+        .collect()
+}
+
+pub(super) fn event(mut event: Json) -> Answer {
+    let mut own = Answer::default();
+    let is_finished = event.take("is_finished").is_true();
+    match event.take_text("event_type").as_deref() {
+        Some("stream-start") => own.id = event.take_text("generation_id"),
+        // The whole calls, after their pieces. The text has come with those.
+        Some("tool-calls-generation") => own.calls = calls(event.take("tool_calls")),
+        kind if is_finished || matches!(kind, Some("stream-end" | "stream-error")) => {
+            let failed = (kind == Some("stream-error")).then(|| "ERROR".to_owned());
+            own.finish = Finish::of(event.take_text("finish_reason").or(failed), REASONS);
+            if let Some(finish) = &mut own.finish {
+                finish.explanation = event.take_text("err");
+            }
+            own.is_last = true;
+        }
+        Some("text-generation" | "tool-calls-chunk") | None => {
+            own.text = event.take_text("text").unwrap_or_default()
+        }
+        Some(_) => own.rest.put_all(event),
+    }
+    own
+}

@@ -1,0 +1,170 @@
+//! Access tokens of Google Cloud: for the account of a key file, or for that of the machine.
+
+use bytes::Bytes;
+use http::Request;
+use rustls_pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
+use serde_json::{Value, json};
+use std::{
+    env,
+    sync::{Arc, LazyLock},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use thiserror::Error;
+use troop_client::{HttpClient, Trust};
+use troop_jose::SigningKey;
+use troop_plugin_api::BackgroundTasks;
+use troop_plugins_shared::renewed::{Expiring, Renewed};
+
+const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+const TOKEN_PATH: &str = "/computeMetadata/v1/instance/service-accounts/default/token";
+
+/// Google: the longest life of a signed request for a token.
+const LIFETIME: Duration = Duration::from_secs(3_600);
+
+static CLIENT: LazyLock<HttpClient> = LazyLock::new(|| {
+    HttpClient::new(Trust::System, Duration::from_secs(10), 64 * 1024)
+        .expect("invariant: only authorities of our own can be malformed")
+});
+
+/// Why there is no token. Never contains a secret.
+#[derive(Debug, Error)]
+#[error("cannot get an access token of Google Cloud: {0}")]
+pub(crate) struct GoogleError(String);
+
+pub(crate) struct GoogleAccount {
+    key: Option<Arc<Key>>,
+    token: Renewed<String, GoogleError>,
+}
+
+struct Key {
+    email: String,
+    token_url: String,
+    pair: SigningKey,
+}
+
+impl GoogleAccount {
+    /// `key_file` is its text.
+    ///
+    /// # Errors
+    /// What is wrong with the key file.
+    pub fn new(
+        key_file: Option<&str>,
+        background_tasks: &Arc<dyn BackgroundTasks>,
+    ) -> Result<Self, &'static str> {
+        Ok(GoogleAccount {
+            key: key_file.map(Key::read).transpose()?.map(Arc::new),
+            token: Renewed::new(background_tasks),
+        })
+    }
+
+    pub async fn token(&self) -> Result<String, Arc<GoogleError>> {
+        let fetch = || {
+            let key = self.key.clone();
+            async move {
+                let request = match &key {
+                    Some(key) => key.token_request(SystemTime::now()),
+                    None => machine_request(),
+                };
+                fetch_token(request.ok_or_else(|| GoogleError("invalid request".to_owned()))?).await
+            }
+        };
+        let found = self.token.get(fetch).await;
+        found.unwrap_or_else(|| Err(Arc::new(GoogleError("the node stops".to_owned()))))
+    }
+}
+
+impl Key {
+    fn read(file: &str) -> Result<Self, &'static str> {
+        let file: Value = serde_json::from_str(file).map_err(|_| "not a key file of Google Cloud")?;
+        let text = |name: &str| file[name].as_str().map(str::to_owned);
+        let pem = text("private_key").ok_or("the key file has no private key")?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes());
+        let der = der.map_err(|_| "the private key is not valid PEM")?;
+        let pair = SigningKey::of_pkcs8(der.secret_pkcs8_der(), "RS256");
+        Ok(Key {
+            email: text("client_email").ok_or("the key file has no account")?,
+            token_url: text("token_uri").unwrap_or_else(|| "https://oauth2.googleapis.com/token".to_owned()),
+            pair: pair.map_err(|_| "the private key is not an RSA key")?,
+        })
+    }
+
+    /// RFC 7523: a signed statement about the account is exchanged for a token.
+    fn token_request(&self, now: SystemTime) -> Option<Request<Bytes>> {
+        let now_s = now.duration_since(UNIX_EPOCH).ok()?.as_secs();
+        let claims = json!({
+            "iss": self.email, "scope": SCOPE, "aud": self.token_url, "iat": now_s, "exp": now_s + LIFETIME.as_secs(),
+        });
+        let assertion = self.pair.token(&claims).ok()?;
+        let grant = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
+        let body = format!("grant_type={grant}&assertion={assertion}");
+        let request =
+            Request::post(&self.token_url).header("content-type", "application/x-www-form-urlencoded");
+        request.body(body.into()).ok()
+    }
+}
+
+/// Google's own clients use the same variable.
+fn machine_request() -> Option<Request<Bytes>> {
+    let host = env::var("GCE_METADATA_HOST").unwrap_or_else(|_| "metadata.google.internal".to_owned());
+    let request = Request::get(format!("http://{host}{TOKEN_PATH}")).header("metadata-flavor", "Google");
+    request.body(Bytes::new()).ok()
+}
+
+async fn fetch_token(request: Request<Bytes>) -> Result<Expiring<String>, GoogleError> {
+    let response = CLIENT.send(request).await;
+    let response = response.map_err(|error| GoogleError(error.to_string()))?;
+    let status = response.status().as_u16();
+    let document: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let token = document["access_token"].as_str().filter(|_| status == 200);
+    let token = token.ok_or_else(|| GoogleError(format!("status {status}, no token")))?;
+    let lifetime = Duration::from_secs(document["expires_in"].as_u64().unwrap_or_default());
+    Ok(Expiring {
+        value: token.to_owned(),
+        ends: Some(SystemTime::now() + lifetime),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aws_lc_rs::{encoding::AsDer, rsa::KeySize, signature::RsaKeyPair};
+    use base64::Engine as _;
+    use troop_plugins_shared::base64_engines::{BASE64, BASE64_URL};
+    use troop_plugins_testing::TestTasks;
+    use troop_test_kit::http_server::{HttpServer, response};
+
+    #[tokio::test]
+    async fn a_signed_statement_is_exchanged_for_a_token() {
+        let mut server = HttpServer::start(|_| response(200, r#"{"access_token":"t","expires_in":3600}"#));
+        let pair = RsaKeyPair::generate(KeySize::Rsa2048).expect("a key");
+        let der = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).expect("DER");
+        let der = BASE64.encode(der.as_ref());
+        let file = json!({
+            "client_email": "a@b.test", "token_uri": format!("http://{}/token", server.address()),
+            "private_key": format!("-----BEGIN PRIVATE KEY-----\n{der}\n-----END PRIVATE KEY-----\n"),
+        });
+        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        let account = GoogleAccount::new(Some(&file.to_string()), &tasks).expect("an account");
+        assert_eq!(account.token().await.expect("a token"), "t");
+        let body = String::from_utf8(server.next().await.body.to_vec()).expect("text");
+        let (_, statement) = body.split_once("&assertion=").expect("a statement");
+        let claims = statement.split('.').nth(1).expect("claims");
+        let claims: Value =
+            serde_json::from_slice(&BASE64_URL.decode(claims).expect("base64")).expect("JSON");
+        assert_eq!(
+            (&claims["iss"], &claims["scope"]),
+            (&json!("a@b.test"), &json!(SCOPE))
+        );
+    }
+
+    #[test]
+    fn a_broken_key_file_is_an_error_without_the_key() {
+        for (file, reason) in [
+            ("x", "not a key file of Google Cloud"),
+            ("{}", "the key file has no private key"),
+            (r#"{"private_key":"x"}"#, "the private key is not valid PEM"),
+        ] {
+            assert_eq!(Key::read(file).err(), Some(reason));
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The plugins for language models, and what they share: models and their providers, the formats of requests and
+//! responses, and token counts.
+//!
+//! Clients use OpenAI's format. `formats.rs` translates it for each provider.
+
+pub mod ai_budget;
+pub mod ai_mcp_proxy;
+pub mod ai_prompt_decorator;
+pub mod ai_prompt_guard;
+pub mod ai_prompt_template;
+pub mod ai_proxy;
+pub mod ai_proxy_advanced;
+pub mod ai_rate_limiting_advanced;
+pub mod ai_request_transformer;
+pub mod ai_response_transformer;
+pub(crate) mod answer;
+pub(crate) mod budgets;
+pub(crate) mod call;
+pub(crate) mod call_limits;
+pub(crate) mod chat;
+pub(crate) mod conditions;
+pub(crate) mod formats;
+pub(crate) mod google;
+pub(crate) mod json;
+pub(crate) mod members;
+pub(crate) mod message;
+pub(crate) mod model;
+pub(crate) mod native;
+pub(crate) mod options;
+pub(crate) mod pattern;
+pub(crate) mod request;
+pub(crate) mod schema;
+pub(crate) mod stream;
+pub(crate) mod tokens;
+
+pub use budgets::{ledger::Ledger, ledger_file::LedgerFile, ledger_sync::LedgerSync};

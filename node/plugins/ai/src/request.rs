@@ -1,0 +1,85 @@
+//! Request bodies of AI plugins, and how they refuse requests.
+
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use troop_plugin_api::{Exchange, Reply};
+use troop_plugins_shared::{
+    config::Config,
+    stop::{Stop, read_body},
+};
+use troop_schema::Record;
+use troop_web::query::arguments;
+
+/// Kong's default of `max_request_body_size`.
+const KONG_BODY_MAX_BYTES: usize = 8_192;
+
+/// Reads `max_request_body_size`.
+///
+/// Kong applies it only to bodies that do not fit into nginx's buffer. Here all are in memory, as with a large buffer, so
+/// the default leaves only the node's limit. Any other value was chosen, and holds.
+pub(crate) fn body_max_bytes(config: &Record) -> usize {
+    match Config(config).integer("max_request_body_size") {
+        Ok(KONG_BODY_MAX_BYTES) | Err(_) => usize::MAX,
+        Ok(chosen) => chosen,
+    }
+}
+
+/// The body as a JSON object. `None` if it is something else.
+///
+/// # Errors
+/// It is larger than `max_bytes`.
+pub(crate) async fn read_json<T: DeserializeOwned>(
+    exchange: &mut Exchange<'_>,
+    max_bytes: usize,
+) -> Result<Option<T>, Stop> {
+    let content_type = exchange.request.header("content-type");
+    let is_json = content_type.is_none_or(|value| {
+        let value = value.to_ascii_lowercase();
+        value.starts_with(b"application/json")
+    });
+    if !is_json {
+        return Ok(None);
+    }
+    let body = read_body(exchange).await?;
+    if body.len() > max_bytes {
+        return Err(too_large());
+    }
+    let is_object = body.trim_ascii_start().starts_with(b"{");
+    Ok(serde_json::from_slice(&body).ok().filter(|_| is_object))
+}
+
+/// A value of the request, such as that of a header. `None` if it is missing or empty.
+pub(crate) fn named_value(exchange: &Exchange<'_>, source: &str, name: &str) -> Option<String> {
+    let request = &exchange.request;
+    let value = match source {
+        "headers" => {
+            let name = name.replace('_', "-").to_ascii_lowercase();
+            String::from_utf8(request.header(&name)?).ok()
+        }
+        "query_params" => {
+            let mut arguments = arguments(request.query());
+            arguments.find(|argument| argument.name == name)?.value
+        }
+        "uri_captures" => {
+            let mut captures = (exchange.info.captures)().into_iter();
+            let capture = captures.find(|capture| capture.name.as_deref() == Some(name));
+            capture.map(|capture| capture.value)
+        }
+        _ => None,
+    };
+    value.filter(|value| !value.is_empty())
+}
+
+/// Kong: errors have the form that clients of OpenAI know.
+pub(crate) fn error(status: u16, message: &str) -> Reply {
+    Reply::json(status, &json!({"error": {"message": message}}))
+}
+
+pub(crate) fn refusal(message: &str) -> Stop {
+    error(400, message).into()
+}
+
+/// Refuses a body that is larger than the configuration allows.
+pub(crate) fn too_large() -> Stop {
+    refusal("request body is larger than max_request_body_size")
+}

@@ -1,0 +1,417 @@
+//! The fields that describe a model: the configuration of `ai-proxy`, and `llm` of the transformers.
+
+use serde_json::Value;
+use troop_schema::{Branch, Check, Field, Masking, Match, Record, Shape, typedef};
+
+/// In the order in which messages list them.
+const PROVIDERS: [&str; 9] = [
+    "openai",
+    "azure",
+    "anthropic",
+    "cohere",
+    "mistral",
+    "llama2",
+    "gemini",
+    "bedrock",
+    "huggingface",
+];
+
+/// Those, and the providers of later versions that have a format of theirs. Only the Enterprise plugins know them.
+pub(crate) fn newer_providers() -> impl Iterator<Item = &'static str> {
+    PROVIDERS
+        .into_iter()
+        .chain(["cerebras", "deepseek", "ollama", "vllm", "xai"])
+}
+
+/// The field `llm_format`.
+pub(crate) fn llm_format_field() -> Field {
+    Field::string()
+        .default("openai")
+        .one_of(["openai", "bedrock", "gemini"])
+        .describe("Format that clients use.")
+}
+
+/// The field `max_request_body_size`.
+pub(crate) fn max_body_field() -> Field {
+    Field::integer()
+        .default(8_192)
+        .gt(0)
+        .describe("Largest request body that is read, in bytes; others are refused. The default stands for the limit of the node, 8 MiB.")
+}
+
+/// A model with these further fields. Kong: since 3.8 it needs no `auth`, whatever its provider.
+pub(crate) fn model_shape(more: Vec<(&'static str, Field)>) -> Shape {
+    let mut fields = vec![
+        (
+            "route_type",
+            Field::string()
+                .required()
+                .one_of(["llm/v1/chat", "llm/v1/completions", "preserve"])
+                .describe("What requests contain: messages, a prompt, or anything, which is then passed on unchanged."),
+        ),
+        ("auth", auth()),
+        ("model", model()),
+        ("logging", logging()),
+    ];
+    fields.extend(more);
+    checks().into_iter().fold(Shape::new(fields), Shape::check)
+}
+
+fn auth() -> Field {
+    let text = |text| Field::string().referenceable().describe(text);
+    let secret = |text| Field::string().referenceable().secret().describe(text);
+    Field::record(vec![
+        ("header_name", text("Header with the provider's key.").masked(Masking::Never)),
+        (
+            "header_value",
+            secret("Value of that header, such as `Bearer KEY`."),
+        ),
+        (
+            "param_name",
+            text("Query argument or body field with the provider's key.").masked(Masking::Never),
+        ),
+        ("param_value", secret("Value of that argument or field.")),
+        (
+            "param_location",
+            Field::string()
+                .one_of(["query", "body"])
+                .describe("Where that argument or field is."),
+        ),
+        (
+            "gcp_use_service_account",
+            Field::boolean()
+                .default(false)
+                .describe("Whether Gemini is called as a service account of Google Cloud."),
+        ),
+        (
+            "gcp_service_account_json",
+            text("Key file of that account, as text; null for `GCP_SERVICE_ACCOUNT` in the node's environment, or else the account of the machine."),
+        ),
+        (
+            "aws_access_key_id",
+            secret("Id of the access key for Bedrock; null for the credentials of the node."),
+        ),
+        ("aws_secret_access_key", secret("Secret of that access key.")),
+        (
+            "allow_override",
+            Field::boolean()
+                .default(false)
+                .describe("Whether the provider gets a key that the client sends. Otherwise it is removed."),
+        ),
+    ])
+    .nullable()
+    .describe("How the gateway authenticates itself to the provider.")
+}
+
+fn model() -> Field {
+    Field::record(vec![
+        (
+            "provider",
+            Field::string()
+                .required()
+                .one_of(PROVIDERS)
+                .describe("Who serves the model."),
+        ),
+        (
+            "name",
+            Field::string().describe("Name of the model; null takes it from the request."),
+        ),
+        ("options", options()),
+    ])
+    .describe("The model.")
+}
+
+fn options() -> Field {
+    let text = |text| Field::string().describe(text);
+    let cost = |text| Field::number().gt(0).describe(text);
+    Field::record(vec![
+        (
+            "max_tokens",
+            Field::integer()
+                .describe("Largest number of tokens in a response; null leaves it to the request."),
+        ),
+        (
+            "input_cost",
+            cost("Price of a million prompt tokens, for logs and metrics."),
+        ),
+        ("output_cost", cost("Price of a million tokens of responses.")),
+        (
+            "temperature",
+            Field::number()
+                .between(0, 5)
+                .describe("Randomness of responses; null leaves it to the request."),
+        ),
+        (
+            "top_p",
+            Field::number()
+                .between(0, 1)
+                .describe("Share of likely tokens to choose from; null leaves it to the request."),
+        ),
+        (
+            "top_k",
+            Field::integer()
+                .between(0, 500)
+                .describe("Number of likely tokens to choose from; null leaves it to the request. Not sent to OpenAI and Azure, which refuse it."),
+        ),
+        (
+            "anthropic_version",
+            text("Version of Anthropic's API, such as `2023-06-01`."),
+        ),
+        ("azure_instance", text("Name of the instance of Azure OpenAI.")),
+        (
+            "azure_api_version",
+            Field::string()
+                .default("2023-05-15")
+                .describe("Version of Azure's API."),
+        ),
+        ("azure_deployment_id", text("Name of the deployment on Azure.")),
+        (
+            "llama2_format",
+            Field::string()
+                .one_of(["raw", "openai", "ollama"])
+                .describe("Format of the server of a Llama 2 model."),
+        ),
+        (
+            "mistral_format",
+            Field::string()
+                .one_of(["openai", "ollama"])
+                .describe("Format of the server of a Mistral model."),
+        ),
+        (
+            "upstream_url",
+            typedef::url().describe("URL to call instead of the provider's own."),
+        ),
+        (
+            "upstream_path",
+            text("Path to call instead of the provider's own."),
+        ),
+        (
+            "gemini",
+            Field::record(vec![
+                (
+                    "api_endpoint",
+                    text("Host of Vertex AI, such as `us-central1-aiplatform.googleapis.com`."),
+                ),
+                ("project_id", text("Project on Google Cloud.")),
+                (
+                    "location_id",
+                    text("Location of the model, such as `us-central1`."),
+                ),
+            ])
+            .nullable()
+            .describe("Where Gemini runs on Vertex AI; null for Google's public API."),
+        ),
+        (
+            "bedrock",
+            Field::record(vec![(
+                "aws_region",
+                text("Region of Bedrock; null for `AWS_REGION` in the node's environment."),
+            )])
+            .nullable()
+            .describe("Options for Bedrock."),
+        ),
+        (
+            "huggingface",
+            Field::record(vec![
+                (
+                    "use_cache",
+                    Field::boolean().describe("Whether Hugging Face may send cached responses."),
+                ),
+                (
+                    "wait_for_model",
+                    Field::boolean().describe("Whether it waits for a model that is not loaded."),
+                ),
+            ])
+            .nullable()
+            .describe("Options for Hugging Face."),
+        ),
+    ])
+    .nullable()
+    .describe("Options of the model. They take precedence over those of the request.")
+}
+
+fn logging() -> Field {
+    let switch = |text| Field::boolean().required().default(false).describe(text);
+    Field::record(vec![
+        (
+            "log_statistics",
+            switch("Whether log entries have model, tokens and costs, under `ai`."),
+        ),
+        (
+            "log_payloads",
+            switch("Whether log entries also have the bodies of request and response."),
+        ),
+    ])
+    .describe("What log plugins send.")
+}
+
+/// Kong also refuses these providers without any `auth`; here they then use the credentials of the environment.
+fn check_override(record: &Record) -> Result<(), String> {
+    let member = |name: &str, member: &str| record.get(name)?.get(member);
+    let provider = member("model", "provider").and_then(Value::as_str);
+    let is_allowed = member("auth", "allow_override") == Some(&Value::Bool(true));
+    if is_allowed && matches!(provider, Some("bedrock" | "gemini")) {
+        return Err("bedrock and gemini only support auth.allow_override = false".to_owned());
+    }
+    Ok(())
+}
+
+/// Kong's checks, in its order, with its messages.
+fn checks() -> Vec<Check> {
+    let needs = |providers: Vec<&'static str>, fields: Vec<&'static str>, text| {
+        Check::ConditionalAtLeastOneOf(vec![Branch {
+            if_field: "model.provider",
+            if_match: Match::one_of(providers),
+            then_at_least_one_of: fields,
+            then_err: text,
+        }])
+    };
+    vec![
+        Check::custom(vec!["model", "auth"], check_override),
+        Check::MutuallyRequired(vec!["auth.header_name", "auth.header_value"]),
+        Check::MutuallyRequired(vec!["auth.param_name", "auth.param_value", "auth.param_location"]),
+        needs(
+            vec!["llama2"],
+            vec!["model.options.llama2_format"],
+            "must set 'model.options.llama2_format' for llama2 provider",
+        ),
+        needs(
+            vec!["mistral"],
+            vec!["model.options.mistral_format"],
+            "must set 'model.options.mistral_format' for mistral provider",
+        ),
+        needs(
+            vec!["anthropic"],
+            vec!["model.options.anthropic_version"],
+            "must set 'model.options.anthropic_version' for anthropic provider",
+        ),
+        needs(
+            vec!["azure"],
+            vec!["model.options.azure_instance"],
+            "must set 'model.options.azure_instance' for azure provider",
+        ),
+        needs(
+            vec!["azure"],
+            vec!["model.options.azure_api_version"],
+            "must set 'model.options.azure_api_version' for azure provider",
+        ),
+        needs(
+            vec!["azure"],
+            vec!["model.options.azure_deployment_id"],
+            "must set 'model.options.azure_deployment_id' for azure provider",
+        ),
+        needs(
+            vec!["llama2"],
+            vec!["model.options.upstream_url"],
+            "must set 'model.options.upstream_url' for self-hosted providers/models",
+        ),
+        Check::custom(vec!["route_type", "model", "logging"], |record| {
+            let text = |path: &[&str]| {
+                let first = record.get(path[0])?;
+                path[1..].iter().try_fold(first, |value, name| value.get(name))
+            };
+            let is_logged = text(&["logging", "log_statistics"]) == Some(&Value::Bool(true));
+            let is_completion = text(&["route_type"]).and_then(Value::as_str) == Some("llm/v1/completions");
+            let provider = text(&["model", "provider"]).and_then(Value::as_str);
+            let option = |name: &str| text(&["model", "options", name]).and_then(Value::as_str);
+            // Mistral's own server has OpenAI's format.
+            let is_ollama = provider == Some("mistral") && option("mistral_format") == Some("ollama");
+            if is_ollama && option("upstream_url").is_none() {
+                return Err(
+                    "must set 'model.options.upstream_url' for self-hosted providers/models".to_owned(),
+                );
+            }
+            if is_logged && is_completion && provider == Some("anthropic") {
+                return Err(
+                    "anthropic does not support statistics when route_type is llm/v1/completions".to_owned(),
+                );
+            }
+            Ok(())
+        }),
+    ]
+}
+
+/// The proxies and limits of plugins that call a model themselves.
+pub(crate) fn call_fields() -> Vec<(&'static str, Field)> {
+    let host = |text| Field::string().describe(text);
+    let port = |text| typedef::port().describe(text);
+    vec![
+        (
+            "transformation_extract_pattern",
+            Field::string().describe("Regular expression; the part of the model's response that matches it is used. Null for all of it."),
+        ),
+        (
+            "http_timeout",
+            Field::integer()
+                .required()
+                .default(60_000)
+                .describe("Longest time for a call of the model, in ms."),
+        ),
+        (
+            "https_verify",
+            Field::boolean()
+                .required()
+                .default(true)
+                .describe("Whether the provider's certificate is verified."),
+        ),
+        ("max_request_body_size", max_body_field()),
+        ("http_proxy_host", host("HTTP proxy for calls without TLS.")),
+        ("http_proxy_port", port("Port of that proxy.")),
+        ("https_proxy_host", host("HTTP proxy for calls with TLS.")),
+        ("https_proxy_port", port("Port of that proxy.")),
+        (
+            "llm",
+            Field::record_of(model_shape(Vec::new())).describe("The model that is called."),
+        ),
+    ]
+}
+
+/// The checks of those fields.
+pub(crate) fn call_checks() -> [Check; 3] {
+    [
+        Check::conditional(
+            "config.llm.route_type",
+            Match::not_one_of(["llm/v1/chat"]),
+            "config.llm.route_type",
+            Match::eq("llm/v1/chat"),
+        )
+        .or_say("'config.llm.route_type' must be 'llm/v1/chat' for AI transformer plugins"),
+        Check::MutuallyRequired(vec!["config.http_proxy_host", "config.http_proxy_port"]),
+        Check::MutuallyRequired(vec!["config.https_proxy_host", "config.https_proxy_port"]),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::ai_proxy::AiProxy;
+    use serde_json::json;
+    use troop_plugin_api::Plugin as _;
+    use troop_schema::{Record, Registry, WriteContext};
+
+    #[test]
+    fn a_mistral_model_in_the_format_of_ollama_needs_a_url() {
+        let registry = Registry::new(vec![AiProxy.schema()]).expect("a schema");
+        let plugins = registry.entity("plugins").expect("a built-in entity");
+        for (options, is_valid) in [
+            (json!({"mistral_format": "openai"}), true),
+            (json!({"mistral_format": "ollama"}), false),
+            (
+                json!({"mistral_format": "ollama", "upstream_url": "http://a.test/"}),
+                true,
+            ),
+        ] {
+            let model = json!({"provider": "mistral", "name": "m", "options": options});
+            let plugin = Record::from_iter([
+                ("name".to_owned(), json!("ai-proxy")),
+                (
+                    "config".to_owned(),
+                    json!({"route_type": "llm/v1/chat", "model": model}),
+                ),
+            ]);
+            let mut random = || [7_u8; 16];
+            let mut context = WriteContext::new(1_700_000_000_000, &mut random);
+            let checked = registry.check_only(plugins, plugin, &mut context);
+            assert_eq!(checked.is_ok(), is_valid, "{options}: {checked:?}");
+        }
+    }
+}

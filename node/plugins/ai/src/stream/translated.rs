@@ -1,0 +1,181 @@
+//! Events of any provider become events as OpenAI sends them.
+
+use super::events::{DONE, Data, Event, EventReader, incomplete, written};
+use crate::{
+    answer::{Answer, Blocks, Finish, Outcome, error_in},
+    formats::{Format, openai::Envelope},
+    json::object,
+    options::RouteType,
+    tokens::Meter,
+};
+
+pub(crate) struct TranslatedStream {
+    format: Format,
+    route_type: RouteType,
+    model: String,
+    /// Whether the client wants to know what the stream takes.
+    tells_usage: bool,
+    reader: EventReader,
+    blocks: Blocks,
+    /// From the first event on.
+    envelope: Option<Envelope>,
+    has_begun: bool,
+    calls: usize,
+    /// The event with the finish reason. The client gets it only when the stream is known to be complete.
+    ending: Option<Answer>,
+    is_complete: bool,
+    /// The client has got an error, and gets nothing more.
+    has_failed: bool,
+}
+
+impl TranslatedStream {
+    pub fn new(format: Format, route_type: RouteType, model: &str, tells_usage: bool) -> Self {
+        TranslatedStream {
+            format,
+            route_type,
+            model: model.to_owned(),
+            tells_usage,
+            reader: EventReader::new(format == Format::Bedrock, false),
+            blocks: Blocks::default(),
+            envelope: None,
+            has_begun: false,
+            calls: 0,
+            ending: None,
+            is_complete: false,
+            has_failed: false,
+        }
+    }
+
+    /// What the client gets for a chunk, and whether the stream ends with it.
+    pub fn push(&mut self, chunk: &[u8], last: bool, meter: &mut Meter) -> (Vec<u8>, bool) {
+        let (mut events, mut out) = (Vec::new(), Vec::new());
+        let read = self.reader.read(chunk, last, &mut events);
+        for event in events {
+            self.translate(event, meter, &mut out);
+        }
+        match read {
+            _ if self.has_failed => {}
+            Err(reason) => out.extend(incomplete(reason)),
+            Ok(()) if last => self.end(meter, &mut out),
+            Ok(()) => {}
+        }
+        (out, last || read.is_err())
+    }
+
+    fn translate(&mut self, event: Event, meter: &mut Meter, out: &mut Vec<u8>) {
+        let data = match event.data {
+            Data::Json(data) => data,
+            Data::Malformed if !self.has_failed => {
+                return self.fail(incomplete("an event of the provider is cut or not JSON"), out);
+            }
+            _ => return,
+        };
+        // Counts may follow a failure.
+        meter.read(&data);
+        if self.has_failed {
+            return;
+        }
+        if let Some(error) = error_in(&data) {
+            return self.fail(written(&object! {"error": error}), out);
+        }
+        let mut answer = self.format.event(&event.kind, data, &mut self.blocks);
+        if let Some(error) = answer.finish.as_ref().and_then(Finish::error) {
+            return self.fail(written(&object! {"error": error}), out);
+        }
+        meter.add_text(&answer.text);
+        meter.add_text(&answer.reasoning);
+        for call in &mut answer.calls {
+            meter.add_text(call["function"]["arguments"].as_str().unwrap_or_default());
+            if call["index"].is_null() {
+                call.put("index", self.calls);
+            }
+            self.calls += usize::from(!call["id"].is_null());
+        }
+        let model = meter.model.as_deref().unwrap_or(&self.model);
+        self.envelope
+            .get_or_insert_with(|| Envelope::new(answer.id.take(), model, self.route_type));
+        self.is_complete |= answer.is_last;
+        self.send_or_hold(answer, out);
+    }
+
+    fn send_or_hold(&mut self, mut answer: Answer, out: &mut Vec<u8>) {
+        if let Some(mut earlier) = self.ending.take() {
+            answer.finish = answer.finish.or(earlier.finish.take());
+            if answer.says_something() {
+                self.send(earlier, out);
+            } else {
+                // Such as Bedrock's `metadata`, which follows the reason.
+                let rest = std::mem::take(&mut answer.rest);
+                let rest = match rest.is_empty() {
+                    true => std::mem::take(&mut earlier.rest),
+                    false => rest,
+                };
+                let before = std::mem::replace(&mut earlier.rest, rest);
+                if !before.is_empty() {
+                    self.send(
+                        Answer {
+                            rest: before,
+                            ..Answer::default()
+                        },
+                        out,
+                    );
+                }
+                answer = Answer {
+                    finish: answer.finish,
+                    ..earlier
+                };
+            }
+        }
+        match answer.finish {
+            Some(_) => self.ending = Some(answer),
+            None => self.send(answer, out),
+        }
+    }
+
+    fn send(&mut self, answer: Answer, out: &mut Vec<u8>) {
+        let is_news = answer.says_something() || answer.finish.is_some() || !answer.rest.is_empty();
+        // Kong: the start of Anthropic's message is an event of its own.
+        let is_start = !self.has_begun && self.format == Format::Anthropic;
+        if let Some(envelope) = self.envelope.as_ref().filter(|_| is_news || is_start) {
+            out.extend(written(&envelope.chunk(answer, !self.has_begun, self.calls > 0)));
+            self.has_begun = true;
+        }
+    }
+
+    fn fail(&mut self, error: Vec<u8>, out: &mut Vec<u8>) {
+        if let Some(ending) = self.ending.take() {
+            self.send(
+                Answer {
+                    finish: None,
+                    ..ending
+                },
+                out,
+            );
+        }
+        out.extend(error);
+        self.has_failed = true;
+    }
+
+    fn end(&mut self, meter: &Meter, out: &mut Vec<u8>) {
+        if !self.is_complete {
+            return self.fail(
+                incomplete("the provider ended the stream before the response was complete"),
+                out,
+            );
+        }
+        // The provider says that it is complete, and not always why.
+        let ending = self.ending.take().unwrap_or_else(|| Answer {
+            finish: Some(Finish {
+                outcome: Outcome::Stop,
+                reason: "stop".to_owned(),
+                explanation: None,
+            }),
+            ..Answer::default()
+        });
+        self.send(ending, out);
+        if let Some(envelope) = self.envelope.as_ref().filter(|_| self.tells_usage) {
+            out.extend(written(&envelope.usage_chunk(meter.usage())));
+        }
+        out.extend_from_slice(DONE);
+    }
+}

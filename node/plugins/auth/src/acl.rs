@@ -1,0 +1,72 @@
+//! `acl`: allows or denies consumers by group.
+
+mod handler;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::flag;
+use troop_schema::{Check, Field, PluginSchema, Shape};
+
+pub struct Acl;
+
+impl Plugin for Acl {
+    fn name(&self) -> &'static str {
+        "acl"
+    }
+
+    fn priority(&self) -> i32 {
+        950
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let check = handler::GroupCheck::configure(setup.read(self)?)?;
+        Ok(match setup.config.get(handler::INCLUDE_CONSUMER_GROUPS) {
+            Some(Value::Bool(true)) => Arc::new(handler::WithConsumerGroups(check)),
+            _ => Arc::new(check),
+        })
+    }
+}
+
+/// Kong's fields and checks.
+fn schema() -> PluginSchema {
+    let lists = || vec!["config.allow", "config.deny"];
+    PluginSchema::with_config(
+        "acl",
+        Shape::new(vec![
+            (
+                "allow",
+                Field::array(Field::string())
+                    .describe("Groups whose consumers are allowed; null if `deny` is set."),
+            ),
+            (
+                "deny",
+                Field::array(Field::string())
+                    .describe("Groups whose consumers are refused; null if `allow` is set."),
+            ),
+            (
+                "hide_groups_header",
+                flag(false).describe("Whether the service does not get the header `X-Consumer-Groups`."),
+            ),
+            (
+                "always_use_authenticated_groups",
+                flag(false).describe(
+                    "Whether the groups that an authentication plugin found in a token replace those of the consumer.",
+                ),
+            ),
+            (
+                handler::INCLUDE_CONSUMER_GROUPS,
+                Field::boolean().default(false).unlisted().describe(
+                    "Whether `allow` and `deny` may also name the consumer groups that the consumer is in.",
+                ),
+            ),
+        ]),
+    )
+    .without_consumer()
+    .check(Check::OnlyOneOf(lists()))
+    .check(Check::AtLeastOneOf(lists()))
+}

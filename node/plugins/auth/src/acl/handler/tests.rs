@@ -1,0 +1,103 @@
+//! Allowed and denied groups, and the group headers for the upstream.
+
+use crate::acl::Acl;
+use serde_json::{Value, json};
+use troop_plugin_api::Identity;
+use troop_plugins_testing::{TestExchange, TestResult, configured, consumer, credential};
+
+fn exchange(groups: &[&'static str], proven: bool) -> TestExchange {
+    let bob = consumer(1, "bob");
+    TestExchange {
+        target: "/x",
+        headers: vec![("x-consumer-groups", "forged")],
+        groups: [(bob.id, groups.to_vec())].into(),
+        identity: Some(Identity {
+            credential: proven.then(|| credential(bob.id, &json!({}))),
+            consumer: bob,
+        }),
+        ..TestExchange::default()
+    }
+}
+
+fn run(config: Value, exchange: &TestExchange) -> TestResult {
+    exchange.run(&*configured(&Acl, config))
+}
+
+fn check(config: Value, groups: &[&'static str], proven: bool, refused: Option<u16>) {
+    let result = run(config, &exchange(groups, proven));
+    assert_eq!(result.refused().map(|(status, _)| status), refused, "{groups:?}");
+}
+
+#[test]
+fn allow_and_deny_lists_decide_by_group() {
+    let (allow, deny) = (|| json!({"allow": ["a", "b"]}), || json!({"deny": ["a", "b"]}));
+    check(allow(), &["x", "b"], true, None);
+    check(allow(), &["x"], true, Some(403));
+    check(allow(), &[], true, Some(403));
+    check(deny(), &["x", "b"], true, Some(403));
+    check(deny(), &["x"], true, None);
+    check(deny(), &[], true, None);
+}
+
+#[test]
+fn an_anonymous_consumer_is_checked_by_its_groups_and_gets_a_401_without_any() {
+    check(json!({"allow": ["a"]}), &["a"], false, None);
+    check(json!({"allow": ["a"]}), &["b"], false, Some(403));
+    check(json!({"allow": ["a"]}), &[], false, Some(401));
+}
+
+#[test]
+fn an_unauthenticated_client_is_refused_by_any_list() {
+    for config in [json!({"allow": ["a"]}), json!({"deny": ["a"]})] {
+        let exchange = TestExchange {
+            identity: None,
+            ..exchange(&["a"], true)
+        };
+        assert_eq!(
+            run(config, &exchange).refused(),
+            Some((401, "Unauthorized".into()))
+        );
+    }
+}
+
+#[test]
+fn a_client_without_consumer_and_groups_is_refused_by_any_list() {
+    for config in [json!({"allow": ["a"]}), json!({"deny": ["a"]})] {
+        let nobody = consumer(0, "none");
+        let exchange = TestExchange {
+            identity: Some(Identity {
+                credential: Some(credential(nobody.id, &json!({}))),
+                consumer: nobody,
+            }),
+            ..exchange(&[], true)
+        };
+        let refused = run(config, &exchange).refused();
+        assert_eq!(refused.map(|(status, _)| status), Some(403));
+    }
+}
+
+#[test]
+fn the_client_cannot_forge_the_groups_header() {
+    let groups_header = |config, groups: &[&'static str]| {
+        let forged = TestExchange {
+            headers: vec![
+                ("x-consumer-groups", "admin"),
+                ("x-authenticated-groups", "admin"),
+            ],
+            ..exchange(groups, true)
+        };
+        let result = run(config, &forged);
+        assert_eq!(result.edit("x-authenticated-groups"), Some(None));
+        let edit = result.edit("x-consumer-groups").expect("an edit");
+        edit.map(str::to_owned)
+    };
+    assert_eq!(
+        groups_header(json!({"allow": ["a"]}), &["a", "b"]).as_deref(),
+        Some("a, b")
+    );
+    assert_eq!(groups_header(json!({"deny": ["x"]}), &[]).as_deref(), Some(""));
+    assert_eq!(
+        groups_header(json!({"allow": ["a"], "hide_groups_header": true}), &["a"]),
+        None
+    );
+}

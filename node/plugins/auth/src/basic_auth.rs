@@ -1,0 +1,41 @@
+//! `basic-auth`: authentication with user name and password.
+
+mod handler;
+
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
+use troop_schema::PluginSchema;
+
+pub struct BasicAuth;
+
+impl Plugin for BasicAuth {
+    fn name(&self) -> &'static str {
+        "basic-auth"
+    }
+
+    fn priority(&self) -> i32 {
+        1100
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::PasswordCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "basic-auth",
+        vec![
+            ("anonymous", anonymous()),
+            ("hide_credentials", hide_credentials()),
+            ("realm", realm().required().default("service")),
+        ],
+    )
+    .without_consumer()
+}

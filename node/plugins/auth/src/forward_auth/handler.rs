@@ -1,0 +1,330 @@
+//! Calls the authorizer for each request. Only a 2xx lets the request pass; without a response it gets a 500.
+
+use super::{
+    original_request::{OriginalRequest, is_claim},
+    url_template::UrlTemplate,
+};
+use crate::authorizer_headers::{AuthorizerHeaders, is_credential, is_transferable, parse_names};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
+use regex::{Regex, RegexBuilder};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use troop_client::{HttpClient, HttpError, Received, Reuse};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
+};
+use troop_plugins_shared::{
+    config::wrong,
+    forwarded_request,
+    response_headers::is_about_content,
+    stop::{Stop, finish, read_body},
+};
+use troop_web::query;
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    url: String,
+    method: String,
+    preserve_method: bool,
+    request_headers: Vec<String>,
+    extra_headers: Option<BTreeMap<String, String>>,
+    forward_body: bool,
+    max_body_size: u64,
+    response_headers: Vec<String>,
+    response_headers_regex: Option<String>,
+    response_cookies: Vec<String>,
+    refusal: Refusal,
+    signin_url: Option<String>,
+    signin_redirect_param: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Refusal {
+    /// As Traefik.
+    Response,
+    /// As nginx.
+    Status,
+}
+
+pub(super) struct Authorizer {
+    client: HttpClient,
+    url: UrlTemplate,
+    /// `None` for that of the request.
+    method: Option<Method>,
+    /// Empty for all.
+    request_headers: Vec<HeaderName>,
+    extra_headers: HeaderMap,
+    /// `None` if the body is not sent.
+    body_max_bytes: Option<u64>,
+    response_headers: AuthorizerHeaders,
+    response_pattern: Option<Regex>,
+    cookies: Vec<String>,
+    refusal: Refusal,
+    signin: Option<Signin>,
+}
+
+struct Signin {
+    url: UrlTemplate,
+    /// The separator, name and equals sign of the argument that is to be added.
+    argument: Option<String>,
+}
+
+pub(super) fn names_pattern(text: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(text).case_insensitive(true).build()
+}
+
+impl Authorizer {
+    pub fn configure(config: Config, client: HttpClient) -> Result<Self, Misconfigured> {
+        let request_headers = parse_names("request_headers", &config.request_headers)?;
+        let response_headers = parse_names("response_headers", &config.response_headers)?;
+        let mut extra_headers = HeaderMap::new();
+        for (name, value) in config.extra_headers.into_iter().flatten() {
+            let header = HeaderName::try_from(name)
+                .ok()
+                .zip(HeaderValue::try_from(value).ok());
+            let header = header.filter(|(name, _)| is_about_content(name));
+            let (name, mut value) =
+                header.ok_or_else(|| wrong("extra_headers", "not a header that can be sent"))?;
+            value.set_sensitive(true);
+            extra_headers.insert(name, value);
+        }
+        let method = config
+            .method
+            .parse()
+            .map_err(|_| wrong("method", "not a method"))?;
+        let pattern = config.response_headers_regex.as_deref().map(names_pattern);
+        let signin = config
+            .signin_url
+            .map(|url| Signin::configure(&url, config.signin_redirect_param));
+        Ok(Authorizer {
+            client,
+            url: UrlTemplate::of_authorizer(&config.url).map_err(|reason| wrong("url", &reason))?,
+            method: (!config.preserve_method).then_some(method),
+            response_headers: AuthorizerHeaders::new(response_headers, &request_headers),
+            request_headers,
+            extra_headers,
+            body_max_bytes: config.forward_body.then_some(config.max_body_size),
+            response_pattern: pattern
+                .transpose()
+                .map_err(|_| wrong("response_headers_regex", "not a valid regex"))?,
+            cookies: config.response_cookies,
+            refusal: config.refusal,
+            signin: signin.transpose()?,
+        })
+    }
+
+    async fn authorize(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let body = self.body(exchange).await?;
+        let original = OriginalRequest::of(exchange);
+        let call = self.call(exchange, &original, body)?;
+        let response = self.client.exchange(call, Reuse::Repeatable).await;
+        let Received { head, body, .. } = response.map_err(failed)?;
+        if head.status.is_success() {
+            // Its body means nothing, but one that breaks off is no decision.
+            if let Err(error) = body
+                && !matches!(error, HttpError::TooLarge(_))
+            {
+                return Err(failed(error).into());
+            }
+            self.admit(exchange, &head.headers);
+            return Ok(Action::Continue);
+        }
+        exchange.shared.hide("set-cookie");
+        if head.status.is_server_error() {
+            let reason = format!("the authorizer responded with {}", head.status);
+            exchange.shared.explain_failure(reason);
+        }
+        let (mut reply, copied) = match (head.status, &self.signin, self.refusal) {
+            (StatusCode::UNAUTHORIZED, Some(signin), _) => {
+                (signin.redirect(&original)?, &[header::SET_COOKIE][..])
+            }
+            (status, _, Refusal::Response) if !status.is_informational() => {
+                return Ok(relayed(status, &head.headers, body.map_err(failed)?).into());
+            }
+            (StatusCode::UNAUTHORIZED, ..) => {
+                (Reply::error(401, "Unauthorized"), &[header::WWW_AUTHENTICATE][..])
+            }
+            (StatusCode::FORBIDDEN, ..) => (Reply::error(403, "Forbidden"), &[][..]),
+            (status, ..) => {
+                return Err(PluginError::new(format!("the authorizer responded with {status}")).into());
+            }
+        };
+        let headers = head.headers.iter().filter(|(name, _)| copied.contains(name));
+        reply.headers.extend(headers.map(owned));
+        Ok(reply.into())
+    }
+
+    async fn body(&self, exchange: &mut Exchange<'_>) -> Result<Bytes, Stop> {
+        let Some(max_bytes) = self.body_max_bytes else {
+            return Ok(Bytes::new());
+        };
+        exchange.request.body().limit(max_bytes);
+        let body = read_body(exchange).await?;
+        // An earlier plugin may have read it.
+        if body.len() as u64 > max_bytes {
+            return Err(Reply::error(413, "Payload too large").into());
+        }
+        Ok(body)
+    }
+
+    fn call(
+        &self,
+        exchange: &Exchange<'_>,
+        original: &OriginalRequest,
+        body: Bytes,
+    ) -> Result<Request<Bytes>, PluginError> {
+        let method = self.method.as_ref().map_or(&*original.method, Method::as_str);
+        let mut call = Request::builder().method(method).uri(self.url.render(original));
+        if let Some(headers) = call.headers_mut() {
+            forwarded_request::each_header(exchange, &mut |name, value| {
+                if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value))
+                    && self.is_sent(&name)
+                {
+                    headers.append(name, value);
+                }
+            });
+            for (name, value) in original.headers() {
+                headers.remove(name);
+                if let Ok(value) = HeaderValue::try_from(value) {
+                    headers.insert(name, value);
+                }
+            }
+            headers.extend(self.extra_headers.clone());
+        }
+        call.body(body)
+            .map_err(|error| PluginError::caused_by("the call of the authorizer cannot be built", error))
+    }
+
+    /// Whether the authorizer gets a header of the request.
+    fn is_sent(&self, name: &HeaderName) -> bool {
+        if !self.request_headers.is_empty() {
+            let describes_body = self.body_max_bytes.is_some() && name.as_str().starts_with("content-");
+            return self.request_headers.contains(name) || (describes_body && is_transferable(name));
+        }
+        // They are about the service's resource. The authorizer's 304 or 416 would be a refusal.
+        let is_condition = name.as_str().starts_with("if-") || *name == header::RANGE;
+        let is_forged = self.fits_pattern(name) && !is_credential(name.as_str());
+        is_transferable(name) && !is_claim(name.as_str()) && !is_condition && !is_forged
+    }
+
+    /// Also in a spelling that a service may take for the same name.
+    fn fits_pattern(&self, name: &HeaderName) -> bool {
+        let Some(pattern) = &self.response_pattern else {
+            return false;
+        };
+        let spelt = |mark| {
+            name.as_str()
+                .replace(|letter: char| !letter.is_ascii_alphanumeric(), mark)
+        };
+        // Those about the body would describe the wrong one.
+        is_transferable(name)
+            && !name.as_str().starts_with("content-")
+            && (pattern.is_match(name.as_str())
+                || pattern.is_match(&spelt("-"))
+                || pattern.is_match(&spelt("_")))
+    }
+
+    fn admit(&self, exchange: &mut Exchange<'_>, headers: &HeaderMap) {
+        if self.response_pattern.is_some() {
+            let mut forged = Vec::new();
+            exchange.request.each(&mut |name, _| {
+                forged.extend(
+                    HeaderName::try_from(name)
+                        .ok()
+                        .filter(|name| self.fits_pattern(name)),
+                );
+            });
+            forged
+                .iter()
+                .for_each(|name| exchange.request.remove_header(name));
+        }
+        let is_passed = |name| self.response_headers.names.contains(name) || self.fits_pattern(name);
+        let given: Vec<_> = headers
+            .iter()
+            .filter(|(name, _)| is_passed(*name))
+            .map(owned)
+            .collect();
+        self.response_headers.set(exchange, &given);
+        for cookie in headers.get_all(header::SET_COOKIE) {
+            let name = cookie
+                .as_bytes()
+                .split(|byte| *byte == b'=')
+                .next()
+                .unwrap_or_default();
+            if self
+                .cookies
+                .iter()
+                .any(|own| own == "*" || own.as_bytes() == name.trim_ascii())
+            {
+                exchange.response_headers.add(header::SET_COOKIE, cookie);
+                exchange.shared.hide("set-cookie");
+            }
+        }
+    }
+}
+
+impl Signin {
+    fn configure(url: &str, parameter: Option<String>) -> Result<Self, Misconfigured> {
+        let own = url.split_once('?').map(|(_, own)| own);
+        let is_missing =
+            |name: &String| query::arguments(own.unwrap_or_default()).all(|own| own.name != *name);
+        let separator = if own.is_some() { '&' } else { '?' };
+        Ok(Signin {
+            url: UrlTemplate::of_signin(url).map_err(|reason| wrong("signin_url", &reason))?,
+            argument: parameter
+                .filter(is_missing)
+                .map(|name| format!("{separator}{name}=")),
+        })
+    }
+
+    fn redirect(&self, original: &OriginalRequest) -> Result<Reply, PluginError> {
+        let mut url = self.url.render(original);
+        if let Some(argument) = &self.argument {
+            url += &format!("{argument}{}", query::encoded(&original.url()));
+        }
+        let location = HeaderValue::try_from(url);
+        let location =
+            location.map_err(|error| PluginError::caused_by("signin_url is no header value", error))?;
+        Ok(Reply::empty(302).with_header(header::LOCATION, location))
+    }
+}
+
+fn failed(error: HttpError) -> PluginError {
+    PluginError::new(format!("the authorizer cannot be asked: {error}"))
+}
+
+fn owned((name, value): (&HeaderName, &HeaderValue)) -> (HeaderName, HeaderValue) {
+    (name.clone(), value.clone())
+}
+
+fn relayed(status: StatusCode, headers: &HeaderMap, bytes: Bytes) -> Reply {
+    let headers = headers.iter().filter(|(name, _)| is_about_content(name));
+    Reply {
+        status: status.as_u16(),
+        headers: headers.map(owned).collect(),
+        body: ReplyBody::Exact {
+            content_type: None,
+            bytes,
+        },
+    }
+}
+
+impl Handler for Authorizer {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn secrets(&self) -> &[String] {
+        &self.response_headers.credentials
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.response_headers.names
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.authorize(exchange).await) })
+    }
+}

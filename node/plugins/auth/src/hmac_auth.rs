@@ -1,0 +1,66 @@
+//! `hmac-auth`: authentication with a signature over parts of the request.
+
+mod handler;
+mod signature;
+
+use handler::ALGORITHMS;
+use serde_json::json;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_schema::{Field, PluginSchema};
+
+pub struct HmacAuth;
+
+impl Plugin for HmacAuth {
+    fn name(&self) -> &'static str {
+        "hmac-auth"
+    }
+
+    fn priority(&self) -> i32 {
+        1030
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::SignatureCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "hmac-auth",
+        vec![
+            ("hide_credentials", hide_credentials()),
+            (
+                "clock_skew",
+                Field::number().default(300).gt(0).describe(
+                    "Largest difference between the date of a request and the clock of the node, in s.",
+                ),
+            ),
+            ("anonymous", anonymous()),
+            (
+                "validate_request_body",
+                flag(false).describe("Whether the body must match the header `Digest`."),
+            ),
+            (
+                "enforce_headers",
+                Field::array(Field::string())
+                    .default(json!([]))
+                    .describe("Headers that signatures must cover."),
+            ),
+            (
+                "algorithms",
+                Field::array(Field::string().one_of(ALGORITHMS).or_unlisted(["hmac-sha224"]))
+                    .default(json!(ALGORITHMS))
+                    .describe("Algorithms that signatures may be made with."),
+            ),
+            ("realm", realm()),
+        ],
+    )
+    .without_consumer()
+}

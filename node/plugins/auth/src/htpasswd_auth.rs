@@ -1,0 +1,60 @@
+//! `htpasswd-auth`: authentication with the users of an htpasswd file, as nginx's `auth_basic`. It needs no consumers.
+
+mod crypt;
+mod handler;
+mod users;
+
+use std::sync::{Arc, OnceLock};
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::{
+    config::{anonymous, hide_credentials, realm, refuse_foreign},
+    secret_cache::SecretCache,
+};
+use troop_schema::{Field, PluginSchema};
+use users::Users;
+
+/// Passwords that are known to be right, for all instances together. An entry has about 60 bytes.
+const VERIFIED_MAX: usize = 16 * 1024;
+
+#[derive(Default)]
+pub struct HtpasswdAuth {
+    /// Made for the first instance.
+    verified: OnceLock<Arc<SecretCache<()>>>,
+}
+
+impl Plugin for HtpasswdAuth {
+    fn name(&self) -> &'static str {
+        "htpasswd-auth"
+    }
+
+    /// Next to `basic-auth`.
+    fn priority(&self) -> i32 {
+        1099
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let file = Field::string()
+            .required()
+            .referenceable()
+            .custom(|text| Ok(Users::parse(text.as_str().unwrap_or_default()).map(drop)?))
+            .describe("Text of the file: a line `NAME:HASH` for each user.");
+        let fields = vec![
+            ("htpasswd", file),
+            ("realm", realm().required().default("service")),
+            ("hide_credentials", hide_credentials()),
+            ("anonymous", anonymous()),
+        ];
+        PluginSchema::new(self.name(), fields).without_consumer()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let verified = self
+            .verified
+            .get_or_init(|| Arc::new(SecretCache::new(VERIFIED_MAX)));
+        Ok(Arc::new(handler::FileCheck::configure(
+            setup.read(self)?,
+            verified,
+        )?))
+    }
+}

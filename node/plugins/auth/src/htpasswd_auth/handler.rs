@@ -1,0 +1,240 @@
+//! Checks the password of a request. Slow hashes are checked on other threads, and a password that was right is
+//! remembered, so wrong ones cannot hold up the users who are known. Without a free thread the client gets a 503.
+
+use super::users::{User, Users};
+use crate::authentication::{AuthError, admit_without_consumer, finish, is_satisfied};
+use base64::Engine as _;
+use http::{
+    HeaderName, HeaderValue,
+    header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE},
+};
+use serde::Deserialize;
+use serde_json::json;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use troop_plugin_api::{
+    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply,
+};
+use troop_plugins_shared::{base64_engines::BASE64, config::wrong, secret_cache::SecretCache};
+use troop_schema::Record;
+use troop_stdx::clock::now_s;
+use uuid::Uuid;
+
+/// The time of SHA-crypt grows with the square of the length. `htpasswd` takes no longer password.
+const PASSWORD_MAX_BYTES: usize = 256;
+
+/// For the whole node: all the CPU that clients without a valid password can use.
+const THREADS_MAX: usize = 2;
+
+const THREAD_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Only bounds how long a salted hash of a password stays in memory.
+const REMEMBERED_S: u64 = 3600;
+
+static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    htpasswd: String,
+    realm: String,
+    hide_credentials: bool,
+    anonymous: Option<String>,
+}
+
+pub(super) struct FileCheck {
+    users: Users,
+    verified: Arc<SecretCache<()>>,
+    /// One request of an instance at a time waits for a thread, so a flood at one route leaves room for the others.
+    turn: Semaphore,
+    challenge: HeaderValue,
+    hide: bool,
+    anonymous: Option<String>,
+}
+
+impl FileCheck {
+    pub fn configure(config: Config, verified: &Arc<SecretCache<()>>) -> Result<Self, Misconfigured> {
+        let realm = config.realm.replace('\\', "\\\\").replace('"', "\\\"");
+        Ok(FileCheck {
+            users: Users::parse(&config.htpasswd).map_err(|reason| wrong("htpasswd", &reason))?,
+            verified: Arc::clone(verified),
+            turn: Semaphore::new(1),
+            challenge: HeaderValue::try_from(format!("Basic realm=\"{realm}\""))
+                .map_err(|_| wrong("realm", "not a valid header value"))?,
+            hide: config.hide_credentials,
+            anonymous: config.anonymous,
+        })
+    }
+
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let given = exchange
+            .request
+            .header(AUTHORIZATION.as_str())
+            .and_then(|value| credentials(&value));
+        if self.hide && given.is_some() {
+            exchange.request.remove_header(AUTHORIZATION);
+        }
+        let mut outcome = Err(AuthError::from(
+            Reply::error(401, "Unauthorized").with_header(WWW_AUTHENTICATE, self.challenge.clone()),
+        ));
+        if let Some((name, password)) = given
+            && let Some(user) = self.users.get(&name)
+        {
+            match self.verify(user, password).await? {
+                Some(true) => {
+                    admit(exchange, &name);
+                    outcome = Ok(());
+                }
+                Some(false) => {}
+                None => {
+                    let reply = Reply::error(503, "The password could not be checked in time");
+                    return Ok(reply
+                        .with_header(RETRY_AFTER, HeaderValue::from_static("1"))
+                        .into());
+                }
+            }
+        }
+        finish(exchange, outcome, self.anonymous.as_deref()).await
+    }
+
+    /// `None` if no thread became free.
+    async fn verify(&self, user: &Arc<User>, password: Vec<u8>) -> Result<Option<bool>, PluginError> {
+        if !user.hash.is_slow() {
+            return Ok(Some(user.hash.matches(&password)));
+        }
+        let key = self
+            .verified
+            .hash_bytes("password", [user.written.as_bytes(), password.as_slice()]);
+        if self.verified.get(key).is_some() {
+            return Ok(Some(true));
+        }
+        let waiting = async { (self.turn.acquire().await, THREADS.acquire().await) };
+        let Ok((_turn, thread)) = timeout(THREAD_WAIT_MAX, waiting).await else {
+            return Ok(None);
+        };
+        // A browser sends many requests at once, and the first has been checked by now.
+        if self.verified.get(key).is_some() {
+            return Ok(Some(true));
+        }
+        let user = Arc::clone(user);
+        let checking = spawn_blocking(move || {
+            let _thread = thread;
+            user.hash.matches(&password)
+        });
+        let is_right = checking
+            .await
+            .map_err(|error| PluginError::caused_by("cannot check a password", error))?;
+        if is_right {
+            self.verified.put(key, (), now_s() + REMEMBERED_S);
+        }
+        Ok(Some(is_right))
+    }
+}
+
+/// User name and password in the value of `Authorization`.
+fn credentials(value: &[u8]) -> Option<(String, Vec<u8>)> {
+    let (scheme, coded) = std::str::from_utf8(value).ok()?.trim().split_once(' ')?;
+    let plain = BASE64
+        .decode(coded.trim_start())
+        .ok()
+        .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let colon = plain.iter().position(|byte| *byte == b':')?;
+    let name = String::from_utf8(plain[..colon].to_vec()).ok()?;
+    let password = &plain[colon + 1..];
+    (password.len() <= PASSWORD_MAX_BYTES).then(|| (name, password.to_vec()))
+}
+
+fn admit(exchange: &mut Exchange<'_>, name: &str) {
+    let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, format!("htpasswd:{name}").as_bytes());
+    let record = Record::from_iter([("username".to_owned(), json!(name))]);
+    let identifier = HeaderValue::from_bytes(name.as_bytes()).ok();
+    admit_without_consumer(
+        exchange,
+        Arc::new(Credential::new(id, Uuid::nil(), record)),
+        identifier,
+    );
+}
+
+impl Handler for FileCheck {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if is_satisfied(exchange, self.anonymous.as_deref()) {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(self.run(exchange))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::htpasswd_auth::HtpasswdAuth;
+    use troop_plugins_testing::{TestExchange, TestResult, configured};
+
+    /// The first line of `u` has the password `p:w`.
+    const FILE: &str = "# staff\r\nu:$apr1$saltsalt$UN3HtJNalTCBfQQQEMvxF/:Ursula\r\n\r\nu:{PLAIN}second\n";
+
+    /// `u:p:w`
+    const GOOD: &str = "Basic dTpwOnc=";
+
+    async fn run(handler: &dyn Handler, authorization: &'static str) -> TestResult {
+        let exchange = TestExchange {
+            target: "/",
+            headers: vec![("authorization", authorization)],
+            ..TestExchange::default()
+        };
+        exchange.run_waiting(handler).await
+    }
+
+    #[tokio::test]
+    async fn only_a_user_of_the_file_passes_and_only_with_the_password() {
+        let config = json!({"htpasswd": FILE, "realm": "a \"b\"", "hide_credentials": true});
+        let handler = configured(&HtpasswdAuth::default(), config);
+        for _first_and_remembered in 0..2 {
+            let result = run(&*handler, GOOD).await;
+            assert_eq!(result.edit("x-credential-identifier"), Some(Some("u")));
+            assert_eq!(result.edit("authorization"), Some(None));
+        }
+        // u:second, x:p:w, u: and another scheme
+        for refused in [
+            "Basic dTpzZWNvbmQ=",
+            "Basic eDpwOnc=",
+            "Basic dTo=",
+            "Bearer dTpwOnc=",
+            "Basic",
+        ] {
+            let reply = run(&*handler, refused).await.action.unwrap().expect(refused);
+            assert_eq!(reply.status, 401);
+            assert_eq!(reply.headers[0].1, r#"Basic realm="a \"b\"""#);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_remembered_password_does_not_outlive_its_change() {
+        let plugin = HtpasswdAuth::default();
+        let before = configured(&plugin, json!({"htpasswd": FILE}));
+        assert_eq!(run(&*before, GOOD).await.refused(), None);
+        let after = configured(&plugin, json!({"htpasswd": "u:$apr1$x$.61V/urwpq5/FHUkybitK1"}));
+        assert_eq!(
+            run(&*after, GOOD).await.refused(),
+            Some((401, "Unauthorized".into()))
+        );
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_quotes_nothing() {
+        let error = Users::parse("a:{PLAIN}x\nb:hunter2").err().unwrap();
+        assert!(
+            error.starts_with("line 2") && !error.contains("hunter2"),
+            "{error}"
+        );
+        assert_eq!(Users::parse("hunter2").err().unwrap(), "line 1 is not NAME:HASH");
+    }
+}

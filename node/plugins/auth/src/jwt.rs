@@ -1,0 +1,88 @@
+//! `jwt`: authentication with a signed token.
+
+mod credentials;
+mod handler;
+mod key;
+mod verified_tokens;
+
+use serde_json::json;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, flag, realm, run_on_preflight};
+use troop_schema::{Check, Field, Match, PluginSchema, Rule};
+
+pub struct Jwt;
+
+impl Plugin for Jwt {
+    fn name(&self) -> &'static str {
+        "jwt"
+    }
+
+    fn priority(&self) -> i32 {
+        1450
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::TokenCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields, defaults and check.
+fn schema() -> PluginSchema {
+    let names = |default| Field::set(Field::string()).default(default);
+    PluginSchema::new(
+        "jwt",
+        vec![
+            (
+                "uri_param_names",
+                names(json!(["jwt"])).describe("Query arguments that may hold the token."),
+            ),
+            (
+                "cookie_names",
+                names(json!([])).describe("Cookies that may hold the token."),
+            ),
+            (
+                "key_claim_name",
+                Field::string()
+                    .default("iss")
+                    .describe("Claim that holds the `key` of the credential."),
+            ),
+            (
+                "secret_is_base64",
+                flag(false).describe("Whether the `secret` of credentials is written in Base64."),
+            ),
+            (
+                "claims_to_verify",
+                Field::set(Field::string().one_of(["exp", "nbf"])).describe(
+                    "Time claims that tokens must have and that are checked: end (`exp`) and start (`nbf`).",
+                ),
+            ),
+            ("anonymous", anonymous()),
+            ("run_on_preflight", run_on_preflight()),
+            (
+                "maximum_expiration",
+                Field::number()
+                    .default(0)
+                    .between(0, 31_536_000)
+                    .describe("Longest time that a token may still be valid, in s; 0 means any."),
+            ),
+            (
+                "header_names",
+                names(json!(["authorization"]))
+                    .describe("Headers that may hold the token, after the word `Bearer`."),
+            ),
+            ("realm", realm()),
+        ],
+    )
+    .without_consumer()
+    .check(Check::conditional(
+        "config.maximum_expiration",
+        Match::rule(Rule::Gt(0.0)),
+        "config.claims_to_verify",
+        Match::contains("exp"),
+    ))
+}

@@ -1,0 +1,266 @@
+//! Finds the token and its credential, then checks signature and claims.
+
+use super::{
+    credentials::{self, Found},
+    key,
+    verified_tokens::{self, VerifiedToken},
+};
+use crate::authentication::{
+    AuthError, admit_cached, admit_owner, find_credential, finish, header_value, is_satisfied,
+};
+use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use troop_jose::Token;
+use troop_plugin_api::{
+    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply, Shared,
+};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+use troop_stdx::clock::now_s;
+
+const CREDENTIALS: &str = "jwt_secrets";
+
+type Verified = (Arc<VerifiedToken>, Arc<Credential>);
+
+pub(super) struct TokenCheck {
+    sources: credentials::TokenSources,
+    secrets: Vec<String>,
+    /// The claim that names the `key` of the credential.
+    claim: String,
+    secret_is_base64: bool,
+    checks_expiry: bool,
+    checks_start: bool,
+    lifetime_max_s: Option<f64>,
+    anonymous: Option<String>,
+    on_preflight: bool,
+    /// `WWW-Authenticate` for requests without a token, and for those with an invalid one.
+    challenge: HeaderValue,
+    challenge_invalid: HeaderValue,
+}
+
+impl TokenCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let challenge = match config.text("realm") {
+            Some(realm) => format!("Bearer realm=\"{realm}\""),
+            None => "Bearer".to_owned(),
+        };
+        let header = |text: String| {
+            HeaderValue::try_from(text).map_err(|_| wrong("realm", "not a valid header value"))
+        };
+        let checked = config.optional_strings("claims_to_verify")?.unwrap_or_default();
+        let checks = |claim: &str| checked.iter().any(|c| c == claim);
+        let sources = credentials::TokenSources::configure(&config)?;
+        Ok(TokenCheck {
+            secrets: sources.names(),
+            sources,
+            claim: config.text("key_claim_name").unwrap_or("iss").to_owned(),
+            secret_is_base64: config.flag("secret_is_base64")?,
+            checks_expiry: checks("exp"),
+            checks_start: checks("nbf"),
+            lifetime_max_s: config.number("maximum_expiration").filter(|max| *max > 0.0),
+            anonymous: config.text("anonymous").map(str::to_owned),
+            on_preflight: config.flag("run_on_preflight")?,
+            challenge_invalid: header(format!("{challenge} error=\"invalid_token\""))?,
+            challenge: header(challenge)?,
+        })
+    }
+
+    /// Whether the token is valid, was verified before, and has a credential and a consumer that are cached. Everything
+    /// else is left to [`run`](Self::run).
+    fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
+        let token = match self.sources.find(&exchange.request) {
+            Found::One(text) => self.verified(&text),
+            Found::None | Found::Several => None,
+        };
+        let Some(token) = token else { return false };
+        let credential = exchange
+            .lookup()
+            .credential(CREDENTIALS, "key", &token.issuer)
+            .cached();
+        let credential = credential.filter(|credential| token.is_of(credential));
+        let (Some(credential), Some(identifier)) = (credential, &token.identifier) else {
+            return false;
+        };
+        let is_admitted = self.check_claims(&token, now_s() as f64).is_ok()
+            && admit_cached(exchange, credential, Some(identifier));
+        if is_admitted {
+            exchange
+                .shared
+                .put_arc(Shared::AUTHENTICATED_JWT, Arc::clone(&token.text));
+        }
+        is_admitted
+    }
+
+    /// The token, if it was verified with the settings of this instance.
+    fn verified(&self, text: &str) -> Option<Arc<VerifiedToken>> {
+        verified_tokens::get(text)
+            .filter(|token| token.claim == self.claim && token.secret_is_base64 == self.secret_is_base64)
+    }
+
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let outcome = self.authenticate(exchange).await;
+        finish(exchange, outcome, self.anonymous.as_deref()).await
+    }
+
+    async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
+        let text = match self.sources.find(&exchange.request) {
+            Found::None => {
+                let reply = Reply::json(401, &json!({ "message": "Unauthorized" }));
+                return Err(reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into());
+            }
+            Found::One(text) => text.into_owned(),
+            Found::Several => return Err(self.invalid("Multiple tokens provided")),
+        };
+        let (token, credential) = match self.known(exchange, &text).await? {
+            Some(known) => known,
+            None => self.verify(exchange, &text).await?,
+        };
+        self.check_claims(&token, now_s() as f64)?;
+        let identifier = header_value(&credential, "key")?;
+        if admit_owner(exchange, credential, identifier).await? {
+            exchange.shared.put(Shared::AUTHENTICATED_JWT, text);
+            return Ok(());
+        }
+        let message = format!("Could not find consumer for '{}={}'", self.claim, token.issuer);
+        Err(Reply::json(401, &json!({ "message": message })).into())
+    }
+
+    /// The token and its credential, if that has verified it before.
+    async fn known(&self, exchange: &Exchange<'_>, text: &str) -> Result<Option<Verified>, AuthError> {
+        let Some(token) = self.verified(text) else {
+            return Ok(None);
+        };
+        let credential = find_credential(exchange, CREDENTIALS, "key", &token.issuer).await?;
+        let same = credential.filter(|credential| token.is_of(credential));
+        Ok(same.map(|credential| (token, credential)))
+    }
+
+    async fn verify(&self, exchange: &Exchange<'_>, text: &str) -> Result<Verified, AuthError> {
+        let token = Token::read(text).map_err(|why| self.invalid(&format!("Bad token; {why}")))?;
+        let issuer = self.issuer(&token)?;
+        let credential = find_credential(exchange, CREDENTIALS, "key", &issuer).await?;
+        let claim = &self.claim;
+        let credential =
+            credential.ok_or_else(|| self.invalid(&format!("No credentials found for given '{claim}'")))?;
+        self.check_signature(&token, &credential)?;
+        let verified = Arc::new(VerifiedToken {
+            text: Arc::new(text.to_owned()),
+            claim: claim.clone(),
+            secret_is_base64: self.secret_is_base64,
+            issuer,
+            expires_s: token.claims.get("exp").and_then(Value::as_f64),
+            starts_s: token.claims.get("nbf").and_then(Value::as_f64),
+            identifier: header_value(&credential, "key").ok(),
+            credential: Arc::downgrade(&credential),
+        });
+        verified_tokens::insert(&verified);
+        Ok((verified, credential))
+    }
+
+    fn issuer(&self, token: &Token<'_>) -> Result<String, AuthError> {
+        let claim = &self.claim;
+        match token.issuer(claim) {
+            None => Err(self.invalid(&format!("No mandatory '{claim}' in claims"))),
+            Some(Value::String(text)) if text.is_empty() => {
+                Err(self.invalid(&format!("Invalid '{claim}' in claims")))
+            }
+            Some(Value::String(text)) => Ok(text.clone()),
+            // Keys of credentials are strings.
+            Some(_) => Err(self.invalid(&format!("No credentials found for given '{claim}'"))),
+        }
+    }
+
+    fn check_signature(&self, token: &Token<'_>, credential: &Credential) -> Result<(), AuthError> {
+        let algorithm = credential.text("algorithm").unwrap_or("HS256");
+        if token.algorithm != algorithm {
+            return Err(self.invalid("Invalid algorithm"));
+        }
+        let shared = key::shared(credential, algorithm, self.secret_is_base64);
+        // Parsing a public key takes longer than checking a signature with it, so the parsed key is kept with
+        // the credential.
+        let key = match &shared {
+            Some(key) => Some(key),
+            None => credential
+                .derived(|credential| key::public(credential, algorithm))
+                .and_then(Option::as_ref),
+        };
+        let key = key.ok_or_else(|| self.invalid("Invalid key/secret"))?;
+        if key.verifies(token.signed, &token.signature) {
+            Ok(())
+        } else {
+            Err(self.invalid("Invalid signature"))
+        }
+    }
+
+    fn check_claims(&self, token: &VerifiedToken, now_s: f64) -> Result<(), AuthError> {
+        let mut errors = Map::new();
+        let mut check =
+            |claim: &str, wanted: bool, stated: Option<f64>, error: fn(f64, f64) -> Option<&'static str>| {
+                let error = match stated {
+                    _ if !wanted => None,
+                    None => Some("must be a number"),
+                    Some(at) => error(at, now_s),
+                };
+                if let Some(error) = error {
+                    errors.insert(claim.to_owned(), error.into());
+                }
+            };
+        check("exp", self.checks_expiry, token.expires_s, |exp, now| {
+            (exp <= now).then_some("token expired")
+        });
+        check("nbf", self.checks_start, token.starts_s, |nbf, now| {
+            (nbf > now).then_some("token not valid yet")
+        });
+        if errors.is_empty()
+            && let Some(max) = self.lifetime_max_s
+            && token.expires_s.is_none_or(|exp| exp - now_s > max)
+        {
+            errors.insert("exp".to_owned(), "exceeds maximum allowed expiration".into());
+        }
+        if errors.is_empty() {
+            return Ok(());
+        }
+        let reply = Reply::json(401, &Value::Object(errors));
+        Err(reply
+            .with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone())
+            .into())
+    }
+
+    fn invalid(&self, message: &str) -> AuthError {
+        let reply = Reply::json(401, &json!({ "message": message }));
+        reply
+            .with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone())
+            .into()
+    }
+}
+
+impl Handler for TokenCheck {
+    fn secrets(&self) -> &[String] {
+        &self.secrets
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let preflight = exchange.request.method() == "OPTIONS";
+        if (preflight && !self.on_preflight) || is_satisfied(exchange, self.anonymous.as_deref()) {
+            return AccessResult::CONTINUE;
+        }
+        if self.admit_cached(exchange) {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(self.run(exchange))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,260 @@
+//! `jwt-keycloak`: authentication with tokens that one of several Keycloak realms has signed.
+//! The fields are those of the community plugin with this name.
+
+use crate::openid::{
+    claims::{Requirement, realm_roles},
+    config::{RESPONSE_MAX_BYTES, header, texts},
+    cookie_keys::CookieKeys,
+    engine::{Engine, Resources},
+    handler::OpenId,
+    options::Options,
+    presented::{CredentialPlaces, Places},
+    provider::ProviderOptions,
+    providers::Providers,
+    refusal::Answer,
+    signature::{TimeRule, TimeRules, TokenRules},
+    subject::{ConsumerField, ConsumerRules, SubjectRules},
+};
+use serde_json::json;
+use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, Trust};
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::{
+    config::{Config, anonymous, flag, run_on_preflight, wrong},
+    named_file,
+};
+use troop_schema::{Field, PluginSchema, Record};
+
+/// A provider that is slower does not keep requests waiting.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub struct JwtKeycloak {
+    providers: Providers,
+}
+
+impl JwtKeycloak {
+    pub fn with(providers: &Providers) -> Self {
+        let providers = providers.clone();
+        JwtKeycloak { providers }
+    }
+}
+
+impl Plugin for JwtKeycloak {
+    fn name(&self) -> &'static str {
+        "jwt-keycloak"
+    }
+
+    fn priority(&self) -> i32 {
+        1005
+    }
+
+    fn schema(&self) -> PluginSchema {
+        PluginSchema::new("jwt-keycloak", fields()).without_consumer()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let options = options(setup.config)?;
+        let file = Config(setup.config).text("cafile").map(named_file::read);
+        let authorities = file
+            .transpose()
+            .map_err(|error| wrong("cafile", &error.to_string()))?;
+        let trust = authorities.as_deref().map_or(Trust::System, Trust::Own);
+        let http =
+            HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES).map_err(|reason| wrong("cafile", reason))?;
+        // There are no cookies.
+        let keys = Arc::new(CookieKeys::default());
+        let resources = Resources::new(&self.providers, http, keys, setup.background_tasks);
+        Ok(Arc::new(OpenId::new(Engine::start(options, resources))))
+    }
+}
+
+fn fields() -> Vec<(&'static str, Field)> {
+    let names = |default| texts().default(default);
+    let roles = |text| texts().describe(text);
+    vec![
+        (
+            "allowed_iss",
+            texts()
+                .required()
+                .len_min(1)
+                .describe("Issuers whose tokens are accepted, such as `https://idp.example/realms/shop`."),
+        ),
+        (
+            "algorithm",
+            Field::string()
+                .one_of(["RS256", "RS384", "RS512", "ES256", "ES384", "ES512"])
+                .default("RS256")
+                .describe("Algorithm of the signatures."),
+        ),
+        (
+            "claims_to_verify",
+            Field::set(Field::string().one_of(["exp", "nbf"]))
+                .default(json!(["exp"]))
+                .describe("Times that tokens must have and that are checked."),
+        ),
+        (
+            "maximum_expiration",
+            Field::number()
+                .default(0)
+                .between(0, 31_536_000)
+                .describe("Longest time that a token may still be valid, in s; 0 means any."),
+        ),
+        (
+            "iss_key_grace_period",
+            Field::number()
+                .default(10)
+                .between(1, 60)
+                .describe("Minimum time between two lookups of unknown keys of an issuer, in s."),
+        ),
+        (
+            "well_known_template",
+            Field::string()
+                .default("%s/.well-known/openid-configuration")
+                .describe("URL of the discovery document; `%s` is the issuer."),
+        ),
+        ("scope", roles("Scopes of which the token needs one.")),
+        ("roles", roles("Roles of the client that got the token, of which it needs one.")),
+        ("realm_roles", roles("Roles of the realm of which the token needs one.")),
+        ("client_roles", roles("Roles of clients of which the token needs one, as `client:role`.")),
+        ("consumer_match", flag(false).describe("Whether tokens must belong to a consumer.")),
+        (
+            "consumer_match_claim",
+            Field::string().default("azp").describe("Claim that names the consumer."),
+        ),
+        (
+            "consumer_match_claim_custom_id",
+            flag(false).describe("Whether the claim is the `custom_id` of the consumer, and not its id."),
+        ),
+        (
+            "consumer_match_ignore_not_found",
+            flag(false).describe("Whether tokens without a consumer are accepted too."),
+        ),
+        (
+            "header_names",
+            names(json!(["authorization"])).describe("Headers that may hold the token, after the word `Bearer`."),
+        ),
+        ("uri_param_names", names(json!(["jwt"])).describe("Query arguments that may hold the token.")),
+        ("cookie_names", names(json!([])).describe("Cookies that may hold the token.")),
+        ("anonymous", anonymous()),
+        ("run_on_preflight", run_on_preflight()),
+        (
+            "cafile",
+            Field::string().describe(
+                "File on each node with the certificate authorities of the issuers, in PEM; null for those that the \
+                 machine trusts.",
+            ),
+        ),
+    ]
+}
+
+fn options(record: &Record) -> Result<Options, Misconfigured> {
+    let config = Config(record);
+    let list = |field| Ok(config.optional_strings(field)?.unwrap_or_default());
+    let template = config.text("well_known_template").unwrap_or_default();
+    let interval = config.number("iss_key_grace_period").unwrap_or(10.0);
+    let provider = |issuer: &String| ProviderOptions {
+        document_url: Some(template.replace("%s", issuer.trim_end_matches('/'))),
+        interval: Duration::from_secs(interval as u64),
+        ..ProviderOptions::new(issuer)
+    };
+    let providers = list("allowed_iss")?.iter().map(provider).collect();
+    let checked = list("claims_to_verify")?;
+    // The original checks the claims that are listed, and no others.
+    let rule = |claim: &str| {
+        if checked.iter().any(|own| own == claim) {
+            TimeRule::Required
+        } else {
+            TimeRule::Ignored
+        }
+    };
+    let lifetime_max_s = config
+        .number("maximum_expiration")
+        .filter(|max| *max > 0.0)
+        .map(|max| max as u64);
+    let options = Options::new(providers, Vec::new(), "kong");
+    let failed = Answer::new(403, "Unable to get public key for issuer");
+    Ok(Options {
+        places: CredentialPlaces {
+            bearer: Places {
+                header: true,
+                query: true,
+                body: false,
+            },
+            bearer_headers: list("header_names")?
+                .iter()
+                .map(|name| header(name, "header_names"))
+                .collect::<Result<_, _>>()?,
+            bearer_arguments: list("uri_param_names")?,
+            bearer_cookies: list("cookie_names")?,
+            refuses_several: true,
+            ..CredentialPlaces::default()
+        },
+        token_rules: TokenRules {
+            algorithms: vec![config.text("algorithm").unwrap_or("RS256").to_owned()],
+            times: TimeRules {
+                exp: if lifetime_max_s.is_some() {
+                    TimeRule::Required
+                } else {
+                    rule("exp")
+                },
+                nbf: rule("nbf"),
+                ..TimeRules::NONE
+            },
+            lifetime_max_s,
+            ..TokenRules::default()
+        },
+        subject: SubjectRules {
+            requirements: requirements(&config)?,
+            consumer: consumer(&config)?,
+            credential_claim: vec!["sub".to_owned()],
+            ..SubjectRules::default()
+        },
+        refusals: crate::openid::refusal::RefusalOptions {
+            failed,
+            ..options.refusals
+        },
+        anonymous: config.text("anonymous").map(str::to_owned),
+        on_preflight: config.flag("run_on_preflight")?,
+        ..options
+    })
+}
+
+/// Each list that is set must be met.
+fn requirements(config: &Config<'_>) -> Result<Vec<Requirement>, Misconfigured> {
+    let list = |field| Ok(config.optional_strings(field)?.filter(|list| !list.is_empty()));
+    let words = |claim, any_of| Requirement::Words { claim, any_of };
+    let mut requirements = Vec::new();
+    requirements.extend(list("scope")?.map(|any_of| words(vec!["scope".to_owned()], any_of)));
+    requirements.extend(list("realm_roles")?.map(|any_of| words(realm_roles(), any_of)));
+    let own = list("roles")?.map(|roles| roles.into_iter().map(|role| (None, role)).collect());
+    requirements.extend(own.map(|any_of| Requirement::ClientRoles { any_of }));
+    if let Some(roles) = list("client_roles")? {
+        let pair = |role: &String| {
+            let (client, role) = role.split_once(':')?;
+            Some((Some(client.to_owned()), role.to_owned()))
+        };
+        let any_of: Option<Vec<_>> = roles.iter().map(pair).collect();
+        let any_of = any_of.ok_or_else(|| wrong("client_roles", "not of the form client:role"))?;
+        requirements.push(Requirement::ClientRoles { any_of });
+    }
+    Ok(requirements)
+}
+
+fn consumer(config: &Config<'_>) -> Result<ConsumerRules, Misconfigured> {
+    let claim = config.text("consumer_match_claim").unwrap_or("azp").to_owned();
+    let by = if config.flag("consumer_match_claim_custom_id")? {
+        ConsumerField::CustomId
+    } else {
+        ConsumerField::Id
+    };
+    Ok(ConsumerRules {
+        claim: config.flag("consumer_match")?.then(|| vec![claim]),
+        name: None,
+        by: vec![by],
+        is_optional: config.flag("consumer_match_ignore_not_found")?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

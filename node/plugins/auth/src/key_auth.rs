@@ -1,0 +1,67 @@
+//! `key-auth`: authentication with an API key.
+
+mod handler;
+
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, flag, header_name, hide_credentials, realm, run_on_preflight};
+use troop_schema::{Field, FieldError, PluginSchema};
+
+pub struct KeyAuth;
+
+impl Plugin for KeyAuth {
+    fn name(&self) -> &'static str {
+        "key-auth"
+    }
+
+    fn priority(&self) -> i32 {
+        1250
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::KeyCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "key-auth",
+        vec![
+            (
+                "key_names",
+                Field::array(Field::string().custom(is_header_name))
+                    .required()
+                    .default(json!(["apikey"]))
+                    .describe("Names of the header, query argument or body field that holds the key."),
+            ),
+            ("hide_credentials", hide_credentials()),
+            ("anonymous", anonymous()),
+            (
+                "key_in_header",
+                flag(true).describe("Whether a header may hold the key."),
+            ),
+            (
+                "key_in_query",
+                flag(true).describe("Whether a query argument may hold the key."),
+            ),
+            (
+                "key_in_body",
+                flag(false)
+                    .describe("Whether a field of the body, a form or a JSON object, may hold the key."),
+            ),
+            ("run_on_preflight", run_on_preflight()),
+            ("realm", realm()),
+        ],
+    )
+    .without_consumer()
+}
+
+fn is_header_name(value: &Value) -> Result<(), FieldError> {
+    Ok(header_name(value.as_str().unwrap_or_default())?)
+}

@@ -1,0 +1,110 @@
+//! `ldap-auth`: authentication with the user name and password of an LDAP directory.
+
+mod bind;
+mod handler;
+mod result_cache;
+
+use result_cache::ResultCache;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_schema::{Check, Field, Match, PluginSchema, Shape, typedef};
+
+/// The plugin with the results of all instances. They survive a change of the configuration.
+#[derive(Default)]
+pub struct LdapAuth {
+    results: Arc<ResultCache>,
+}
+
+impl Plugin for LdapAuth {
+    fn name(&self) -> &'static str {
+        "ldap-auth"
+    }
+
+    fn priority(&self) -> i32 {
+        1200
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let handler = handler::PasswordCheck::configure(setup.config, &self.results)?;
+        Ok(Arc::new(handler))
+    }
+}
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    let shape = Shape::new(vec![
+        (
+            "ldap_host",
+            typedef::host()
+                .required()
+                .describe("Host name or IP address of the LDAP server."),
+        ),
+        (
+            "ldap_port",
+            typedef::port()
+                .required()
+                .default(389)
+                .describe("Port of the LDAP server. It is 636 for most servers with `ldaps`."),
+        ),
+        (
+            "ldaps",
+            flag(false).describe("Whether connections begin with TLS."),
+        ),
+        (
+            "start_tls",
+            flag(false).describe("Whether connections change to TLS before the password is sent."),
+        ),
+        (
+            "verify_ldap_host",
+            flag(false).describe("Whether the certificate of the server is verified."),
+        ),
+        (
+            "base_dn",
+            Field::string()
+                .required()
+                .describe("Distinguished name below which the users are."),
+        ),
+        (
+            "attribute",
+            Field::string()
+                .required()
+                .describe("Attribute with the user name, such as `uid` or `cn`. It is the first part of the user's distinguished name."),
+        ),
+        (
+            "cache_ttl",
+            Field::number()
+                .required()
+                .default(60)
+                .describe("Time for which the answer of the server is used again, in s."),
+        ),
+        ("hide_credentials", hide_credentials()),
+        (
+            "timeout",
+            Field::number()
+                .default(10_000)
+                .describe("Longest time for the server to answer, with connecting, in ms."),
+        ),
+        (
+            "keepalive",
+            Field::number()
+                .default(60_000)
+                .describe("Time for which an idle connection to the server is kept, in ms."),
+        ),
+        ("anonymous", anonymous()),
+        (
+            "header_type",
+            Field::string()
+                .default("ldap")
+                .describe("Word before the credentials in the header `Authorization`, such as `basic`."),
+        ),
+        ("realm", realm()),
+    ]);
+    let exclusive = Check::conditional("ldaps", Match::eq(true), "start_tls", Match::eq(false))
+        .or_say("'ldaps' and 'start_tls' cannot be enabled simultaneously");
+    PluginSchema::with_config("ldap-auth", shape.check(exclusive)).without_consumer()
+}

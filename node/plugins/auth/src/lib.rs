@@ -1,0 +1,27 @@
+//! Who the client is, and which groups may pass. `authentication.rs` is the common part of these plugins, and
+//! `openid/` the engine behind `openid-connect`, `oidc`, `oidcify` and `jwt-keycloak`.
+
+pub mod acl;
+pub(crate) mod authentication;
+mod authorizer_client;
+mod authorizer_headers;
+pub mod basic_auth;
+pub mod forward_auth;
+pub mod hmac_auth;
+pub mod htpasswd_auth;
+pub mod jwt;
+pub mod jwt_keycloak;
+pub mod key_auth;
+pub mod ldap_auth;
+pub mod mtls_auth;
+pub mod oauth2;
+pub mod oidc;
+pub mod oidcify;
+pub mod opa;
+pub(crate) mod openid;
+pub mod openid_connect;
+pub mod session;
+pub mod tls_handshake_modifier;
+pub mod tls_metadata_headers;
+
+pub use openid::{providers::Providers, token_issuer::TokenIssuer};

@@ -1,0 +1,151 @@
+//! Who the holder of a verified certificate is. Kong: a credential for one of its CAs counts first, then one for any CA,
+//! then a consumer with one of its names, then the default consumer.
+
+use super::subject::Subject;
+use crate::authentication::{admit_consumer, admit_owner, admit_without_consumer, find_consumer};
+use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
+use std::sync::Arc;
+use troop_plugin_api::{
+    Consumer, Credential, Exchange, Groups, LookupError, Misconfigured, PluginError, Shared,
+};
+use troop_plugins_shared::config::wrong;
+use troop_schema::{Record, pki::attribute_id};
+use uuid::Uuid;
+
+pub(super) const CLIENT_DN: HeaderName = HeaderName::from_static("x-client-cert-dn");
+pub(super) const CLIENT_SAN: HeaderName = HeaderName::from_static("x-client-cert-san");
+
+/// Namespace of the ids of credentials that are no records.
+const IDS: Uuid = Uuid::from_u128(0x8f4b_27d1_6c3a_4e59_b0d7_51a9_e3c6_2f80);
+
+#[derive(Deserialize)]
+pub(super) struct Consumers {
+    consumer_by: Option<Vec<ConsumerField>>,
+    default_consumer: Option<String>,
+    /// OIDs, once it is configured.
+    san_dirname_matcher: Option<Vec<String>>,
+    skip_consumer_lookup: bool,
+    authenticated_group_by: String,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum ConsumerField {
+    Username,
+    CustomId,
+}
+
+impl Consumers {
+    pub fn configure(mut self) -> Result<Self, Misconfigured> {
+        for name in self.san_dirname_matcher.iter_mut().flatten() {
+            let id = attribute_id(name).map(str::to_owned);
+            *name = id.ok_or_else(|| wrong("san_dirname_matcher", "unknown attribute"))?;
+        }
+        Ok(self)
+    }
+
+    /// Authenticates the client; `false` if it is nobody. `authorities` are those of its chain.
+    pub async fn admit(
+        &self,
+        exchange: &mut Exchange<'_>,
+        subject: &Subject,
+        authorities: &[Uuid],
+    ) -> Result<bool, PluginError> {
+        if self.skip_consumer_lookup {
+            self.admit_any(exchange, subject);
+            return Ok(true);
+        }
+        let attributes = self.san_dirname_matcher.as_deref().unwrap_or_default();
+        for authority in authorities.iter().copied().map(Some).chain([None]) {
+            for name in subject.names(attributes) {
+                let found = exchange.lookup().certificate_credential(name, authority).await;
+                if let Some(credential) = found.map_err(failed)? {
+                    let identifier = credential.id_text.clone();
+                    return admit_owner(exchange, credential, identifier).await;
+                }
+            }
+        }
+        for name in subject.names(attributes) {
+            if let Some(consumer) = self.named(exchange, name).await.map_err(failed)? {
+                admit_as(exchange, consumer, name);
+                return Ok(true);
+            }
+        }
+        let Some(name) = &self.default_consumer else {
+            return Ok(false);
+        };
+        let consumer = find_consumer(exchange, name).await.map_err(failed)?;
+        let consumer =
+            consumer.ok_or_else(|| PluginError::new(format!("default consumer '{name}' does not exist")))?;
+        admit_as(
+            exchange,
+            consumer,
+            subject.names(attributes).next().unwrap_or(&subject.name),
+        );
+        Ok(true)
+    }
+
+    async fn named(&self, exchange: &Exchange<'_>, name: &str) -> Result<Option<Arc<Consumer>>, LookupError> {
+        for field in self.consumer_by.iter().flatten() {
+            let found = match field {
+                ConsumerField::Username => exchange.lookup().consumer_by_username(name),
+                ConsumerField::CustomId => exchange.lookup().consumer_by_custom_id(name),
+            };
+            if let Some(consumer) = found.await? {
+                return Ok(Some(consumer));
+            }
+        }
+        Ok(None)
+    }
+
+    fn admit_any(&self, exchange: &mut Exchange<'_>, subject: &Subject) {
+        let names: Vec<_> = subject
+            .alternative_names
+            .iter()
+            .flatten()
+            .map(|name| &*name.text)
+            .collect();
+        let names = names.join(",");
+        // Certificates may have an empty subject.
+        admit_without_consumer(
+            exchange,
+            credential(Uuid::nil(), &format!("{} {names}", subject.name)),
+            None,
+        );
+        for (header, text) in [(CLIENT_DN, &subject.name), (CLIENT_SAN, &names)] {
+            if let Some(value) = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty()) {
+                exchange.request.set_header(header, value);
+            }
+        }
+        let group = match &*self.authenticated_group_by {
+            "DN" => Some(&subject.name),
+            _ => subject.common_name.as_ref(),
+        };
+        // Without a group, `acl` refuses the client even by a list that denies.
+        if let Some(group) = group {
+            exchange
+                .shared
+                .put(Shared::LOGIN_GROUPS, Groups::new(vec![group.clone()]));
+        }
+    }
+}
+
+fn admit_as(exchange: &mut Exchange<'_>, consumer: Arc<Consumer>, name: &str) {
+    let credential = credential(consumer.id, name);
+    admit_consumer(exchange, consumer, credential, HeaderValue::try_from(name).ok());
+}
+
+/// Its id follows from the name, so that limits by credential count each holder by itself.
+fn credential(consumer: Uuid, name: &str) -> Arc<Credential> {
+    let record = Record::from_iter([("subject_name".to_owned(), name.trim().into())]);
+    Arc::new(Credential::new(
+        Uuid::new_v5(&IDS, name.as_bytes()),
+        consumer,
+        record,
+    ))
+}
+
+fn failed(error: LookupError) -> PluginError {
+    PluginError::caused_by("the holder of a certificate cannot be looked up", error)
+}

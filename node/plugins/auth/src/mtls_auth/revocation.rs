@@ -1,0 +1,301 @@
+//! Whether a verified certificate is revoked: by the configured lists, then by its OCSP responder, then by the list
+//! that it names. The calls run in the background, and all requests with one certificate wait for the same ones.
+//! A certificate that was revoked stays so until a server says otherwise.
+
+use super::{
+    crl::{RevocationList, distribution_point},
+    der,
+    ocsp::{Question, Status, responder},
+};
+use bytes::Bytes;
+use http::{Request, StatusCode, header::CONTENT_TYPE, request::Builder};
+use serde::Deserialize;
+use std::{sync::Arc, time::Duration};
+use tokio::task::spawn_blocking;
+use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
+use troop_plugin_api::{BackgroundTasks, Misconfigured};
+use troop_plugins_shared::{
+    config::wrong,
+    secret_cache::{SecretCache, SecretHash},
+    shared_calls::SharedCalls,
+};
+use troop_stdx::clock::now_s;
+use x509_parser::certificate::X509Certificate;
+
+/// About 400,000 entries.
+const LIST_MAX_BYTES: usize = 16 << 20;
+
+/// A response has a few certificates at most.
+const OCSP_MAX_BYTES: usize = 64 * 1024;
+
+/// With `STRICT` an unknown status refuses the client, so the servers are asked again soon.
+const STRICT_RETRY_S: u64 = 5;
+
+const REVOKED: &str = "it is revoked";
+const STOPPING: &str = "the node is stopping";
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    revocation_check_mode: Mode,
+    crl: Option<String>,
+    cert_cache_ttl: f64,
+    http_timeout: f64,
+    ssl_verify: Option<bool>,
+    http_proxy_host: Option<String>,
+    http_proxy_port: Option<u16>,
+    https_proxy_host: Option<String>,
+    https_proxy_port: Option<u16>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+enum Mode {
+    Skip,
+    IgnoreCaError,
+    Strict,
+}
+
+/// Of all instances.
+pub(super) struct Caches {
+    pub statuses: SecretCache<Known>,
+    pub lists: SecretCache<Arc<RevocationList>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Known {
+    finding: Finding,
+    /// When it is checked again, in seconds since 1970.
+    until_s: u64,
+}
+
+#[derive(Clone)]
+enum Finding {
+    Good,
+    Revoked,
+    /// With the reason.
+    Unknown(String),
+}
+
+pub(super) struct Revocation {
+    mode: Mode,
+    own_lists: Vec<RevocationList>,
+    /// Part of the keys of the caches: what one configuration has found out says nothing for another.
+    salt: [u8; 16],
+    ttl_s: u64,
+    ocsp_client: HttpClient,
+    list_client: HttpClient,
+    caches: Arc<Caches>,
+    checks: SharedCalls<Known>,
+    downloads: SharedCalls<Result<Arc<RevocationList>, String>>,
+}
+
+impl Revocation {
+    pub fn configure(
+        config: Config,
+        caches: &Arc<Caches>,
+        tasks: &Arc<dyn BackgroundTasks>,
+    ) -> Result<Arc<Self>, Misconfigured> {
+        let proxy = |host: Option<String>, port| host.zip(port).map(|(host, port)| HttpProxy { host, port });
+        let proxies = Proxies {
+            http: proxy(config.http_proxy_host, config.http_proxy_port),
+            https: proxy(config.https_proxy_host, config.https_proxy_port),
+        };
+        let trust = if config.ssl_verify != Some(false) {
+            Trust::System
+        } else {
+            Trust::Nothing
+        };
+        let timeout = Duration::from_millis(config.http_timeout as u64);
+        let client = |max_bytes| {
+            let client =
+                HttpClient::new(trust, timeout, max_bytes).map_err(|reason| wrong("ssl_verify", reason));
+            client.map(|client| client.through(proxies.clone()))
+        };
+        let own_lists = config.crl.as_deref().map(RevocationList::all_of_pem).transpose();
+        Ok(Arc::new(Revocation {
+            mode: config.revocation_check_mode,
+            own_lists: own_lists
+                .map_err(|reason| wrong("crl", reason))?
+                .unwrap_or_default(),
+            salt: rand::random(),
+            ttl_s: (config.cert_cache_ttl / 1000.0).ceil() as u64,
+            ocsp_client: client(OCSP_MAX_BYTES)?,
+            list_client: client(LIST_MAX_BYTES)?,
+            caches: Arc::clone(caches),
+            checks: SharedCalls::new(tasks),
+            downloads: SharedCalls::new(tasks),
+        }))
+    }
+
+    /// The error says why the certificate is refused.
+    pub async fn check(self: &Arc<Self>, certificate: &[u8], issuer: &[u8]) -> Result<(), String> {
+        if self.mode == Mode::Skip && self.own_lists.is_empty() {
+            return Ok(());
+        }
+        let key = self
+            .caches
+            .statuses
+            .hash_bytes("status", [&self.salt[..], certificate]);
+        let cached = self.caches.statuses.get(key).map(|entry| entry.value.clone());
+        let known = match cached {
+            Some(known) if now_s() < known.until_s => known,
+            before => {
+                let begin =
+                    || Some(Arc::clone(self).find(key, certificate.to_vec(), issuer.to_vec(), before));
+                let call = self
+                    .checks
+                    .join("certificate revocation", key, begin)
+                    .ok_or(STOPPING)?;
+                call.result().await.ok_or(STOPPING)?
+            }
+        };
+        match known.finding {
+            Finding::Revoked => Err(REVOKED.to_owned()),
+            Finding::Unknown(reason) if self.mode == Mode::Strict => {
+                Err(format!("its status is unknown: {reason}"))
+            }
+            Finding::Good | Finding::Unknown(_) => Ok(()),
+        }
+    }
+
+    async fn find(
+        self: Arc<Self>,
+        key: SecretHash,
+        own: Vec<u8>,
+        issuer: Vec<u8>,
+        before: Option<Known>,
+    ) -> Known {
+        let (status, expires_s) = match der::certificate(&own) {
+            Some(own) => (
+                self.status(&own, &issuer).await,
+                own.validity().not_after.timestamp(),
+            ),
+            None => (Err("it is malformed".to_owned()), 0),
+        };
+        let was_revoked = before.is_some_and(|before| matches!(before.finding, Finding::Revoked));
+        let mut until_s = now_s() + self.ttl_s;
+        let finding = match status {
+            Ok(Status::Good(end_s)) => {
+                until_s = until_s.min(end_s.unsigned_abs());
+                Finding::Good
+            }
+            Ok(Status::Revoked) => Finding::Revoked,
+            Err(_) if was_revoked => Finding::Revoked,
+            Err(reason) => {
+                if self.mode == Mode::Strict {
+                    until_s = until_s.min(now_s() + STRICT_RETRY_S);
+                }
+                Finding::Unknown(reason)
+            }
+        };
+        let kept_until_s = match finding {
+            Finding::Revoked => expires_s.unsigned_abs(),
+            Finding::Good | Finding::Unknown(_) => until_s,
+        };
+        let known = Known { finding, until_s };
+        self.caches.statuses.put(key, known.clone(), kept_until_s);
+        known
+    }
+
+    async fn status(self: &Arc<Self>, own: &X509Certificate<'_>, issuer: &[u8]) -> Result<Status, String> {
+        let mut configured = None;
+        for list in &self.own_lists {
+            match list.status(own, now()) {
+                Ok(Status::Revoked) => return Ok(Status::Revoked),
+                status => configured = configured.or(status.ok()),
+            }
+        }
+        let (mut reasons, asks) = (Vec::new(), self.mode != Mode::Skip);
+        if let Some(url) = responder(own).filter(|_| asks) {
+            match self.ask_responder(&url, own, issuer).await {
+                Ok(status) => return Ok(status),
+                Err(reason) => reasons.push(format!("OCSP: {reason}")),
+            }
+        }
+        if let Some(url) = distribution_point(own).filter(|_| asks) {
+            let list = self.list(url, issuer).await;
+            match list.and_then(|list| Ok(list.status(own, now())?)) {
+                Ok(status) => return Ok(status),
+                Err(reason) => reasons.push(format!("CRL: {reason}")),
+            }
+        }
+        if reasons.is_empty() {
+            return configured.ok_or_else(|| "it names no OCSP responder and no list".to_owned());
+        }
+        let (reason, serial) = (reasons.join("; "), own.raw_serial_as_string());
+        tracing::warn!(
+            plugin = "mtls-auth",
+            serial,
+            reason,
+            "revocation of a client certificate cannot be checked"
+        );
+        configured.ok_or(reason)
+    }
+
+    async fn ask_responder(
+        &self,
+        url: &str,
+        own: &X509Certificate<'_>,
+        issuer: &[u8],
+    ) -> Result<Status, String> {
+        let issuer = der::certificate(issuer).ok_or("the CA is malformed")?;
+        let question = Question::about(own, &issuer);
+        let request = Request::post(url).header(CONTENT_TYPE, "application/ocsp-request");
+        let response = fetch(&self.ocsp_client, request, question.to_request().into()).await?;
+        Ok(question.read_response(&response, &issuer, now())?)
+    }
+
+    async fn list(self: &Arc<Self>, url: String, issuer: &[u8]) -> Result<Arc<RevocationList>, String> {
+        let key = self
+            .caches
+            .lists
+            .hash_bytes("list", [&self.salt[..], url.as_bytes(), issuer]);
+        if let Some(cached) = self
+            .caches
+            .lists
+            .get(key)
+            .filter(|cached| cached.value.is_current(now()))
+        {
+            return Ok(Arc::clone(&cached.value));
+        }
+        let begin = || Some(Arc::clone(self).download(key, url, issuer.to_vec()));
+        let call = self
+            .downloads
+            .join("revocation list", key, begin)
+            .ok_or(STOPPING)?;
+        call.result().await.ok_or(STOPPING)?
+    }
+
+    async fn download(
+        self: Arc<Self>,
+        key: SecretHash,
+        url: String,
+        issuer: Vec<u8>,
+    ) -> Result<Arc<RevocationList>, String> {
+        let bytes = fetch(&self.list_client, Request::get(url), Bytes::new()).await?;
+        let parsing = spawn_blocking(move || {
+            RevocationList::downloaded(&bytes, &der::certificate(&issuer).ok_or("the CA is malformed")?)
+        });
+        let list = Arc::new(parsing.await.map_err(|error| error.to_string())??);
+        self.caches
+            .lists
+            .put(key, Arc::clone(&list), now_s() + self.ttl_s);
+        Ok(list)
+    }
+}
+
+fn now() -> i64 {
+    now_s().cast_signed()
+}
+
+async fn fetch(client: &HttpClient, request: Builder, body: Bytes) -> Result<Bytes, String> {
+    let request = request.body(body).map_err(|_| "the URL is malformed")?;
+    let response = client
+        .send_repeatable(request)
+        .await
+        .map_err(|error| error.to_string())?;
+    match response.status() {
+        StatusCode::OK => Ok(response.into_body()),
+        status => Err(format!("the server responded with {status}")),
+    }
+}

@@ -1,0 +1,97 @@
+//! What a certificate says about its holder.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::net::IpAddr;
+use troop_schema::pki::distinguished_name;
+use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
+
+/// Each is looked up several times.
+const NAMES_MAX: usize = 100;
+
+pub(super) struct Subject {
+    /// Distinguished names, as in RFC 2253.
+    pub name: String,
+    pub issuer_name: String,
+    /// The last, which is the most specific.
+    pub common_name: Option<String>,
+    /// `None` without that extension.
+    pub alternative_names: Option<Vec<AlternativeName>>,
+}
+
+pub(super) struct AlternativeName {
+    pub text: String,
+    /// The OID, if it is an attribute of a directory name.
+    pub attribute: Option<String>,
+}
+
+impl Subject {
+    pub fn of(certificate: &X509Certificate<'_>) -> Self {
+        let alternative_names = match certificate.subject_alternative_name() {
+            Ok(None) => None,
+            Ok(Some(extension)) => Some(
+                extension
+                    .value
+                    .general_names
+                    .iter()
+                    .flat_map(texts)
+                    .take(NAMES_MAX)
+                    .collect(),
+            ),
+            // It has some, so its common name does not count.
+            Err(_) => Some(Vec::new()),
+        };
+        let common_name = certificate.subject().iter_common_name().last();
+        Subject {
+            name: distinguished_name(certificate.subject()),
+            issuer_name: distinguished_name(certificate.issuer()),
+            common_name: common_name.and_then(|name| name.as_str().ok()).map(str::to_owned),
+            alternative_names,
+        }
+    }
+
+    /// Those that may stand for a consumer. `attributes` are the OIDs that count in directory names; empty for all.
+    pub fn names<'a>(&'a self, attributes: &'a [String]) -> impl Iterator<Item = &'a str> {
+        let counts = move |name: &&AlternativeName| {
+            attributes.is_empty() || name.attribute.as_ref().is_none_or(|own| attributes.contains(own))
+        };
+        let alternative = self.alternative_names.iter().flatten().filter(counts);
+        let common = self
+            .common_name
+            .as_deref()
+            .filter(|_| self.alternative_names.is_none());
+        alternative.map(|name| &*name.text).chain(common)
+    }
+}
+
+fn texts(name: &GeneralName<'_>) -> Vec<AlternativeName> {
+    let text = match name {
+        GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
+            Some((*text).to_owned())
+        }
+        GeneralName::IPAddress(bytes) => {
+            let short = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            let address = short.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        GeneralName::DirectoryName(name) => {
+            let attributes = name.iter_attributes().filter_map(|attribute| {
+                Some(AlternativeName {
+                    text: attribute.as_str().ok()?.to_owned(),
+                    attribute: Some(attribute.attr_type().to_id_string()),
+                })
+            });
+            return attributes.collect();
+        }
+        _ => None,
+    };
+    Vec::from_iter(text.map(|text| AlternativeName {
+        text,
+        attribute: None,
+    }))
+}
+
+pub(crate) fn pem(der: &[u8]) -> String {
+    let line = |bytes: &[u8]| STANDARD.encode(bytes) + "\n";
+    let lines: String = der.chunks(48).map(line).collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+}

@@ -1,0 +1,141 @@
+//! `oauth2`: authorization server for applications of consumers, and authentication with its tokens.
+
+mod application;
+mod authorize;
+mod grants;
+mod handler;
+mod parameters;
+mod pkce;
+mod reply;
+mod settings;
+mod tokens;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_schema::{Auto, Check, Field, FieldError, Match, PluginSchema, Shape};
+
+pub struct OAuth2;
+
+impl Plugin for OAuth2 {
+    fn name(&self) -> &'static str {
+        "oauth2"
+    }
+
+    fn priority(&self) -> i32 {
+        1400
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::OAuth2Handler::configure(setup)?))
+    }
+}
+
+const GRANTS: [&str; 4] = [
+    "enable_authorization_code",
+    "enable_implicit_grant",
+    "enable_client_credentials",
+    "enable_password_grant",
+];
+
+fn has_grant(config: &Value) -> Result<(), FieldError> {
+    if GRANTS
+        .iter()
+        .any(|grant| config.get(grant) == Some(&Value::Bool(true)))
+    {
+        Ok(())
+    } else {
+        Err(format!("at least one of these fields must be true: {}", GRANTS.join(", ")).into())
+    }
+}
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    let shape = Shape::new(vec![
+        (
+            "scopes",
+            Field::array(Field::string())
+                .describe("Scopes that applications can ask for; null if scopes are not used."),
+        ),
+        (
+            "mandatory_scope",
+            flag(false).describe("Whether applications must ask for a scope."),
+        ),
+        (
+            "provision_key",
+            Field::string()
+                .required()
+                .unique()
+                .auto(Auto::Token)
+                .secret()
+                .describe("Secret with which your login page asks for codes and tokens on behalf of a user. If it is not sent, it is random."),
+        ),
+        (
+            "token_expiration",
+            Field::number()
+                .required()
+                .default(7200)
+                .describe("Validity of access tokens, in s; 0 for no end."),
+        ),
+        (
+            "enable_authorization_code",
+            flag(false).describe("Whether applications can get tokens for a code (authorization code grant)."),
+        ),
+        (
+            "enable_implicit_grant",
+            flag(false).describe("Whether applications can get tokens without a code (implicit grant)."),
+        ),
+        (
+            "enable_client_credentials",
+            flag(false).describe("Whether applications can get tokens for themselves (client credentials grant)."),
+        ),
+        (
+            "enable_password_grant",
+            flag(false).describe("Whether applications can get tokens for a user whose password they know."),
+        ),
+        ("hide_credentials", hide_credentials()),
+        (
+            "accept_http_if_already_terminated",
+            flag(false).describe("Whether tokens are issued over HTTP if a trusted proxy says that the client uses HTTPS."),
+        ),
+        ("anonymous", anonymous()),
+        (
+            "global_credentials",
+            flag(false).describe("Whether new tokens are valid for all services with this option, and not only for the one that issued them."),
+        ),
+        (
+            "auth_header_name",
+            Field::string()
+                .default("authorization")
+                .describe("Header that holds the access token."),
+        ),
+        (
+            "refresh_token_ttl",
+            Field::number()
+                .required()
+                .default(1_209_600)
+                .between(0, 100_000_000)
+                .describe("Validity of refresh tokens, in s; 0 for no end."),
+        ),
+        (
+            "reuse_refresh_token",
+            flag(false).describe("Whether a refresh token stays valid after it was used."),
+        ),
+        (
+            "pkce",
+            Field::string().default("lax").one_of(["none", "lax", "strict"]).describe(
+                "Which applications need PKCE for a code: those of the type `public` (`lax`), all (`strict`) or none.",
+            ),
+        ),
+        ("realm", realm()),
+    ]);
+    let needs_scopes = Check::conditional("mandatory_scope", Match::eq(true), "scopes", Match::required());
+    PluginSchema::with_config("oauth2", shape.check(needs_scopes))
+        .config_rule(has_grant)
+        .without_consumer()
+}

@@ -1,0 +1,333 @@
+//! Authenticates clients by their access tokens. Requests whose path ends with `/oauth2/token` or `/oauth2/authorize`
+//! are for the endpoints that issue tokens.
+
+use super::{
+    authorize::authorize,
+    grants::issue_token,
+    parameters::Parameters,
+    reply::{OAuthError, challenge, refused, reply},
+    settings::Settings,
+    tokens::{TOKENS, TokenStore, is_valid, reference, text},
+};
+use crate::{
+    authentication::{
+        AuthError, admit_consumer, consumer_headers_and, find_credential, finish, header_value, is_satisfied,
+    },
+    openid::request_facts::forwarded_https,
+};
+use http::{HeaderName, HeaderValue};
+use std::sync::Arc;
+use troop_plugin_api::{
+    AccessResult, Action, BodyError, Consumer, Credential, Exchange, Handler, Misconfigured, Phases,
+    PluginError, Reply, Scheme, Setup,
+};
+use troop_plugins_shared::form::FormBody;
+use troop_web::{Arguments, query};
+use uuid::Uuid;
+
+const APPLICATIONS: &str = "oauth2_credentials";
+const ACCESS_TOKEN: &str = "access_token";
+
+const SCOPE: HeaderName = HeaderName::from_static("x-authenticated-scope");
+const USER: HeaderName = HeaderName::from_static("x-authenticated-userid");
+
+/// Parameters whose values are not logged.
+const SECRETS: [&str; 6] = [
+    ACCESS_TOKEN,
+    "client_secret",
+    "code",
+    "code_verifier",
+    "provision_key",
+    "refresh_token",
+];
+
+pub(super) struct OAuth2Handler {
+    settings: Settings,
+    tokens: TokenStore,
+    secrets: Vec<String>,
+    identity_headers: Vec<HeaderName>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Endpoint {
+    Token,
+    Authorize,
+}
+
+impl Endpoint {
+    fn of(path: &str) -> Option<Self> {
+        let path = path.strip_suffix('/').unwrap_or(path);
+        if path.ends_with("/oauth2/token") {
+            Some(Endpoint::Token)
+        } else if path.ends_with("/oauth2/authorize") {
+            Some(Endpoint::Authorize)
+        } else {
+            None
+        }
+    }
+}
+
+/// Where the access token was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    Header,
+    /// In the header, behind the word of another scheme. Another plugin may need it.
+    OtherScheme,
+    Parameters,
+}
+
+impl OAuth2Handler {
+    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let settings = Settings::configure(setup)?;
+        let secrets = SECRETS.into_iter().chain([settings.header.as_str()]);
+        Ok(OAuth2Handler {
+            secrets: secrets.map(str::to_owned).collect(),
+            identity_headers: consumer_headers_and([SCOPE, USER]),
+            tokens: TokenStore {
+                records: setup.background_tasks.records(),
+            },
+            settings,
+        })
+    }
+
+    async fn respond(&self, endpoint: Endpoint, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let method = exchange.request.method();
+        if method != "POST" {
+            let name = match endpoint {
+                Endpoint::Token => "token",
+                Endpoint::Authorize => "authorization",
+            };
+            let text = format!("The HTTP method {method} is invalid for the {name} endpoint");
+            let error = refused("invalid_method", text);
+            return Ok(challenge(405, &error, self.settings.realm.as_deref(), true).into());
+        }
+        if !self.is_https(exchange) {
+            let error = refused("access_denied", "You must use HTTPS");
+            return Ok(reply(400, error.members()).into());
+        }
+        let parameters = match Parameters::read(exchange).await {
+            Ok(parameters) => parameters,
+            Err(error) => return Ok(unread(&error).into()),
+        };
+        let responded = match endpoint {
+            Endpoint::Token => issue_token(&self.settings, &self.tokens, &parameters, exchange).await,
+            Endpoint::Authorize => authorize(&self.settings, &self.tokens, &parameters, exchange).await,
+        };
+        responded.map(Action::from)
+    }
+
+    fn is_https(&self, exchange: &Exchange<'_>) -> bool {
+        exchange.info.scheme == Scheme::Https
+            || self.settings.accepts_forwarded_https && forwarded_https(exchange) == Some(true)
+    }
+
+    /// Authenticates the client if everything about its token is cached; else returns `false`.
+    fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
+        let Some(value) = exchange
+            .request
+            .header(self.settings.header.as_str())
+            .filter(|_| !self.settings.hide)
+        else {
+            return false;
+        };
+        let (lookup, service) = (exchange.lookup(), service(exchange));
+        let found = lookup
+            .credential(TOKENS, ACCESS_TOKEN, &in_header(&value).0)
+            .cached();
+        let Some(token) = found.filter(|token| is_valid(&self.settings, token, service)) else {
+            return false;
+        };
+        let Some(application) = reference(token.record(), "credential") else {
+            return false;
+        };
+        let application = lookup
+            .credential(APPLICATIONS, "id", &application.to_string())
+            .cached();
+        let Some(application) = application else {
+            return false;
+        };
+        let Some(consumer) = lookup.consumer(application.consumer).cached() else {
+            return false;
+        };
+        admit(exchange, &token, application, consumer).is_ok()
+    }
+
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let outcome = self.authenticate(exchange).await;
+        if outcome.is_err() {
+            // Kong: an anonymous client has no user, whoever named one.
+            exchange.request.remove_header(SCOPE);
+            exchange.request.remove_header(USER);
+        }
+        finish(exchange, outcome, self.settings.anonymous.as_deref()).await
+    }
+
+    async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
+        let refuse = |error: &OAuthError, with_details| {
+            AuthError::from(challenge(
+                401,
+                error,
+                self.settings.realm.as_deref(),
+                with_details,
+            ))
+        };
+        let Some((token, place)) = read_token(&self.settings, exchange).await else {
+            let error = refused("invalid_request", "The access token is missing");
+            return Err(refuse(&error, false));
+        };
+        if self.settings.hide {
+            self.hide(place, exchange).await;
+        }
+        let invalid = || refuse(&invalid_token(), true);
+        let service = service(exchange);
+        let token = match find_credential(exchange, TOKENS, ACCESS_TOKEN, &token).await? {
+            Some(found) => Some(found),
+            None => self.tokens.just_issued(&token).await,
+        };
+        let is_for_all = token
+            .as_ref()
+            .is_some_and(|token| reference(token.record(), "service").is_none());
+        if is_for_all && !self.settings.is_global && service.is_some() {
+            return Err(self.global_token_refused().into());
+        }
+        let token = token
+            .filter(|token| is_valid(&self.settings, token, service))
+            .ok_or_else(invalid)?;
+        let application = reference(token.record(), "credential").ok_or_else(invalid)?;
+        let application = find_credential(exchange, APPLICATIONS, "id", &application.to_string()).await?;
+        let application = application.ok_or_else(invalid)?;
+        let consumer = exchange.lookup().consumer(application.consumer).await;
+        let consumer = consumer.map_err(|error| PluginError::caused_by("consumer lookup failed", error))?;
+        admit(exchange, &token, application, consumer.ok_or_else(invalid)?)?;
+        Ok(())
+    }
+
+    /// Kong: the body says why, the challenge does not.
+    fn global_token_refused(&self) -> Reply {
+        let text =
+            "The access token is global, but the current plugin is configured without 'global_credentials'";
+        let usual = challenge(401, &invalid_token(), self.settings.realm.as_deref(), true);
+        Reply {
+            headers: usual.headers,
+            ..Reply::json(401, &refused("invalid_token", text).members().into())
+        }
+    }
+
+    /// Removes the token from the request to the service.
+    async fn hide(&self, place: Place, exchange: &mut Exchange<'_>) {
+        match place {
+            Place::Header => return exchange.request.remove_header(self.settings.header.clone()),
+            Place::OtherScheme => return,
+            Place::Parameters => {}
+        }
+        let mut arguments = Arguments::read(exchange.request.query().as_bytes());
+        arguments.remove(ACCESS_TOKEN);
+        exchange.request.set_query(arguments.write_query());
+        if let Some(form) = read_form(exchange).await
+            && form.field(ACCESS_TOKEN) != troop_plugins_shared::form::Field::Absent
+        {
+            exchange.request.body().replace(form.without(ACCESS_TOKEN));
+        }
+    }
+}
+
+fn invalid_token() -> OAuthError {
+    refused("invalid_token", "The access token is invalid or has expired")
+}
+
+fn service(exchange: &Exchange<'_>) -> Option<Uuid> {
+    exchange.info.service.map(|service| service.id)
+}
+
+/// Kong: a value without the word before the token is the token.
+fn in_header(value: &[u8]) -> (String, Place) {
+    let text = String::from_utf8_lossy(value);
+    let words: Vec<_> = text.split_whitespace().collect();
+    match words[..] {
+        [scheme, token] if ["bearer", "token"].contains(&scheme.to_ascii_lowercase().as_str()) => {
+            (token.to_owned(), Place::Header)
+        }
+        [_, _, ..] => (text.into_owned(), Place::OtherScheme),
+        _ => (text.into_owned(), Place::Header),
+    }
+}
+
+/// The body is only read if neither header nor query have a token.
+async fn read_token(settings: &Settings, exchange: &mut Exchange<'_>) -> Option<(String, Place)> {
+    if let Some(value) = exchange.request.header(settings.header.as_str()) {
+        return Some(in_header(&value)).filter(|(token, _)| !token.is_empty());
+    }
+    let mut in_query =
+        query::arguments(exchange.request.query()).filter(|argument| argument.name == ACCESS_TOKEN);
+    let found = in_query.next().and_then(|argument| argument.value);
+    drop(in_query);
+    let found = match found {
+        Some(token) => Some(token),
+        None => match read_form(exchange).await?.field(ACCESS_TOKEN) {
+            troop_plugins_shared::form::Field::Text(token) => Some(token),
+            _ => None,
+        },
+    };
+    found
+        .filter(|token| !token.is_empty())
+        .map(|token| (token, Place::Parameters))
+}
+
+async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
+    if matches!(exchange.request.method(), "GET" | "HEAD") {
+        return None;
+    }
+    FormBody::of_request(exchange).await
+}
+
+fn unread(error: &BodyError) -> Reply {
+    match error {
+        BodyError::TooLarge { .. } => Reply::error(413, "Payload too large"),
+        BodyError::Broken(_) => Reply::error(400, "The request body cannot be read"),
+    }
+}
+
+fn admit(
+    exchange: &mut Exchange<'_>,
+    token: &Credential,
+    application: Arc<Credential>,
+    consumer: Arc<Consumer>,
+) -> Result<(), PluginError> {
+    let identifier = header_value(&application, "client_id")?;
+    admit_consumer(exchange, consumer, application, Some(identifier));
+    for (name, field) in [(SCOPE, "scope"), (USER, "authenticated_userid")] {
+        let value = text(token.record(), field).filter(|text| !text.is_empty());
+        match value.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()) {
+            Some(value) => exchange.request.set_header(name, value),
+            None => exchange.request.remove_header(name),
+        }
+    }
+    Ok(())
+}
+
+impl Handler for OAuth2Handler {
+    fn secrets(&self) -> &[String] {
+        &self.secrets
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if let Some(endpoint) = Endpoint::of(exchange.request.raw_path()) {
+            return AccessResult::later(self.respond(endpoint, exchange));
+        }
+        if is_satisfied(exchange, self.settings.anonymous.as_deref()) || self.admit_cached(exchange) {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(self.run(exchange))
+    }
+}
+
+#[cfg(test)]
+mod tests;

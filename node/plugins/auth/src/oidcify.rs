@@ -1,0 +1,298 @@
+//! `oidcify`: authentication by an identity provider, for browsers and for clients with tokens.
+//! The fields are those of the community plugin with this name.
+
+use crate::openid::{
+    client_authentication::Client,
+    config::{header, http_client, texts},
+    cookie_keys::{self, CookieKeys},
+    engine::{Engine, Resources},
+    handler::OpenId,
+    login::LoginOptions,
+    logout::{LogoutOptions, LogoutPath},
+    options::{Methods, Options, UserInfoUse},
+    provider::ProviderOptions,
+    providers::Providers,
+    session::{SessionOptions, TokenExpiry},
+    signature::TokenRules,
+    subject::{ConsumerField, ConsumerRules, HeaderSource, SubjectRules},
+};
+use http::HeaderName;
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+use troop_jose::PUBLIC_KEY_ALGORITHMS;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::{
+    config::{Config, flag, wrong},
+    named_file,
+};
+use troop_schema::{Field, PluginSchema, typedef};
+
+/// The entity with the keys of cookies.
+const COOKIE_KEYS: &str = "oidcify_cookie_keys";
+
+/// A provider that is slower does not keep requests waiting.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub struct Oidcify {
+    providers: Providers,
+    cookie_keys: Arc<CookieKeys>,
+}
+
+impl Oidcify {
+    pub fn with(providers: &Providers) -> Self {
+        Oidcify {
+            providers: providers.clone(),
+            ..Oidcify::default()
+        }
+    }
+}
+
+impl Plugin for Oidcify {
+    fn name(&self) -> &'static str {
+        "oidcify"
+    }
+
+    fn priority(&self) -> i32 {
+        1000
+    }
+
+    fn schema(&self) -> PluginSchema {
+        PluginSchema::new("oidcify", [provider(), clients()].concat())
+            .without_consumer()
+            .entity(cookie_keys::entity(COOKIE_KEYS))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let config = Config(setup.config);
+        let options = options(&config)?;
+        let files = config.optional_strings("ca_cert_files")?.unwrap_or_default();
+        let read = |path: &String| {
+            named_file::read(path).map_err(|error| wrong("ca_cert_files", &error.to_string()))
+        };
+        let authorities = files.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
+        let authorities = Some(authorities.as_str()).filter(|_| !files.is_empty());
+        let is_verified = !config.flag("insecure_skip_verify")?;
+        let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?;
+        let own = [
+            config.secret("cookie_hash_key_hex")?,
+            config.secret("cookie_block_key_hex")?,
+        ];
+        let cookie_keys = if own.iter().any(Option::is_some) {
+            Arc::new(CookieKeys::of_secret(
+                &own.map(Option::unwrap_or_default).join(" "),
+            ))
+        } else {
+            self.cookie_keys.start(COOKIE_KEYS, setup.background_tasks);
+            Arc::clone(&self.cookie_keys)
+        };
+        let resources = Resources::new(&self.providers, http, cookie_keys, setup.background_tasks);
+        Ok(Arc::new(OpenId::new(Engine::start(options, resources))))
+    }
+}
+
+type Fields = Vec<(&'static str, Field)>;
+
+fn provider() -> Fields {
+    vec![
+        ("issuer", typedef::url().required().describe("Issuer of the provider.")),
+        ("client_id", Field::string().required().describe("Id of the client at the provider.")),
+        (
+            "client_secret",
+            Field::string()
+                .required()
+                .referenceable()
+                .secret()
+                .describe("Secret of the client."),
+        ),
+        (
+            "redirect_uri",
+            typedef::url().required().describe("Where the provider sends browsers after a login."),
+        ),
+        ("scopes", texts().default(json!(["openid"])).describe("Scopes that the provider is asked for.")),
+        ("use_pkce", flag(true).describe("Whether logins are protected by PKCE.")),
+        ("use_userinfo", flag(false).describe("Whether the user info is read after a login.")),
+        (
+            "ca_cert_files",
+            texts().describe(
+                "Files on each node with the certificate authorities of the provider, in PEM; null for those that the \
+                 machine trusts.",
+            ),
+        ),
+        ("insecure_skip_verify", flag(false).describe("Whether the provider's certificate is not verified.")),
+    ]
+}
+
+fn clients() -> Fields {
+    let secret = |text| Field::string().referenceable().secret().describe(text);
+    let name = |text| typedef::header_name().describe(text);
+    vec![
+        (
+            "consumer_name",
+            Field::string()
+                .required()
+                .describe("`username` of the consumer that stands for all clients."),
+        ),
+        (
+            "cookie_name",
+            typedef::cookie_name()
+                .default("OIDCSESSION")
+                .describe("Name of the session cookie."),
+        ),
+        (
+            "cookie_hash_key_hex",
+            secret(
+                "Secret that encrypts cookies; null for keys that the cluster makes and replaces every week.",
+            ),
+        ),
+        (
+            "cookie_block_key_hex",
+            secret("Second part of the secret that encrypts cookies."),
+        ),
+        (
+            "session_lifetime_seconds",
+            Field::integer()
+                .default(0)
+                .between(0, 100_000_000)
+                .describe("Time after which a session ends, in s; 0: with the ID token."),
+        ),
+        (
+            "redirect_unauthenticated",
+            flag(true).describe("Whether browsers without a session are sent to the provider."),
+        ),
+        (
+            "bearer_jwt_allowed_auds",
+            texts().describe("Audiences of signed tokens that are accepted; null for none."),
+        ),
+        (
+            "bearer_jwt_allowed_algs",
+            Field::array(Field::string().one_of(PUBLIC_KEY_ALGORITHMS))
+                .or_single()
+                .required()
+                .default(json!(["RS256"]))
+                .describe("Algorithms of signed tokens."),
+        ),
+        (
+            "headers_from_claims",
+            Field::map(typedef::header_name(), Field::string())
+                .describe("Headers with single claims for the service, each with its claim."),
+        ),
+        (
+            "id_token_claims_header",
+            name("Header with the claims of the ID token, JSON in Base64."),
+        ),
+        (
+            "userinfo_claims_header",
+            name("Header with the user info, JSON in Base64."),
+        ),
+        (
+            "groups_claim",
+            Field::string()
+                .default("groups")
+                .describe("Claim with the groups that `acl` checks."),
+        ),
+        (
+            "skip_already_auth",
+            flag(false).describe("Whether requests are skipped if another plugin has authenticated them."),
+        ),
+        (
+            "logout_path",
+            Field::string()
+                .default("/logout")
+                .describe("Path that ends the session."),
+        ),
+        (
+            "post_logout_redirect_uri",
+            typedef::url().describe("Page after the logout at the provider."),
+        ),
+    ]
+}
+
+fn options(config: &Config<'_>) -> Result<Options, Misconfigured> {
+    let text = |field: &str| config.text(field).map(str::to_owned);
+    let audiences = config
+        .optional_strings("bearer_jwt_allowed_auds")?
+        .filter(|list| !list.is_empty());
+    let lifetime_s: u64 = config.integer("session_lifetime_seconds")?;
+    let id = text("client_id").unwrap_or_default();
+    let client = Client {
+        redirect_uri: text("redirect_uri"),
+        ..Client::new(id, text("client_secret"))
+    };
+    let provider = ProviderOptions::new(config.text("issuer").unwrap_or_default());
+    Ok(Options {
+        methods: Methods {
+            session: true,
+            bearer: audiences.is_some(),
+            login: config.flag("redirect_unauthenticated")?,
+            ..Methods::default()
+        },
+        token_rules: TokenRules {
+            algorithms: config.strings("bearer_jwt_allowed_algs")?,
+            ..TokenRules::default()
+        },
+        audiences,
+        accepts_id_tokens: true,
+        user_info: UserInfoUse::required_if(config.flag("use_userinfo")?),
+        scopes: config.optional_strings("scopes")?.unwrap_or_default(),
+        subject: SubjectRules {
+            consumer: ConsumerRules {
+                name: text("consumer_name"),
+                by: vec![ConsumerField::Username],
+                ..ConsumerRules::default()
+            },
+            credential_claim: vec!["sub".to_owned()],
+            groups_claim: text("groups_claim").map(|claim| vec![claim]),
+            request_headers: request_headers(config)?,
+            ..SubjectRules::default()
+        },
+        session: SessionOptions {
+            idle_max_s: 0,
+            rolling_max_s: 0,
+            absolute_max_s: lifetime_s,
+            expiry: if lifetime_s == 0 {
+                TokenExpiry::EndsWithIdToken
+            } else {
+                TokenExpiry::Ignored
+            },
+            ..SessionOptions::new(config.text("cookie_name").unwrap_or("OIDCSESSION"))
+        },
+        login: LoginOptions {
+            uses_pkce: config.flag("use_pkce")?,
+            ..LoginOptions::new("authorization")
+        },
+        logout: Some(LogoutOptions {
+            path: text("logout_path").map(LogoutPath::Exact),
+            methods: ["GET", "POST"].map(str::to_owned).to_vec(),
+            redirect_uri: text("post_logout_redirect_uri"),
+            sends_hint: true,
+            ..LogoutOptions::default()
+        }),
+        skips_authenticated: config.flag("skip_already_auth")?,
+        ..Options::new(vec![provider], vec![client], "kong")
+    })
+}
+
+fn request_headers(config: &Config<'_>) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
+    let mut headers = Vec::new();
+    let claims = config.get("headers_from_claims").and_then(Value::as_object);
+    for (name, claim) in claims.into_iter().flatten() {
+        let claim = claim.as_str().unwrap_or_default().to_owned();
+        headers.push((
+            header(name, "headers_from_claims")?,
+            HeaderSource::Claim(vec![claim]),
+        ));
+    }
+    for (field, source) in [
+        ("id_token_claims_header", HeaderSource::IdClaims),
+        ("userinfo_claims_header", HeaderSource::UserInfo),
+    ] {
+        if let Some(name) = config.text(field) {
+            headers.push((header(name, field)?, source));
+        }
+    }
+    Ok(headers)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! `opa`: a policy in Open Policy Agent decides whether a request may pass.
+
+mod decision;
+mod handler;
+mod input;
+
+use super::{authorizer_client, authorizer_headers::names_field};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign};
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub struct Opa;
+
+impl Plugin for Opa {
+    fn name(&self) -> &'static str {
+        "opa"
+    }
+
+    fn priority(&self) -> i32 {
+        920
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let mut fields = fields();
+        fields.extend(authorizer_client::fields());
+        PluginSchema::new(self.name(), fields).without_consumer()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let client = authorizer_client::configure(setup)?;
+        let policy = handler::Policy::configure(setup.read(self)?, setup.read(self)?, client)?;
+        Ok(Arc::new(policy))
+    }
+}
+
+/// Kong's fields and defaults, and `identity_headers`.
+fn fields() -> Vec<(&'static str, Field)> {
+    vec![
+        (
+            "opa_protocol",
+            Field::string()
+                .required()
+                .default("http")
+                .one_of(["http", "https"])
+                .describe("Protocol of OPA's API."),
+        ),
+        (
+            "opa_host",
+            typedef::host().required().default("localhost").describe("Host of OPA."),
+        ),
+        (
+            "opa_port",
+            typedef::port().required().default(8181).describe("Port of OPA."),
+        ),
+        (
+            "opa_path",
+            typedef::path()
+                .required()
+                .describe("Path of the decision, such as `/v1/data/gateway/allow`."),
+        ),
+        (
+            "include_service_in_opa_input",
+            flag(false).describe("Whether the input has the service."),
+        ),
+        (
+            "include_route_in_opa_input",
+            flag(false).describe("Whether the input has the route."),
+        ),
+        (
+            "include_consumer_in_opa_input",
+            flag(false).describe("Whether the input has the authenticated consumer."),
+        ),
+        (
+            "include_body_in_opa_input",
+            flag(false).describe("Whether the input has the body as a text, and its size."),
+        ),
+        (
+            "include_parsed_json_body_in_opa_input",
+            flag(false).describe("Whether the input has the value of a JSON body. An invalid one gets a 400."),
+        ),
+        (
+            "include_uri_captures_in_opa_input",
+            flag(false).describe("Whether the input has the capture groups of the route's path."),
+        ),
+        (
+            "identity_headers",
+            names_field().describe(
+                "Headers that only the policy may give the service. The client's own values are always removed.",
+            ),
+        ),
+    ]
+}

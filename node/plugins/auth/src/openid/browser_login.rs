@@ -1,0 +1,359 @@
+//! Logins of browsers by the authorization code flow with PKCE: to the provider, and back with a code.
+
+use super::{
+    browser_session::NO_KEY,
+    client::ProviderCalls,
+    client_authentication::Client,
+    cookie_keys::NoKey,
+    cookies::{CookieOptions, SET_COOKIE},
+    engine::{Engine, failed, invalid, refusal},
+    login::{LoginResult, PendingLogin},
+    presented::read_form,
+    refusal::Refusal,
+    request_facts::own_url,
+    session::Session,
+    signature::{TokenError, time},
+};
+use http::{
+    HeaderValue, Uri,
+    header::{CACHE_CONTROL, LOCATION},
+};
+use serde_json::json;
+use std::{cmp::Reverse, sync::Arc};
+use troop_plugin_api::{Exchange, Reply};
+use troop_plugins_shared::form::Field;
+use troop_stdx::clock::now_s;
+use troop_web::query;
+
+/// Older logins that a browser keeps, such as those of other tabs. Each is a cookie of some hundred bytes, and many
+/// services accept heads of 8 KiB at most.
+const REMEMBERED_MAX: usize = 8;
+
+/// Characters at the start of a state that are random.
+const RANDOM_CHARACTERS: usize = 43;
+/// The longest target in a state, which then has less than 256 characters. Some providers take no more.
+const TARGET_MAX_BYTES: usize = 110;
+
+const CLIENT_HEADERS: [&str; 2] = ["x-client-id", "client-id"];
+
+/// What the provider sends with the browser.
+#[derive(Default)]
+struct Returned {
+    state: Option<String>,
+    code: Option<String>,
+    error: Option<String>,
+    description: Option<String>,
+    issuer: Option<String>,
+}
+
+impl Engine {
+    /// The client that the request chooses by its id or its number, or the first one.
+    pub fn client_of(&self, exchange: &Exchange<'_>) -> Option<(usize, &Client)> {
+        let clients = &self.options.clients;
+        if clients.len() > 1 {
+            let header = |name: &&str| String::from_utf8(exchange.request.header(name)?).ok();
+            let chosen = CLIENT_HEADERS.iter().find_map(header).or_else(|| {
+                let name = self.options.client_argument.as_ref()?;
+                query::arguments(exchange.request.query())
+                    .find(|own| own.name == *name)?
+                    .value
+            });
+            let at = chosen.and_then(|chosen| {
+                let by_id = clients.iter().position(|client| client.id == chosen);
+                by_id.or_else(|| chosen.parse::<usize>().ok()?.checked_sub(1))
+            });
+            if let Some(at) = at
+                && let Some(client) = clients.get(at)
+            {
+                return Some((at, client));
+            }
+        }
+        clients.first().map(|client| (0, client))
+    }
+
+    /// Sends the browser to the provider.
+    pub async fn begin_login(&self, exchange: &mut Exchange<'_>, is_https: bool) -> Result<Reply, Refusal> {
+        let (_, facts) = self.provider().await?;
+        let endpoint = facts.endpoints.authorization.as_deref();
+        let endpoint = endpoint.ok_or_else(|| failed("the identity provider has no login page"))?;
+        self.cookie_keys.ready().await.map_err(|NoKey| failed(NO_KEY))?;
+        let rounds = self.rounds(exchange, is_https)?;
+        let options = &self.options.login;
+        let (at, client) = self
+            .client_of(exchange)
+            .ok_or_else(|| failed("no client is configured"))?;
+        let redirect_uri = client.redirect_uri.clone().unwrap_or_else(|| {
+            let path = exchange.request.raw_path();
+            let callback = options.callback_path.as_ref().map(|callback| callback.of(path));
+            own_url(exchange, is_https, callback.as_deref().unwrap_or(path))
+        });
+        let mut login = PendingLogin {
+            rounds,
+            ..PendingLogin::new(at, redirect_uri, exchange.request.arrived().target())
+        };
+        login.state += &self.way_back(&login)?;
+        let cookies = self.login_cookies(&login, is_https)?;
+        exchange.shared.hide(SET_COOKIE.as_str());
+        for value in cookies.into_iter().chain(self.forget_logins(exchange, is_https)) {
+            exchange.response_headers.add(SET_COOKIE, value);
+        }
+        redirect(&login.url(endpoint, &client.id, &self.options.scopes, options))
+    }
+
+    /// The end of a state: when the login began and for which page, encrypted. It outlives the cookie.
+    fn way_back(&self, login: &PendingLogin) -> Result<String, Refusal> {
+        let path = login.target.split('?').next().unwrap_or_default();
+        let target = [&login.target, path]
+            .into_iter()
+            .find(|target| target.len() <= TARGET_MAX_BYTES);
+        let data = format!("{} {}", login.began_s, target.unwrap_or("/"));
+        let sealed = self
+            .cookie_keys
+            .seal(&self.purpose(&login.state), data.as_bytes());
+        sealed.map_err(|NoKey| failed(NO_KEY))
+    }
+
+    /// The response to a browser that comes back without the cookie of its login. If that has expired or had to give
+    /// way to others, the browser goes to its page, where it has a session by now or logs in anew.
+    fn without_login(
+        &self,
+        exchange: &mut Exchange<'_>,
+        state: &str,
+        is_https: bool,
+    ) -> Result<Option<Reply>, Refusal> {
+        let options = &self.options.login;
+        let parts = state.split_at_checked(RANDOM_CHARACTERS);
+        let data = parts.and_then(|(random, sealed)| self.cookie_keys.open(&self.purpose(random), sealed));
+        let data = data
+            .and_then(|data| String::from_utf8(data).ok())
+            .unwrap_or_default();
+        let way_back = data.split_once(' ');
+        let is_forgotten = |began_s: &str| {
+            now_s().saturating_sub(began_s.parse().unwrap_or_default()) >= options.time_max.as_secs()
+                || options.all_cookies(&exchange.request, is_https).len() >= REMEMBERED_MAX
+        };
+        match way_back {
+            Some((began_s, target)) if is_forgotten(began_s) => {
+                let rounds = self.rounds(exchange, is_https)?;
+                self.count_round(exchange, rounds, is_https);
+                redirect(target).map(Some)
+            }
+            // The service may have arguments with the same names.
+            None if !self.is_callback(exchange.request.raw_path()) => Ok(None),
+            _ => Err(Refusal::Invalid(
+                "this browser has not begun this login, or too long ago".to_owned(),
+            )),
+        }
+    }
+
+    fn login_cookies(&self, login: &PendingLogin, is_https: bool) -> Result<Vec<HeaderValue>, Refusal> {
+        let options = &self.options.login;
+        let data = serde_json::to_vec(login).map_err(|error| failed(&error.to_string()))?;
+        let text = self.cookie_keys.seal(&self.purpose("login"), &data);
+        let text = text.map_err(|NoKey| failed(NO_KEY))?;
+        let cookie = options.cookie_of(&login.state);
+        let cookies = cookie.write(&text, Some(options.time_max), is_https);
+        cookies.ok_or_else(|| failed("the URL is too long for a login"))
+    }
+
+    fn read_login(
+        &self,
+        cookie: &CookieOptions,
+        exchange: &Exchange<'_>,
+        is_https: bool,
+    ) -> Option<PendingLogin> {
+        let text = cookie.read(&exchange.request, is_https)?;
+        let data = self.cookie_keys.open(&self.purpose("login"), &text)?;
+        serde_json::from_slice(&data).ok()
+    }
+
+    /// `Set-Cookie` headers that end finished logins and the oldest ones, if there are too many.
+    fn forget_logins(&self, exchange: &Exchange<'_>, is_https: bool) -> Vec<HeaderValue> {
+        let cookies = self.options.login.all_cookies(&exchange.request, is_https);
+        let worth = |cookie: &CookieOptions| {
+            let login = self.read_login(cookie, exchange, is_https)?;
+            Some((!login.is_finished(), login.began_s))
+        };
+        let mut logins: Vec<_> = cookies
+            .into_iter()
+            .filter_map(|cookie| Some((worth(&cookie)?, cookie)))
+            .collect();
+        logins.sort_by_key(|(worth, _)| Reverse(*worth));
+        let oldest = logins.iter().skip(REMEMBERED_MAX);
+        oldest
+            .flat_map(|(_, cookie)| cookie.remove(&exchange.request, 0, is_https))
+            .collect()
+    }
+
+    /// The response to a browser that comes back from the provider; `None` if the request is something else.
+    pub async fn finish_login(
+        self: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        is_https: bool,
+    ) -> Result<Option<Reply>, Refusal> {
+        if !self.options.methods.login {
+            return Ok(None);
+        }
+        let returned = self.returned(exchange).await;
+        let (Some(state), true) = (
+            &returned.state,
+            returned.code.is_some() || returned.error.is_some(),
+        ) else {
+            return Ok(None);
+        };
+        let options = &self.options.login;
+        let cookie = options.cookie_of(state);
+        if cookie.read(&exchange.request, is_https).is_some() {
+            self.cookie_keys.ready().await.map_err(|NoKey| failed(NO_KEY))?;
+        }
+        let login = self.read_login(&cookie, exchange, is_https);
+        let login = login.filter(|login| login.belongs_to(state, options));
+        if let Some(login) = login.as_ref().filter(|login| login.is_finished()) {
+            // The user went back to the provider's page, which leads here again.
+            return self.page_after(login).map(Some);
+        }
+        let result = match &login {
+            Some(login) => self.finish(exchange, login, &returned, is_https).await.map(Some),
+            None => self.without_login(exchange, state, is_https),
+        };
+        // A login is used once.
+        let is_finished = result.is_ok() && options.result != LoginResult::Tokens;
+        let finished = login.filter(|_| is_finished).map(|login| login.finished());
+        let kept = finished.and_then(|login| self.login_cookies(&login, is_https).ok());
+        let kept = kept.unwrap_or_default();
+        let removed = cookie.remove(&exchange.request, kept.len(), is_https);
+        for value in kept.into_iter().chain(removed) {
+            exchange.response_headers.add(SET_COOKIE, value);
+        }
+        result
+    }
+
+    /// Sends the browser to the page that follows a login.
+    fn page_after(&self, login: &PendingLogin) -> Result<Reply, Refusal> {
+        match &self.options.login.result {
+            LoginResult::Redirect(url) => redirect(url),
+            LoginResult::Page | LoginResult::Tokens => redirect(&login.target),
+        }
+    }
+
+    async fn finish(
+        self: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        login: &PendingLogin,
+        returned: &Returned,
+        is_https: bool,
+    ) -> Result<Reply, Refusal> {
+        let (provider, facts) = self.provider().await?;
+        let is_issuer = match &returned.issuer {
+            Some(issuer) => provider.issues(&facts, issuer),
+            None => !facts.names_issuer,
+        };
+        if !is_issuer {
+            return Err(Refusal::Invalid(
+                "the login is from another identity provider".to_owned(),
+            ));
+        }
+        // Keycloak asks for a new login if its own part of it has expired, or was used in another tab.
+        if returned.code.is_none() && returned.description.as_deref() == Some("authentication_expired") {
+            self.count_round(exchange, login.rounds, is_https);
+            return redirect(&login.target);
+        }
+        let Some(code) = &returned.code else {
+            let error: String = returned
+                .error
+                .iter()
+                .flat_map(|error| error.chars())
+                .take(100)
+                .collect();
+            return Err(Refusal::Invalid(format!(
+                "the identity provider refused the login: {error}"
+            )));
+        };
+        let client = self.options.clients.get(login.client);
+        let calls = ProviderCalls {
+            provider: &provider,
+            facts: &facts,
+            client: client.ok_or_else(|| Refusal::Invalid("the client was removed".to_owned()))?,
+        };
+        let mut grant = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &login.redirect_uri),
+        ];
+        if self.options.login.uses_pkce {
+            grant.push(("code_verifier", &login.verifier));
+        }
+        let mut tokens = calls.tokens(grant).await.map_err(refusal)?;
+        let claims = self.claims(&calls, &mut tokens, Some(&login.nonce)).await?;
+        if let Some(max_age_s) = self.options.login.max_age_s {
+            // The browser could have removed the argument from the URL.
+            let limit_s = max_age_s + self.options.token_rules.leeway_s;
+            let is_recent = |since_s: u64| since_s.saturating_add(limit_s) >= login.began_s;
+            if !time(&claims.id, "auth_time").is_some_and(is_recent) {
+                return Err(invalid(&TokenError::Claim("auth_time")));
+            }
+        }
+        let user = self.user_info(&calls, &tokens, &claims).await?;
+        let access = Some(&tokens.access).filter(|token| !token.is_empty());
+        let answer = json!({
+            "access_token": access, "refresh_token": tokens.refresh, "id_token": tokens.id,
+            "expires_in": tokens.ends_s.map(|ends_s| ends_s.saturating_sub(now_s())),
+        });
+        let session = Session::new(login.client, tokens, user, now_s());
+        self.begin_session(exchange, session, is_https).await?;
+        if self.options.login.result != LoginResult::Tokens {
+            self.count_round(exchange, login.rounds, is_https);
+            return self.page_after(login);
+        }
+        Ok(Reply::json(200, &answer).with_header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
+    }
+
+    async fn returned(&self, exchange: &mut Exchange<'_>) -> Returned {
+        let mut returned = Returned::default();
+        if !self.options.login.by_form {
+            for argument in query::arguments(exchange.request.query()) {
+                let place = match argument.name.as_str() {
+                    "state" => &mut returned.state,
+                    "code" => &mut returned.code,
+                    "error" => &mut returned.error,
+                    "error_description" => &mut returned.description,
+                    "iss" => &mut returned.issuer,
+                    _ => continue,
+                };
+                *place = argument.value;
+            }
+        } else if exchange.request.method() == "POST"
+            && let Some(form) = read_form(exchange).await
+        {
+            let text = |name: &str| match form.field(name) {
+                Field::Text(text) => Some(text),
+                Field::Absent | Field::Several => None,
+            };
+            returned = Returned {
+                state: text("state"),
+                code: text("code"),
+                error: text("error"),
+                description: text("error_description"),
+                issuer: text("iss"),
+            };
+        }
+        returned
+    }
+
+    /// Whether providers send browsers back to this path.
+    fn is_callback(&self, path: &str) -> bool {
+        let urls = self
+            .options
+            .clients
+            .iter()
+            .filter_map(|client| client.redirect_uri.as_ref());
+        let mut paths = urls.filter_map(|url| Some(url.parse::<Uri>().ok()?.path().to_owned()));
+        paths.any(|own| own == path)
+    }
+}
+
+fn redirect(url: &str) -> Result<Reply, Refusal> {
+    let location = HeaderValue::from_str(url).map_err(|_| failed("the URL is not valid in a header"))?;
+    let reply = Reply::empty(302).with_header(LOCATION, location);
+    Ok(reply.with_header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
+}

@@ -1,0 +1,410 @@
+//! Calls of a client to the endpoints of its provider: tokens, introspection, user info, revocation.
+
+use super::{
+    client_authentication::{Client, ClientAuthentication},
+    provider::{ClientEndpoint, Facts, Provider},
+    signature::ClaimMap,
+};
+use bytes::Bytes;
+use http::{
+    Method, Response,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::atomic::Ordering::Relaxed;
+use thiserror::Error;
+use troop_client::HttpError;
+use troop_jose::Token;
+use troop_stdx::clock::now_s;
+use troop_web::query::written;
+
+/// What a provider returns for a grant. It has no `Debug`, because of the tokens.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tokens {
+    /// Empty if there is only an ID token.
+    #[serde(rename = "a")]
+    pub access: String,
+    #[serde(rename = "r", skip_serializing_if = "Option::is_none")]
+    pub refresh: Option<String>,
+    #[serde(rename = "i", skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// End of the access token in seconds since 1970.
+    #[serde(rename = "e", skip_serializing_if = "Option::is_none")]
+    pub ends_s: Option<u64>,
+    /// Whether this node cannot check the access token.
+    #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_opaque: bool,
+}
+
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(crate) enum CallError {
+    /// The provider does not accept the credentials of the user, or the token.
+    #[error("the identity provider refused: {0}")]
+    Refused(String),
+    /// The provider does not accept this client.
+    #[error("the identity provider does not accept the client")]
+    Client,
+    /// The provider, or a firewall in front of it, does not take the request, and names no reason that is known here.
+    #[error("status {status} {code}")]
+    Rejected {
+        status: u16,
+        /// Empty if it has none in the form of OAuth.
+        code: String,
+    },
+    /// There is no usable response.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl CallError {
+    /// Whether this response to a refresh says that the token is over. Dex says `invalid_request`, others have codes of
+    /// their own.
+    pub fn ends_refresh_token(&self) -> bool {
+        match self {
+            CallError::Refused(_) => true,
+            CallError::Rejected { status, code } => *status < 500 && !code.is_empty(),
+            CallError::Client | CallError::Failed(_) => false,
+        }
+    }
+
+    fn may_be_about_client(&self) -> bool {
+        match self {
+            CallError::Client => true,
+            CallError::Rejected { code, .. } => code.is_empty() || code == "invalid_request",
+            CallError::Refused(_) | CallError::Failed(_) => false,
+        }
+    }
+}
+
+impl From<HttpError> for CallError {
+    fn from(error: HttpError) -> Self {
+        CallError::Failed(error.to_string())
+    }
+}
+
+/// Arguments of a form.
+pub(crate) type Form<'a> = Vec<(&'a str, &'a str)>;
+
+/// A client at its provider.
+pub(crate) struct ProviderCalls<'a> {
+    pub provider: &'a Provider,
+    pub facts: &'a Facts,
+    pub client: &'a Client,
+}
+
+impl ProviderCalls<'_> {
+    /// Asks for tokens. `grant` has the grant type and what belongs to it.
+    pub async fn tokens(&self, grant: Form<'_>) -> Result<Tokens, CallError> {
+        let mut form: Form<'_> = grant;
+        let more = self.provider.token_arguments().iter();
+        form.extend(more.map(|(name, value)| (name.as_str(), value.as_str())));
+        let response = object(&self.post(ClientEndpoint::Token, form).await?)?;
+        let text = |name: &str| response.get(name).and_then(Value::as_str).map(str::to_owned);
+        // GitHub refuses with the status 200.
+        if let (Some(code), None) = (text("error"), text("access_token")) {
+            return Err(classified(400, &code));
+        }
+        let lifetime = response.get("expires_in").and_then(seconds);
+        let id = text("id_token");
+        // Entra ID for customers (B2C) returns no access token for the scope `openid` alone.
+        let access = text("access_token").or_else(|| id.is_some().then(String::new));
+        Ok(Tokens {
+            access: access.ok_or_else(|| failed("the response has no access token"))?,
+            refresh: text("refresh_token"),
+            id,
+            ends_s: lifetime.map(|lifetime| now_s().saturating_add(lifetime)),
+            is_opaque: false,
+        })
+    }
+
+    /// Whether the provider has an introspection endpoint.
+    pub fn can_introspect(&self) -> bool {
+        let Facts {
+            endpoints,
+            certificate_endpoints,
+            ..
+        } = self.facts;
+        endpoints.introspection.is_some() || certificate_endpoints.introspection.is_some()
+    }
+
+    /// What the provider says about a token.
+    pub async fn introspect(&self, token: &str, checks_active: bool) -> Result<ClaimMap, CallError> {
+        let client = Client {
+            authentication: self.client.introspection.or(self.client.authentication),
+            ..self.client.clone()
+        };
+        let calls = ProviderCalls {
+            provider: self.provider,
+            facts: self.facts,
+            client: &client,
+        };
+        let form = vec![("token", token), ("token_type_hint", "access_token")];
+        let response = calls.post(ClientEndpoint::Introspection, form);
+        let claims = object(&response.await?)?;
+        let is_active = claims.get("active").and_then(Value::as_bool) == Some(true);
+        if checks_active && !is_active {
+            return Err(CallError::Refused("the token is not active".to_owned()));
+        }
+        Ok(claims)
+    }
+
+    /// The claims of the user to whom an access token belongs.
+    pub async fn user_info(&self, access: &str) -> Result<ClaimMap, CallError> {
+        let url = needed(&self.facts.endpoints.user_info, "user info")?;
+        let request = self
+            .provider
+            .request(Method::GET, url)
+            .header(ACCEPT, "application/json")
+            .header(AUTHORIZATION, format!("Bearer {access}"))
+            .body(Bytes::new());
+        let request = request.map_err(|error| failed(&error.to_string()))?;
+        let response = self.provider.http().send_repeatable(request).await?;
+        check(&response).map_err(|error| match error {
+            // The token is the only credential of this request.
+            CallError::Rejected { status: 401, .. } => CallError::Refused("invalid_token".to_owned()),
+            error => error,
+        })?;
+        user_claims(&response)
+    }
+
+    /// Makes a token invalid.
+    pub async fn revoke(&self, token: &str, hint: &str) -> Result<(), CallError> {
+        let form = vec![("token", token), ("token_type_hint", hint)];
+        match self.post(ClientEndpoint::Revocation, form).await {
+            // Cognito revokes access tokens only together with their refresh token.
+            Err(CallError::Rejected { code, .. }) if code == "unsupported_token_type" => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    async fn post(&self, endpoint: ClientEndpoint, form: Form<'_>) -> Result<Response<Bytes>, CallError> {
+        let way = self.client.authentication(&self.facts.client_authentication);
+        let alias = endpoint.url(&self.facts.certificate_endpoints);
+        let alias = alias.as_ref().filter(|_| way.needs_certificate());
+        let url: &str = match alias {
+            Some(url) => url,
+            None => needed(endpoint.url(&self.facts.endpoints), endpoint.name())?,
+        };
+        if !way.signs() {
+            return self.post_to(url, way, url, form).await;
+        }
+        // Okta takes only the URL as the audience, ZITADEL only the issuer, and Keycloak refuses a list of both. The
+        // URL of another endpoint is never tried: a provider could name that of another provider, and use it there.
+        let wants_issuer = self.provider.wants_issuer(endpoint);
+        let is_issuer_first = wants_issuer.load(Relaxed);
+        let audience = |is_issuer| {
+            if is_issuer {
+                self.facts.issuer.as_str()
+            } else {
+                url
+            }
+        };
+        let first = self
+            .post_to(url, way, audience(is_issuer_first), form.clone())
+            .await;
+        if !first.as_ref().is_err_and(CallError::may_be_about_client) {
+            return first;
+        }
+        let second = self.post_to(url, way, audience(!is_issuer_first), form).await;
+        match &second {
+            Err(CallError::Client) => first,
+            Ok(_) | Err(CallError::Refused(_)) => {
+                wants_issuer.store(!is_issuer_first, Relaxed);
+                second
+            }
+            Err(_) => second,
+        }
+    }
+
+    async fn post_to(
+        &self,
+        url: &str,
+        way: ClientAuthentication,
+        audience: &str,
+        form: Form<'_>,
+    ) -> Result<Response<Bytes>, CallError> {
+        let proof = self
+            .client
+            .prove(way, audience)
+            .await
+            .map_err(CallError::Failed)?;
+        let mut form: Form<'_> = form;
+        form.extend(proof.form.iter().map(|(name, value)| (*name, value.as_str())));
+        let mut request = self
+            .provider
+            .request(Method::POST, url)
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        if let Some(header) = &proof.header {
+            request = request.header(AUTHORIZATION, header);
+        }
+        let request = request.body(Bytes::from(written(&form)));
+        let request = request.map_err(|error| failed(&error.to_string()))?;
+        let own = self
+            .client
+            .certificate_http
+            .as_ref()
+            .filter(|_| way.needs_certificate());
+        let response = own.unwrap_or(self.provider.http()).send(request).await?;
+        check(&response)?;
+        Ok(response)
+    }
+}
+
+/// Only an error code of the provider says something about the user. A proxy in front of it, or a provider in trouble,
+/// may answer with any status.
+fn check(response: &Response<Bytes>) -> Result<(), CallError> {
+    let status = response.status().as_u16();
+    if (200..300).contains(&status) {
+        return Ok(());
+    }
+    Err(classified(status, &error_code(response)))
+}
+
+fn classified(status: u16, code: &str) -> CallError {
+    let is_code = code.len() <= 100 && code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    let code = if is_code { code } else { "" }.to_owned();
+    match (status, code.as_str()) {
+        (_, "invalid_grant" | "invalid_token" | "access_denied" | "insufficient_scope") => {
+            CallError::Refused(code)
+        }
+        // Entra ID and Auth0: the user has to log in again.
+        (_, "interaction_required" | "login_required" | "consent_required" | "mfa_required") => {
+            CallError::Refused(code)
+        }
+        // Keycloak has the second one for a wrong secret.
+        (_, "invalid_client" | "unauthorized_client") => CallError::Client,
+        (_, "server_error" | "temporarily_unavailable" | "slow_down") => {
+            failed(&format!("status {status} {code}"))
+        }
+        // Dex has the status 500 if the provider behind it refuses.
+        (400 | 401 | 403, _) | (500, "invalid_request") => CallError::Rejected { status, code },
+        _ => failed(&format!("status {status} {code}")),
+    }
+}
+
+/// The error code in the header as RFC 6750 has it, or in the body. Some providers have it in neither.
+fn error_code(response: &Response<Bytes>) -> String {
+    let document: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let header = response.headers().get(WWW_AUTHENTICATE);
+    let header = header.and_then(|header| header.to_str().ok()).unwrap_or_default();
+    let in_header = header.split_once("error=").and_then(|(_, code)| {
+        let code = code.trim_start_matches('"').split(['"', ',', ' ']).next();
+        code.filter(|code| !code.is_empty())
+    });
+    let is_refused = response.status() == 401 && header.starts_with("Bearer");
+    let code = in_header
+        .or(document["error"].as_str())
+        // Okta
+        .or(document["errorCode"].as_str())
+        .or(is_refused.then_some("invalid_token"));
+    code.unwrap_or_default().to_owned()
+}
+
+fn object(response: &Response<Bytes>) -> Result<ClaimMap, CallError> {
+    serde_json::from_slice(response.body()).map_err(|_| failed("the response is not a JSON object"))
+}
+
+/// Some providers sign user info. It comes from them in either case, so the signature says nothing new.
+fn user_claims(response: &Response<Bytes>) -> Result<ClaimMap, CallError> {
+    let kind = response.headers().get(CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    if !kind.starts_with("application/jwt") {
+        return object(response);
+    }
+    let text = std::str::from_utf8(response.body()).unwrap_or_default();
+    match Token::read(text.trim()) {
+        Ok(token) => Ok(token.claims),
+        Err(_) => Err(failed("the user info is not a signed token")),
+    }
+}
+
+fn needed<'a>(url: &'a Option<String>, name: &str) -> Result<&'a str, CallError> {
+    url.as_deref()
+        .ok_or_else(|| failed(&format!("the identity provider has no {name} endpoint")))
+}
+
+fn failed(reason: &str) -> CallError {
+    CallError::Failed(reason.to_owned())
+}
+
+/// Some providers send numbers as texts.
+fn seconds(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{openid::test_provider::TestProvider, openid_connect::OpenIdConnect};
+    use serde_json::json;
+    use troop_plugins_testing::{TestExchange, configured};
+
+    #[tokio::test]
+    async fn requests_for_tokens_have_the_configured_arguments() {
+        let provider = TestProvider::start().await;
+        let config = json!({
+            "issuer": provider.issuer, "auth_methods": ["client_credentials"], "client_id": ["shop"],
+            "client_secret": ["secret"], "session_secret": "s", "token_post_args_names": ["audience"],
+            "token_post_args_values": ["https://api.test"],
+        });
+        let request = TestExchange {
+            target: "/x",
+            // `machine:secret`
+            headers: vec![("authorization", "Basic bWFjaGluZTpzZWNyZXQ=")],
+            ..TestExchange::default()
+        };
+        let handler = configured(&OpenIdConnect::default(), config);
+        assert_eq!(request.run_waiting(&*handler).await.refused(), None);
+        let call = provider.calls("/token").remove(0);
+        assert!(call.contains("&audience=https%3A%2F%2Fapi.test"), "{call}");
+    }
+
+    #[test]
+    fn errors_of_real_providers_say_whose_fault_it_is() {
+        let refused = |code: &str| CallError::Refused(code.to_owned());
+        let google = "Bearer realm=\"https://accounts.google.com/\", error=\"invalid_token\"";
+        for (status, header, code, expected) in [
+            (400, "", "invalid_grant", refused("invalid_grant")),
+            // Keycloak, for a wrong secret of a client
+            (401, "", "unauthorized_client", CallError::Client),
+            // Entra ID, for a user who has to log in again
+            (400, "", "interaction_required", refused("interaction_required")),
+            // Google, for a token that has expired
+            (401, google, "invalid_request", refused("invalid_token")),
+            (401, "Bearer", "", refused("invalid_token")),
+            // Auth0, for a password that is not enough
+            (403, "", "mfa_required", refused("mfa_required")),
+            (503, "", "", failed("status 503 ")),
+        ] {
+            let body = match code {
+                "" => json!({}),
+                code => json!({ "error": code }),
+            };
+            let response = Response::builder()
+                .status(status)
+                .header(WWW_AUTHENTICATE, header)
+                .body(Bytes::from(body.to_string()));
+            assert_eq!(check(&response.expect("a response")), Err(expected), "{code}");
+        }
+    }
+
+    #[test]
+    fn user_info_may_be_signed() {
+        let signed = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2ln";
+        for (kind, body, is_read) in [
+            ("application/json", r#"{"sub":"ann"}"#, true),
+            ("application/jwt;charset=UTF-8", signed, true),
+            ("application/jwt", "encrypted", false),
+            ("text/html", signed, false),
+        ] {
+            let response = Response::builder()
+                .header(CONTENT_TYPE, kind)
+                .body(Bytes::from(body));
+            let claims = user_claims(&response.expect("a response")).ok();
+            let user = claims.map(|claims| claims["sub"].clone());
+            assert_eq!(user, is_read.then(|| json!("ann")), "{kind}");
+        }
+    }
+}

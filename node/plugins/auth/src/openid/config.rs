@@ -1,0 +1,67 @@
+//! What the plugins for OpenID Connect have in common in their configurations: fields, and how they are read.
+
+use super::{presented::Places, subject::HeaderSource};
+use http::HeaderName;
+use std::time::Duration;
+use troop_client::{HttpClient, Trust};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::config::wrong;
+use troop_schema::Field;
+
+/// Discovery documents and key sets have some KiB.
+pub(crate) const RESPONSE_MAX_BYTES: usize = 1024 * 1024;
+
+/// A list for which a single text may stand.
+pub(crate) fn texts() -> Field {
+    Field::array(Field::string()).or_single()
+}
+
+pub(crate) fn trusted_certificate() -> Field {
+    Field::string().describe(
+        "Certificate authorities of the provider, in PEM; null for those that the machine trusts. It is better than \
+         turning the verification off.",
+    )
+}
+
+/// A client for the provider.
+pub(crate) fn http_client(
+    authorities: Option<&str>,
+    is_verified: bool,
+    timeout: Duration,
+    field: &'static str,
+) -> Result<HttpClient, Misconfigured> {
+    let trust = match authorities {
+        _ if !is_verified => Trust::Nothing,
+        Some(pem) => Trust::Own(pem),
+        None => Trust::System,
+    };
+    HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES).map_err(|reason| wrong(field, reason))
+}
+
+pub(crate) fn places(names: &[String]) -> Places {
+    let has = |name: &str| names.iter().any(|own| own == name);
+    Places {
+        header: has("header"),
+        query: has("query"),
+        body: has("body"),
+    }
+}
+
+/// Headers whose values are claims, by position.
+pub(crate) fn claim_headers(
+    claims: &[String],
+    names: &[String],
+    field: &'static str,
+) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
+    if claims.len() != names.len() {
+        return Err(wrong(field, "there must be one header for each claim"));
+    }
+    let pairs = claims.iter().zip(names);
+    pairs
+        .map(|(claim, name)| Ok((header(name, field)?, HeaderSource::Claim(vec![claim.clone()]))))
+        .collect()
+}
+
+pub(crate) fn header(name: &str, field: &'static str) -> Result<HeaderName, Misconfigured> {
+    HeaderName::try_from(name).map_err(|_| wrong(field, "not a header name"))
+}

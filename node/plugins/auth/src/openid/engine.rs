@@ -1,0 +1,470 @@
+//! Finds out who a client is, from tokens and from pairs of a name and a secret. Results are cached until the token
+//! ends.
+
+use super::{
+    claims::Claims,
+    client::{CallError, Form, ProviderCalls, Tokens},
+    client_authentication::{Client, ClientAuthentication},
+    cluster_storage::ClusterStorage,
+    cookie_keys::CookieKeys,
+    options::{Options, UserInfoUse},
+    possession::UsedProofs,
+    provider::{Facts, Provider, ends_s},
+    providers::Providers,
+    refusal::{NotRenewed, Refusal},
+    session::OpenSession,
+    session_storage::SessionStorage,
+    signature::{ClaimMap, TokenError, check_recipient, time},
+    subject::Subject,
+    token_kind::TokenKind,
+};
+use serde_json::Value;
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+use troop_client::HttpClient;
+use troop_jose::unverified_claims;
+use troop_plugin_api::BackgroundTasks;
+use troop_plugins_shared::{
+    secret_cache::{SecretCache, SecretHash},
+    shared_calls::SharedCalls,
+};
+use troop_stdx::clock::now_s;
+
+/// Clients and tokens that are remembered per instance and node. One takes some KiB.
+const SUBJECTS_MAX: usize = 4_096;
+const RENEWALS_MAX: usize = 1_024;
+/// A refused credential is not asked about again for this time.
+const REFUSED_TIME: Duration = Duration::from_secs(5);
+
+pub(crate) type Outcome = Result<Arc<Subject>, Refusal>;
+
+pub(crate) struct Engine {
+    pub options: Options,
+    pub providers: Vec<Arc<Provider>>,
+    pub cookie_keys: Arc<CookieKeys>,
+    pub subjects: SecretCache<Outcome>,
+    pub sessions: SecretCache<Arc<OpenSession>>,
+    pub session_storage: SessionStorage,
+    /// Tokens by the refresh token that they replaced: requests with the old cookie may still come.
+    pub renewed: SecretCache<Tokens>,
+    pub renewals: SharedCalls<Result<Tokens, NotRenewed>>,
+    /// Where the nodes agree on who renews tokens; `None` if sessions have none to renew.
+    pub agreement: Option<ClusterStorage>,
+    /// Until then this node does not ask the others, because they did not agree. Seconds since 1970.
+    pub alone_until_s: AtomicU64,
+    pub used_proofs: UsedProofs,
+    pub tasks: Arc<dyn BackgroundTasks>,
+    lookups: SharedCalls<Outcome>,
+}
+
+/// What an engine works with, beside its options.
+pub(crate) struct Resources<'a> {
+    pub providers: &'a Providers,
+    pub http: HttpClient,
+    pub cookie_keys: Arc<CookieKeys>,
+    pub session_storage: SessionStorage,
+    pub agreement: Option<ClusterStorage>,
+    pub tasks: &'a Arc<dyn BackgroundTasks>,
+}
+
+impl<'a> Resources<'a> {
+    /// For instances whose sessions, if any, are in cookies and have no tokens to renew.
+    pub fn new(
+        providers: &'a Providers,
+        http: HttpClient,
+        cookie_keys: Arc<CookieKeys>,
+        tasks: &'a Arc<dyn BackgroundTasks>,
+    ) -> Self {
+        Resources {
+            providers,
+            http,
+            cookie_keys,
+            session_storage: SessionStorage::Cookie,
+            agreement: None,
+            tasks,
+        }
+    }
+}
+
+/// A credential that only the provider can check.
+enum Question {
+    Introspection(String),
+    UserInfo(String),
+    Password { name: String, password: String },
+    ClientCredentials,
+    Refresh(String),
+}
+
+impl Engine {
+    pub fn start(options: Options, resources: Resources<'_>) -> Arc<Self> {
+        let Resources { tasks, .. } = resources;
+        let http = Arc::new(resources.http);
+        let configured = options.providers.iter();
+        let providers: Vec<_> = configured
+            .map(|options| resources.providers.provider(options, &http, tasks))
+            .collect();
+        providers.iter().for_each(|provider| provider.prepare());
+        Arc::new(Engine {
+            providers,
+            cookie_keys: resources.cookie_keys,
+            options,
+            subjects: SecretCache::new(SUBJECTS_MAX),
+            sessions: SecretCache::new(SUBJECTS_MAX),
+            session_storage: resources.session_storage,
+            renewed: SecretCache::new(RENEWALS_MAX),
+            renewals: SharedCalls::new(tasks),
+            agreement: resources.agreement,
+            alone_until_s: AtomicU64::new(0),
+            used_proofs: UsedProofs::default(),
+            lookups: SharedCalls::new(tasks),
+            tasks: Arc::clone(tasks),
+        })
+    }
+
+    /// The provider for logins and grants.
+    pub async fn provider(&self) -> Result<(Arc<Provider>, Arc<Facts>), Refusal> {
+        let provider = self
+            .providers
+            .first()
+            .ok_or_else(|| failed("no identity provider"))?;
+        let facts = provider
+            .facts()
+            .await
+            .map_err(|error| failed(&error.to_string()))?;
+        Ok((Arc::clone(provider), facts))
+    }
+
+    /// What is cached for a token.
+    pub fn cached(&self, token: &str) -> Option<Outcome> {
+        let found = self.subjects.get(self.subjects.hash("token", &[token]))?;
+        Some(found.value.clone())
+    }
+
+    pub async fn by_token(self: &Arc<Self>, token: String) -> Outcome {
+        let methods = self.options.methods;
+        let key = self.subjects.hash("token", &[&token]);
+        if let Some(found) = self.subjects.get(key) {
+            return found.value.clone();
+        }
+        let is_signed = unverified_claims(&token).is_some();
+        if is_signed && methods.bearer && !methods.introspects_signed {
+            let subject = Arc::new(self.verified(&token).await?);
+            self.keep(key, &Ok(Arc::clone(&subject)));
+            return Ok(subject);
+        }
+        // A signed token gets here only if the provider has to check it too.
+        if methods.introspection || (is_signed && methods.bearer) {
+            self.ask(key, self.options.clients.first(), Question::Introspection(token))
+                .await
+        } else if methods.user_info {
+            self.ask(key, self.options.clients.first(), Question::UserInfo(token))
+                .await
+        } else {
+            Err(Refusal::Invalid("not a signed token".to_owned()))
+        }
+    }
+
+    /// A user name with its password.
+    pub async fn by_password(self: &Arc<Self>, client: &Client, name: String, password: String) -> Outcome {
+        let key = self.subjects.hash("password", &[&client.id, &name, &password]);
+        self.ask(key, Some(client), Question::Password { name, password })
+            .await
+    }
+
+    pub async fn by_client_credentials(self: &Arc<Self>, id: String, secret: String) -> Outcome {
+        let has_certificate = |own: &Client| {
+            let way = own.authentication;
+            own.id == id && way.is_some_and(ClientAuthentication::needs_certificate)
+        };
+        if self.options.clients.iter().any(has_certificate) {
+            // Calls to the provider show this client's certificate, which could count instead of the secret.
+            return Err(Refusal::Invalid("this client has no secret".to_owned()));
+        }
+        let key = self.subjects.hash("client", &[&id, &secret]);
+        let own = self.options.clients.first();
+        let authentication = own.and_then(|client| client.authentication);
+        let client = Client {
+            authentication: authentication.filter(|way| ClientAuthentication::needs_secret(*way)),
+            ..Client::new(id, Some(secret))
+        };
+        self.ask(key, Some(&client), Question::ClientCredentials).await
+    }
+
+    pub async fn by_refresh_token(self: &Arc<Self>, client: &Client, token: String) -> Outcome {
+        let key = self.subjects.hash("refresh", &[&token]);
+        self.ask(key, Some(client), Question::Refresh(token)).await
+    }
+
+    /// Asks the provider, together with other requests that have the same credential.
+    async fn ask(self: &Arc<Self>, key: SecretHash, client: Option<&Client>, question: Question) -> Outcome {
+        if let Some(found) = self.subjects.get(key) {
+            return found.value.clone();
+        }
+        let client = client.cloned().ok_or_else(|| failed("no client is configured"))?;
+        let call = self.lookups.join("identity provider", key, || {
+            let engine = Arc::clone(self);
+            Some(async move {
+                let outcome = engine.answer(&client, question).await.map(Arc::new);
+                if let Err(Refusal::Failed(reason)) = &outcome {
+                    tracing::warn!(reason, "an identity provider cannot check a credential");
+                }
+                engine.keep(key, &outcome);
+                outcome
+            })
+        });
+        match call {
+            Some(call) => call
+                .result()
+                .await
+                .unwrap_or_else(|| Err(failed("this node stops"))),
+            None => Err(failed("the identity provider was not asked")),
+        }
+    }
+
+    async fn answer(&self, client: &Client, question: Question) -> Result<Subject, Refusal> {
+        let (provider, facts) = self.provider().await?;
+        let calls = ProviderCalls {
+            provider: &provider,
+            facts: &facts,
+            client,
+        };
+        let scope = self.options.scopes.join(" ");
+        let question = match question {
+            // Google, Entra ID and Auth0 check opaque tokens only where they return user info.
+            Question::Introspection(token) if self.options.methods.user_info && !calls.can_introspect() => {
+                Question::UserInfo(token)
+            }
+            question => question,
+        };
+        let grant: Form<'_> = match &question {
+            Question::Introspection(token) => {
+                let found = calls.introspect(token, self.options.checks_active).await;
+                return self.opaque(&provider, &facts, token, found, |claims| Claims {
+                    access: claims,
+                    ..Claims::default()
+                });
+            }
+            Question::UserInfo(token) => {
+                let found = calls.user_info(token).await;
+                return self.opaque(&provider, &facts, token, found, |claims| Claims {
+                    user: claims,
+                    ..Claims::default()
+                });
+            }
+            Question::Password { name, password } => vec![
+                ("grant_type", "password"),
+                ("username", name),
+                ("password", password),
+                ("scope", &scope),
+            ],
+            // `openid` is for users.
+            Question::ClientCredentials if scope == "openid" => vec![("grant_type", "client_credentials")],
+            Question::ClientCredentials => vec![("grant_type", "client_credentials"), ("scope", &scope)],
+            Question::Refresh(token) => vec![("grant_type", "refresh_token"), ("refresh_token", token)],
+        };
+        let tokens = calls.tokens(grant).await;
+        let mut tokens = tokens.map_err(|error| match (&question, error) {
+            // The client of the request is not known, rather than ours.
+            (Question::ClientCredentials, error @ CallError::Client) => Refusal::Invalid(error.to_string()),
+            (Question::ClientCredentials, error @ CallError::Rejected { status: 401, .. }) => {
+                Refusal::Invalid(error.to_string())
+            }
+            (Question::Refresh(_), error) if error.ends_refresh_token() => {
+                Refusal::Invalid(error.to_string())
+            }
+            (_, error) => refusal(error),
+        })?;
+        let mut claims = self.claims(&calls, &mut tokens, None).await?;
+        claims.user = self.user_info(&calls, &tokens, &claims).await?;
+        Ok(Subject::new(
+            &self.options.subject,
+            provider.configured_issuer(),
+            claims,
+            tokens,
+        ))
+    }
+
+    /// A client of whose token only the provider knows what it means.
+    fn opaque(
+        &self,
+        provider: &Provider,
+        facts: &Facts,
+        token: &str,
+        found: Result<ClaimMap, CallError>,
+        sort: impl FnOnce(ClaimMap) -> Claims,
+    ) -> Result<Subject, Refusal> {
+        let found = found.map_err(refusal)?;
+        // Providers also say of their ID tokens and refresh tokens that they are active.
+        self.check_kind(TokenKind::stated(&found))?;
+        self.check_kind(TokenKind::of_token(token))?;
+        let issuer = found.get("iss").and_then(Value::as_str);
+        if issuer.is_some_and(|issuer| !provider.issues(facts, issuer)) {
+            return Err(invalid(&TokenError::Claim("iss")));
+        }
+        let ends_s = time(&found, "exp");
+        if ends_s.is_some() {
+            let times = self.options.token_rules.check_times(&found, now_s());
+            times.map_err(|error| invalid(&error))?;
+        }
+        let tokens = Tokens {
+            access: token.to_owned(),
+            ends_s,
+            ..Tokens::default()
+        };
+        Ok(Subject::new(
+            &self.options.subject,
+            provider.configured_issuer(),
+            sort(found),
+            tokens,
+        ))
+    }
+
+    /// A client with a token that is checked here.
+    async fn verified(&self, token: &str) -> Result<Subject, Refusal> {
+        let issuer =
+            unverified_claims(token).and_then(|claims| Some(claims.get("iss")?.as_str()?.to_owned()));
+        let of_issuer = |provider: &&Arc<Provider>| Some(provider.configured_issuer()) == issuer.as_deref();
+        let provider = match self.providers.as_slice() {
+            [only] => Some(only),
+            all => all.iter().find(of_issuer),
+        };
+        let provider = provider.ok_or_else(|| invalid(&TokenError::Claim("iss")))?;
+        let rules = &self.options.token_rules;
+        let claims = rules.verify(token, provider, &self.secrets()).await;
+        let claims = claims.map_err(|error| invalid(&error))?;
+        self.check_kind(TokenKind::of_token(token))?;
+        let claims = Claims {
+            access: claims,
+            ..Claims::default()
+        };
+        if let Some(audiences) = &self.options.audiences
+            && !claims
+                .words(&["aud".to_owned()])
+                .iter()
+                .any(|own| audiences.iter().any(|one| one == own))
+        {
+            return Err(invalid(&TokenError::Claim("aud")));
+        }
+        let tokens = Tokens {
+            access: token.to_owned(),
+            ends_s: time(&claims.access, "exp"),
+            ..Tokens::default()
+        };
+        Ok(Subject::new(
+            &self.options.subject,
+            provider.configured_issuer(),
+            claims,
+            tokens,
+        ))
+    }
+
+    fn check_kind(&self, kind: Option<TokenKind>) -> Result<(), Refusal> {
+        let reason = match kind {
+            Some(TokenKind::Id) if !self.options.accepts_id_tokens => "an ID token is no access token",
+            Some(TokenKind::Other) => "not an access token",
+            _ => return Ok(()),
+        };
+        Err(Refusal::Invalid(reason.to_owned()))
+    }
+
+    /// What tokens say that the provider has just returned. `nonce` is that of the login.
+    pub async fn claims(
+        &self,
+        calls: &ProviderCalls<'_>,
+        tokens: &mut Tokens,
+        nonce: Option<&str>,
+    ) -> Result<Claims, Refusal> {
+        let rules = self.options.token_rules.of_returned();
+        let provider = self
+            .providers
+            .first()
+            .ok_or_else(|| failed("no identity provider"))?;
+        let secrets: Vec<&str> = calls.client.secret.as_deref().into_iter().collect();
+        let mut claims = Claims::default();
+        if let Some(token) = &tokens.id {
+            let id = rules.verify(token, provider, &secrets).await;
+            let id = id.map_err(|error| invalid(&error))?;
+            check_recipient(&id, &calls.client.id).map_err(|error| invalid(&error))?;
+            if nonce.is_some() && id.get("nonce").and_then(Value::as_str) != nonce {
+                return Err(invalid(&TokenError::Claim("nonce")));
+            }
+            claims.id = id;
+        } else if nonce.is_some() {
+            return Err(Refusal::Invalid(
+                "the identity provider returned no ID token".to_owned(),
+            ));
+        }
+        // Some providers have access tokens in a format that only their own services can check.
+        match rules.verify(&tokens.access, provider, &secrets).await {
+            Ok(access) => {
+                tokens.ends_s = tokens.ends_s.or_else(|| time(&access, "exp"));
+                claims.access = access;
+            }
+            Err(_) => tokens.is_opaque = true,
+        }
+        Ok(claims)
+    }
+
+    /// The user info, if the configuration asks for it.
+    pub async fn user_info(
+        &self,
+        calls: &ProviderCalls<'_>,
+        tokens: &Tokens,
+        claims: &Claims,
+    ) -> Result<ClaimMap, Refusal> {
+        let is_wanted = self.options.user_info != UserInfoUse::Never;
+        if !is_wanted || tokens.access.is_empty() || calls.facts.endpoints.user_info.is_none() {
+            return Ok(ClaimMap::new());
+        }
+        let user = match calls.user_info(&tokens.access).await {
+            Ok(user) if !claims.id.is_empty() && user.get("sub") != claims.id.get("sub") => {
+                Err(invalid(&TokenError::Claim("sub")))
+            }
+            user => user.map_err(refusal),
+        };
+        match user {
+            // Entra ID has none for tokens that are for the services of others.
+            Err(reason) if self.options.user_info == UserInfoUse::IfPossible => {
+                tracing::warn!(%reason, "an identity provider returns no user info; the user is let in without it");
+                Ok(ClaimMap::new())
+            }
+            user => user,
+        }
+    }
+
+    fn secrets(&self) -> Vec<&str> {
+        let clients = self.options.clients.iter();
+        clients.filter_map(|client| client.secret.as_deref()).collect()
+    }
+
+    fn keep(&self, key: SecretHash, outcome: &Outcome) {
+        let ends_s = match outcome {
+            Ok(subject) => ends_s(self.options.cache_lifetime, subject.tokens.ends_s),
+            Err(Refusal::Failed(_)) => return,
+            Err(_) => ends_s(REFUSED_TIME, None),
+        };
+        self.subjects.put(key, outcome.clone(), ends_s);
+    }
+}
+
+pub(crate) fn failed(reason: &str) -> Refusal {
+    Refusal::Failed(reason.to_owned())
+}
+
+pub(crate) fn invalid(error: &TokenError) -> Refusal {
+    match error {
+        TokenError::Provider(_) => Refusal::Failed(error.to_string()),
+        _ => Refusal::Invalid(error.to_string()),
+    }
+}
+
+pub(crate) fn refusal(error: CallError) -> Refusal {
+    match error {
+        CallError::Refused(reason) => Refusal::Invalid(reason),
+        CallError::Client | CallError::Rejected { .. } | CallError::Failed(_) => {
+            Refusal::Failed(error.to_string())
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! The order in which a request is checked: logout, return from a login, session, credentials, and a login if there
+//! is nothing. The first credential that is found decides.
+
+use super::{
+    engine::{Engine, Outcome},
+    logout::LogoutOptions,
+    oauth2_tokens,
+    presented::{Presented, SECRETS},
+    refusal::Refusal,
+    request_facts::{is_https, is_page_load},
+    subject::{Subject, SubjectRules},
+};
+use crate::authentication::{AuthError, consumer_headers_and, finish, is_satisfied};
+use futures_util::FutureExt as _;
+use http::{HeaderName, header::AUTHORIZATION};
+use std::sync::Arc;
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError};
+use troop_schema::typedef;
+
+pub(crate) struct OpenId {
+    engine: Arc<Engine>,
+    /// Names of arguments and headers whose values are not logged.
+    secrets: Vec<String>,
+    identity_headers: Vec<HeaderName>,
+    /// If tokens of the plugin `oauth2` are accepted.
+    oauth2_rules: Option<SubjectRules>,
+}
+
+impl OpenId {
+    pub fn new(engine: Arc<Engine>) -> Self {
+        let places = &engine.options.places;
+        let headers = places.bearer_headers.iter().chain(&places.token_headers);
+        let arguments = places.bearer_arguments.iter().map(String::as_str);
+        // Whoever reads a session cookie in a log can use the session.
+        let has_cookies = engine.options.methods.session || !places.bearer_cookies.is_empty();
+        let cookies = ["cookie", "set-cookie"].into_iter().filter(|_| has_cookies);
+        // `Authorization` is the client's to send: a service that reads it checks it.
+        let for_service = engine.options.subject.request_headers.iter();
+        let for_service = for_service.filter(|(name, _)| *name != AUTHORIZATION);
+        let identity_headers = consumer_headers_and(for_service.clone().map(|(name, _)| name.clone()));
+        // Clients may send a token in the same header, for this plugin or an earlier one to read.
+        let tokens = for_service.filter_map(|(name, source)| source.is_token().then_some(name));
+        let own = headers
+            .chain(tokens)
+            .map(HeaderName::as_str)
+            .chain(arguments)
+            .chain(cookies);
+        let secrets = SECRETS.into_iter().chain(own).map(str::to_owned).collect();
+        let options = &engine.options;
+        OpenId {
+            oauth2_rules: options
+                .methods
+                .oauth2
+                .then(|| oauth2_tokens::rules(&options.subject)),
+            engine,
+            secrets,
+            identity_headers,
+        }
+    }
+
+    /// Whether the request needs no authentication here, or has a token that is cached.
+    fn passes_at_once(&self, exchange: &mut Exchange<'_>) -> bool {
+        let options = &self.engine.options;
+        let is_preflight = exchange.request.method() == "OPTIONS";
+        if is_satisfied(exchange, options.anonymous.as_deref())
+            || (options.skips_authenticated
+                && exchange
+                    .identity()
+                    .is_some_and(|known| known.credential.is_some()))
+        {
+            return true;
+        }
+        (is_preflight && !options.on_preflight)
+            || self.is_open(exchange.request.raw_path())
+            || self.admit_cached(exchange)
+    }
+
+    /// Lets a client in whose token is cached. Nearly all requests with tokens end here, without a future.
+    fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
+        let options = &self.engine.options;
+        // A cookie may hold a session, which comes first, or a login.
+        let is_browser =
+            (options.methods.login || options.methods.session) && exchange.request.has_header("cookie");
+        let request = &exchange.request;
+        let may_log_out = |logout: &LogoutOptions| {
+            (logout.form_argument.is_some() && request.method() == "POST")
+                || logout.is_asked_by(request.method(), request.raw_path(), request.query(), false)
+        };
+        // A second token in the query or in a cookie makes the request invalid.
+        let may_have_several =
+            options.places.refuses_several && (!request.query().is_empty() || request.has_header("cookie"));
+        if is_browser
+            || may_have_several
+            || options.logout.as_ref().is_some_and(may_log_out)
+            || options.hides_credentials
+            || options.possession.is_needed()
+            || !options.methods.accepted().tokens
+            || !options.places.bearer.header
+        {
+            return false;
+        }
+        let Some(token) = options.places.token_in_header(exchange) else {
+            return false;
+        };
+        let Some(Ok(subject)) = self.engine.cached(&token) else {
+            return false;
+        };
+        let admitted = subject.admit(&options.subject, exchange).now_or_never();
+        matches!(admitted, Some(Ok(())))
+    }
+
+    /// Whether the path needs no authentication. As for routes, its normal form counts.
+    fn is_open(&self, path: &str) -> bool {
+        let open_paths = &self.engine.options.open_paths;
+        !open_paths.is_empty() && open_paths.is_match(&String::from_utf8_lossy(&typedef::normalize(path)))
+    }
+
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let options = &self.engine.options;
+        let refusal = match self.authenticate(exchange).await {
+            Ok(action) => return Ok(action),
+            Err(refusal) => refusal,
+        };
+        let reply = options.refusals.reply(&refusal);
+        if let Refusal::Failed(reason) = &refusal {
+            // Nothing is known of the client, so it is not let in as anonymous either.
+            tracing::warn!(reason, "a client cannot be authenticated");
+            exchange.shared.explain_failure(reason.as_str());
+            return Ok(reply.into());
+        }
+        tracing::debug!(%refusal, "a client is not let in");
+        finish(
+            exchange,
+            Err(AuthError::from(reply)),
+            options.anonymous.as_deref(),
+        )
+        .await
+    }
+
+    async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Refusal> {
+        let (engine, options) = (&self.engine, &self.engine.options);
+        let is_https = is_https(exchange);
+        if let Some(reply) = engine.logout(exchange, is_https).await? {
+            return Ok(reply.into());
+        }
+        if let Some(reply) = engine.finish_login(exchange, is_https).await? {
+            return Ok(reply.into());
+        }
+        if options.methods.session
+            && let Some(subject) = engine.by_session(exchange, is_https).await?
+        {
+            return admit(&subject, &options.subject, exchange).await;
+        }
+        if let Some(presented) = options.places.find(options.methods.accepted(), exchange).await {
+            let is_token = matches!(presented, Presented::Token(_));
+            let (subject, rules) = self.identify(presented, exchange).await?;
+            if is_token {
+                engine.check_possession(exchange, &subject, is_https).await?;
+            }
+            // The service gets new tokens, but not the one that the client sent.
+            if options.hides_credentials && !is_token {
+                options.places.hide(exchange).await;
+            }
+            let action = admit(&subject, rules, exchange).await?;
+            if options.hides_credentials && is_token {
+                options.places.hide(exchange).await;
+            }
+            return Ok(action);
+        }
+        if options.methods.login && is_page_load(exchange) {
+            return engine.begin_login(exchange, is_https).await.map(Action::from);
+        }
+        Err(Refusal::Missing)
+    }
+
+    async fn identify(
+        &self,
+        presented: Presented,
+        exchange: &Exchange<'_>,
+    ) -> Result<(Arc<Subject>, &SubjectRules), Refusal> {
+        if let (Some(rules), Presented::Token(token)) = (&self.oauth2_rules, &presented)
+            && self.engine.cached(token).is_none_or(|outcome| outcome.is_err())
+            && let Some(subject) = oauth2_tokens::subject(rules, exchange, token).await?
+        {
+            return Ok((Arc::new(subject), rules));
+        }
+        Ok((self.ask(presented, exchange).await?, &self.engine.options.subject))
+    }
+
+    async fn ask(&self, presented: Presented, exchange: &Exchange<'_>) -> Outcome {
+        let engine = &self.engine;
+        let client = engine.client_of(exchange).map(|(_, client)| client);
+        let needed = || client.ok_or_else(|| Refusal::Failed("no client is configured".to_owned()));
+        match presented {
+            Presented::Token(token) => engine.by_token(token).await,
+            Presented::Several => Err(Refusal::Invalid("different tokens".to_owned())),
+            Presented::Refresh(token) => engine.by_refresh_token(needed()?, token).await,
+            Presented::Pair {
+                name,
+                secret,
+                is_client: false,
+            } => engine.by_password(needed()?, name, secret).await,
+            Presented::Pair { name, secret, .. } => engine.by_client_credentials(name, secret).await,
+        }
+    }
+}
+
+async fn admit(
+    subject: &Subject,
+    rules: &SubjectRules,
+    exchange: &mut Exchange<'_>,
+) -> Result<Action, Refusal> {
+    subject.admit(rules, exchange).await?;
+    Ok(Action::Continue)
+}
+
+impl Handler for OpenId {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn secrets(&self) -> &[String] {
+        &self.secrets
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if self.passes_at_once(exchange) {
+            self.engine.hide_cookies(exchange);
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(async move {
+            let action = self.run(exchange).await;
+            self.engine.hide_cookies(exchange);
+            action
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,513 @@
+//! An identity provider: its discovery document and its keys.
+//! Requests use what was read last. Old facts are read again in the background, and stay usable if that fails.
+//! All instances with the same settings share them, so the provider is asked at most once per interval, whoever asks.
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use http::{
+    Method, Request, Version,
+    header::{ACCEPT, CONNECTION},
+    request::Builder,
+};
+use serde_json::{Map, Value};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+use thiserror::Error;
+use troop_client::HttpClient;
+use troop_jose::KeySet;
+use troop_plugin_api::BackgroundTasks;
+use troop_plugins_shared::{
+    secret_cache::{SecretCache, SecretHash},
+    shared_calls::{Call, SharedCalls},
+};
+use troop_stdx::clock::now_s;
+
+/// After a failure the next attempt may follow this soon.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// The least time between two attempts to find the key of a token that the provider has just returned.
+const RETURNED_INTERVAL: Duration = Duration::from_secs(1);
+
+const WELL_KNOWN: &str = "/.well-known/";
+
+/// Entra ID writes this into its issuer where tokens have the id of a tenant.
+const ANY_TENANT: &str = "{tenantid}";
+
+/// Where a provider is, and how its answers are used.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ProviderOptions {
+    /// The issuer, or the URL of its discovery document.
+    pub issuer: String,
+    /// The URL of the discovery document, if it does not follow from the issuer.
+    pub document_url: Option<String>,
+    /// Without discovery, the issuer and the endpoints are those of the configuration.
+    pub has_document: bool,
+    /// Whether the document may name any issuer. Else it is that of the URL, or one of `more_issuers`.
+    pub names_itself: bool,
+    /// Further issuers that its tokens may name.
+    pub more_issuers: Vec<String>,
+    /// Endpoints that replace those of the discovery document.
+    pub endpoints: Endpoints,
+    /// The same for clients that identify themselves by a certificate.
+    pub certificate_endpoints: Endpoints,
+    /// Further JWK sets.
+    pub key_urls: Vec<String>,
+    /// Further arguments of requests for tokens.
+    pub token_arguments: Vec<(String, String)>,
+    /// Whether connections may stay open after a response.
+    pub keeps_connections: bool,
+    pub http_version: Version,
+    /// After this time, document and keys are read again.
+    pub lifetime: Duration,
+    /// The least time between two attempts to find an unknown key.
+    pub interval: Duration,
+}
+
+impl ProviderOptions {
+    /// A provider with a discovery document, which is read once a day.
+    pub fn new(issuer: &str) -> Self {
+        ProviderOptions {
+            issuer: issuer.to_owned(),
+            document_url: None,
+            has_document: true,
+            names_itself: false,
+            more_issuers: Vec::new(),
+            endpoints: Endpoints::default(),
+            certificate_endpoints: Endpoints::default(),
+            key_urls: Vec::new(),
+            token_arguments: Vec::new(),
+            keeps_connections: true,
+            http_version: Version::HTTP_11,
+            lifetime: Duration::from_secs(24 * 3_600),
+            interval: Duration::from_secs(30),
+        }
+    }
+}
+
+/// URLs of a provider; `None` if it has no such endpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Endpoints {
+    pub authorization: Option<String>,
+    pub token: Option<String>,
+    pub introspection: Option<String>,
+    pub user_info: Option<String>,
+    pub revocation: Option<String>,
+    pub end_session: Option<String>,
+}
+
+/// What a provider says about itself.
+pub(crate) struct Facts {
+    pub issuer: String,
+    pub endpoints: Endpoints,
+    /// Endpoints for clients that identify themselves by a certificate, if they differ (RFC 8705).
+    pub certificate_endpoints: Endpoints,
+    pub keys: KeySet,
+    /// How clients may authenticate at the token endpoint.
+    pub client_authentication: Vec<String>,
+    /// Whether the response to a login names the issuer (RFC 9207).
+    pub names_issuer: bool,
+    /// The discovery document, and the keys as they were read.
+    pub document: Map<String, Value>,
+    key_document: Option<Value>,
+    /// Seconds since 1970.
+    pub read_at_s: u64,
+    read_at: Instant,
+}
+
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{what}: {reason}")]
+pub(crate) struct ProviderError {
+    what: &'static str,
+    reason: String,
+}
+
+type Reading = Result<Arc<Facts>, ProviderError>;
+
+/// A provider as one instance sees it.
+pub(crate) struct Provider {
+    source: Arc<ProviderSource>,
+    lifetime: Duration,
+    interval: Duration,
+    /// One for each further JWK set, so that none depends on another.
+    more_keys: Vec<Arc<Provider>>,
+}
+
+/// What the instances with the same settings share.
+pub(crate) struct ProviderSource {
+    options: ProviderOptions,
+    /// The URL of the keys, if it is not in the document.
+    key_url: Option<String>,
+    more_keys: Vec<Arc<ProviderSource>>,
+    http: Arc<HttpClient>,
+    facts: ArcSwapOption<Facts>,
+    calls: SharedCalls<Reading>,
+    /// The only call of [`SharedCalls`].
+    call_key: SecretHash,
+    started: Instant,
+    /// Milliseconds after `started` at which the last attempt ended; 0 before it.
+    last_attempt_ms: AtomicU64,
+    has_failed: AtomicBool,
+    wants_issuer: [AtomicBool; 3],
+}
+
+/// The endpoints at which a client authenticates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientEndpoint {
+    Token,
+    Introspection,
+    Revocation,
+}
+
+impl ClientEndpoint {
+    pub fn name(self) -> &'static str {
+        ["token", "introspection", "revocation"][self as usize]
+    }
+
+    pub fn url(self, endpoints: &Endpoints) -> &Option<String> {
+        [&endpoints.token, &endpoints.introspection, &endpoints.revocation][self as usize]
+    }
+}
+
+impl ProviderSource {
+    pub fn new(
+        options: ProviderOptions,
+        http: Arc<HttpClient>,
+        tasks: &Arc<dyn BackgroundTasks>,
+    ) -> Arc<Self> {
+        let of_keys = |url: &String| {
+            let options = ProviderOptions {
+                has_document: false,
+                ..options.clone()
+            };
+            Arc::new(ProviderSource {
+                key_url: Some(url.clone()),
+                ..ProviderSource::alone(options, Arc::clone(&http), tasks)
+            })
+        };
+        let more_keys = options.key_urls.iter().map(of_keys).collect();
+        Arc::new(ProviderSource {
+            more_keys,
+            ..ProviderSource::alone(options, http, tasks)
+        })
+    }
+
+    fn alone(options: ProviderOptions, http: Arc<HttpClient>, tasks: &Arc<dyn BackgroundTasks>) -> Self {
+        ProviderSource {
+            options,
+            key_url: None,
+            more_keys: Vec::new(),
+            http,
+            facts: ArcSwapOption::empty(),
+            calls: SharedCalls::new(tasks),
+            call_key: SecretCache::<()>::new(1).hash("provider", &[]),
+            started: Instant::now(),
+            last_attempt_ms: AtomicU64::new(0),
+            has_failed: AtomicBool::new(false),
+            // Keycloak takes the URLs of the others.
+            wants_issuer: [false, false, true].map(AtomicBool::new),
+        }
+    }
+
+    /// The issuer in the configuration.
+    pub fn issuer(&self) -> &str {
+        &self.options.issuer
+    }
+
+    /// What was read last.
+    pub fn known(&self) -> Option<Arc<Facts>> {
+        self.facts.load_full()
+    }
+
+    /// All JWK sets as they were read last.
+    pub fn key_documents(&self) -> Vec<Value> {
+        let sources = self.more_keys.iter().map(|source| &**source).chain([self]);
+        sources
+            .filter_map(|source| source.known()?.key_document.clone())
+            .collect()
+    }
+
+    /// Reads document and keys again now. The old ones stay usable until that is done.
+    pub fn read_again(self: &Arc<Self>) {
+        self.last_attempt_ms.store(0, Relaxed);
+        _ = self.read(Duration::ZERO);
+        self.more_keys.iter().for_each(ProviderSource::read_again);
+    }
+
+    /// Joins or starts a call, unless the last one ended less than an interval ago.
+    fn read(self: &Arc<Self>, interval: Duration) -> Option<Call<Reading>> {
+        self.calls.join("identity provider", self.call_key, || {
+            let pause = if self.has_failed.load(Relaxed) {
+                RETRY_AFTER.min(interval)
+            } else {
+                interval
+            };
+            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+            let last_ms = self.last_attempt_ms.load(Relaxed);
+            if last_ms > 0 && self.elapsed_ms() < last_ms.saturating_add(pause_ms) {
+                return None;
+            }
+            let source = Arc::clone(self);
+            Some(async move { source.read_now().await })
+        })
+    }
+
+    async fn read_now(&self) -> Reading {
+        let result = self.fetch().await.map(Arc::new);
+        match &result {
+            Ok(facts) => self.facts.store(Some(Arc::clone(facts))),
+            Err(error) => {
+                let issuer = &self.options.issuer;
+                tracing::warn!(issuer, %error, "an identity provider cannot be used");
+            }
+        }
+        self.has_failed.store(result.is_err(), Relaxed);
+        self.last_attempt_ms.store(self.elapsed_ms(), Relaxed);
+        result
+    }
+
+    /// At least 1.
+    fn elapsed_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis())
+            .unwrap_or(u64::MAX)
+            .max(1)
+    }
+
+    async fn fetch(&self) -> Result<Facts, ProviderError> {
+        let what = "discovery document";
+        let options = &self.options;
+        // The URL of a document may have another name at its end, or arguments.
+        let base = options.issuer.split(WELL_KNOWN).next().unwrap_or_default();
+        let document = if options.has_document {
+            let url = match &options.document_url {
+                Some(url) => url.clone(),
+                None if base.len() < options.issuer.len() => options.issuer.clone(),
+                None => format!("{}{WELL_KNOWN}openid-configuration", base.trim_end_matches('/')),
+            };
+            self.object(what, &url).await?
+        } else {
+            Map::new()
+        };
+        let text = |name: &str| document.get(name).and_then(Value::as_str).map(str::to_owned);
+        let issuer = match text("issuer") {
+            Some(issuer) => issuer,
+            None if options.has_document => return Err(error(what, "it names no issuer")),
+            None => base.to_owned(),
+        };
+        let belongs = issuer.trim_end_matches('/') == base.trim_end_matches('/');
+        let is_allowed = |own: &String| allows(own, &issuer) || allows(&issuer, own);
+        if !belongs && !options.names_itself && !options.more_issuers.iter().any(is_allowed) {
+            let reason =
+                format!("it belongs to {issuer}; if that is right, allow this issuer in the configuration");
+            return Err(error(what, &reason));
+        }
+        let (mut keys, mut key_document) = (KeySet::default(), None);
+        if let Some(url) = self.key_url.clone().or_else(|| text("jwks_uri")) {
+            let set = Value::Object(self.object("keys", &url).await?);
+            keys.add(&set).map_err(|reason| error("keys", reason))?;
+            key_document = Some(set);
+        }
+        let aliases = document.get("mtls_endpoint_aliases").and_then(Value::as_object);
+        let certificate_endpoints = match aliases {
+            Some(aliases) => Endpoints::read(&options.certificate_endpoints, aliases),
+            None => options.certificate_endpoints.clone(),
+        };
+        let methods = document.get("token_endpoint_auth_methods_supported");
+        let methods = methods.and_then(Value::as_array).into_iter().flatten();
+        let names_issuer = document.get("authorization_response_iss_parameter_supported");
+        Ok(Facts {
+            endpoints: Endpoints::read(&options.endpoints, &document),
+            certificate_endpoints,
+            client_authentication: methods.filter_map(Value::as_str).map(str::to_owned).collect(),
+            names_issuer: names_issuer.and_then(Value::as_bool).unwrap_or_default(),
+            issuer,
+            keys,
+            key_document,
+            document,
+            read_at_s: now_s(),
+            read_at: Instant::now(),
+        })
+    }
+
+    fn request(&self, method: Method, url: &str) -> Builder {
+        let request = Request::builder()
+            .method(method)
+            .uri(url)
+            .version(self.options.http_version);
+        if self.options.keeps_connections {
+            request
+        } else {
+            request.header(CONNECTION, "close")
+        }
+    }
+
+    async fn object(&self, what: &'static str, url: &str) -> Result<Map<String, Value>, ProviderError> {
+        let request = self
+            .request(Method::GET, url)
+            .header(ACCEPT, "application/json, application/jwk-set+json")
+            .body(Bytes::new());
+        let request = request.map_err(|_| error(what, "not a URL"))?;
+        let response = self.http.send_repeatable(request).await;
+        let response = response.map_err(|failure| error(what, &format!("{url}: {failure}")))?;
+        if response.status() != 200 {
+            return Err(error(
+                what,
+                &format!("{url}: status {}", response.status().as_u16()),
+            ));
+        }
+        serde_json::from_slice(response.body()).map_err(|_| error(what, &format!("{url}: not a JSON object")))
+    }
+}
+
+impl Provider {
+    pub fn new(source: Arc<ProviderSource>, options: &ProviderOptions) -> Arc<Self> {
+        let more_keys = source.more_keys.iter();
+        Arc::new(Provider {
+            more_keys: more_keys
+                .map(|keys| Provider::new(Arc::clone(keys), options))
+                .collect(),
+            source,
+            lifetime: options.lifetime,
+            interval: options.interval,
+        })
+    }
+
+    /// Whether tokens of this issuer may come from the provider.
+    pub fn issues(&self, facts: &Facts, issuer: &str) -> bool {
+        let more = &self.source.options.more_issuers;
+        // Google writes its name in both ways.
+        let is_google = facts.issuer == "https://accounts.google.com" && issuer == "accounts.google.com";
+        facts.issuer == issuer || is_google || more.iter().any(|own| allows(own, issuer))
+    }
+
+    /// Whether the configuration itself names this issuer.
+    pub fn is_configured_with(&self, issuer: &str) -> bool {
+        let options = &self.source.options;
+        options.issuer == issuer || options.more_issuers.iter().any(|own| allows(own, issuer))
+    }
+
+    /// Whether the issuer was last accepted as the audience of a client's assertion there, and not the URL.
+    pub fn wants_issuer(&self, endpoint: ClientEndpoint) -> &AtomicBool {
+        &self.source.wants_issuer[endpoint as usize]
+    }
+
+    pub fn more_keys(&self) -> &[Arc<Provider>] {
+        &self.more_keys
+    }
+
+    /// The issuer in the configuration.
+    pub fn configured_issuer(&self) -> &str {
+        self.source.issuer()
+    }
+
+    /// Further arguments of requests for tokens.
+    pub fn token_arguments(&self) -> &[(String, String)] {
+        &self.source.options.token_arguments
+    }
+
+    /// The start of a request to it.
+    pub fn request(&self, method: Method, url: &str) -> Builder {
+        self.source.request(method, url)
+    }
+
+    pub fn http(&self) -> &Arc<HttpClient> {
+        &self.source.http
+    }
+
+    /// Reads the document, so that the first request need not wait for it.
+    pub fn prepare(&self) {
+        if self.source.known().is_none() {
+            _ = self.source.read(self.interval);
+        }
+        self.more_keys.iter().for_each(|keys| keys.prepare());
+    }
+
+    /// What is known. If that is old, it is read again in the background.
+    pub fn known(&self) -> Option<Arc<Facts>> {
+        let facts = self.source.known()?;
+        if facts.read_at.elapsed() > self.lifetime {
+            _ = self.source.read(self.interval);
+        }
+        Some(facts)
+    }
+
+    /// What is known; asks the provider if that is nothing.
+    ///
+    /// # Errors
+    /// The provider does not respond, or not as it should.
+    pub async fn facts(&self) -> Result<Arc<Facts>, ProviderError> {
+        if let Some(facts) = self.known() {
+            return Ok(facts);
+        }
+        let what = "identity provider";
+        match self.source.read(self.interval) {
+            Some(call) => call
+                .result()
+                .await
+                .unwrap_or_else(|| Err(error(what, "this node stops"))),
+            // Another request may have read them in the meantime.
+            None => self
+                .source
+                .known()
+                .ok_or_else(|| error(what, "it did not respond some seconds ago")),
+        }
+    }
+
+    /// Newer facts than these, because a key is missing. `None` if the provider was asked a short time ago or does
+    /// not respond. Anybody can send tokens with unknown keys, but only the provider returns some for a grant.
+    pub async fn newer(&self, than: &Arc<Facts>, for_returned: bool) -> Option<Arc<Facts>> {
+        let current = self.source.known().filter(|facts| !Arc::ptr_eq(facts, than));
+        if current.is_some() {
+            return current;
+        }
+        let interval = if for_returned {
+            RETURNED_INTERVAL.min(self.interval)
+        } else {
+            self.interval
+        };
+        self.source.read(interval)?.result().await?.ok()
+    }
+}
+
+impl Endpoints {
+    /// Those of a discovery document, unless `own` replaces them.
+    fn read(own: &Self, document: &Map<String, Value>) -> Self {
+        let endpoint = |own: &Option<String>, name: &str| {
+            let named = || document.get(name).and_then(Value::as_str).map(str::to_owned);
+            own.clone().or_else(named)
+        };
+        Endpoints {
+            authorization: endpoint(&own.authorization, "authorization_endpoint"),
+            token: endpoint(&own.token, "token_endpoint"),
+            introspection: endpoint(&own.introspection, "introspection_endpoint"),
+            user_info: endpoint(&own.user_info, "userinfo_endpoint"),
+            revocation: endpoint(&own.revocation, "revocation_endpoint"),
+            end_session: endpoint(&own.end_session, "end_session_endpoint"),
+        }
+    }
+}
+
+/// Whether these are the same issuer, or the first one stands for all tenants and the second one is one of them.
+fn allows(own: &str, issuer: &str) -> bool {
+    let tenant = own
+        .split_once(ANY_TENANT)
+        .and_then(|(start, end)| issuer.strip_prefix(start)?.strip_suffix(end));
+    own == issuer || tenant.is_some_and(|tenant| !tenant.is_empty() && !tenant.contains('/'))
+}
+
+fn error(what: &'static str, reason: &str) -> ProviderError {
+    ProviderError {
+        what,
+        reason: reason.to_owned(),
+    }
+}
+
+/// The end of something that lasts this long, at most until `limit_s`.
+pub(crate) fn ends_s(lifetime: Duration, limit_s: Option<u64>) -> u64 {
+    let end = now_s().saturating_add(lifetime.as_secs());
+    limit_s.map_or(end, |limit| end.min(limit))
+}

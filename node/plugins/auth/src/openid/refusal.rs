@@ -1,0 +1,189 @@
+//! Why a client is not let in, and the response that says so.
+
+use http::{
+    HeaderName, HeaderValue,
+    header::{LOCATION, WWW_AUTHENTICATE},
+};
+use std::fmt;
+use troop_plugin_api::{Misconfigured, Reply};
+
+/// The value that a client's next proof must have (RFC 9449).
+pub(crate) const DPOP_NONCE: HeaderName = HeaderName::from_static("dpop-nonce");
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The request has no credential.
+    Missing,
+    /// The credential is not valid.
+    Invalid(String),
+    /// The client does not prove that its token is its own.
+    Unproven {
+        /// As RFC 9449 names it.
+        code: &'static str,
+        reason: &'static str,
+        /// A value that the next proof must have.
+        nonce: Option<String>,
+    },
+    /// The client is known, and not allowed.
+    Forbidden {
+        /// Whether a scope is missing.
+        is_scope: bool,
+        reason: &'static str,
+    },
+    /// The provider or this node failed, so nothing is known of the client.
+    Failed(String),
+}
+
+/// Why a session has no new tokens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NotRenewed {
+    /// The session is over.
+    Ended,
+    /// The provider refuses, perhaps not for good. The user is asked to log in, and the session stays until then.
+    Rejected,
+    Failed(String),
+}
+
+impl From<Refusal> for NotRenewed {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Failed(reason) => NotRenewed::Failed(reason),
+            _ => NotRenewed::Ended,
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::Missing => f.write_str("no credential"),
+            Refusal::Invalid(reason) | Refusal::Failed(reason) => f.write_str(reason),
+            Refusal::Unproven { reason, .. } | Refusal::Forbidden { reason, .. } => f.write_str(reason),
+        }
+    }
+}
+
+/// The responses to clients that are not let in.
+#[derive(Clone, Debug)]
+pub(crate) struct RefusalOptions {
+    pub realm: String,
+    pub unauthorized: Answer,
+    pub forbidden: Answer,
+    /// When the provider cannot be used.
+    pub failed: Answer,
+    /// Whether the response says why.
+    pub shows_reason: bool,
+    /// Whether `WWW-Authenticate` has an error code.
+    pub shows_code: bool,
+}
+
+/// Status and message, or another page.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    pub status: u16,
+    pub message: String,
+    pub location: Option<HeaderValue>,
+}
+
+impl Answer {
+    pub fn new(status: u16, message: &str) -> Self {
+        Answer {
+            status,
+            message: message.to_owned(),
+            location: None,
+        }
+    }
+
+    /// Redirects to this URL instead.
+    pub fn or_redirect(mut self, url: Option<&str>, field: &'static str) -> Result<Self, Misconfigured> {
+        let location = url.map(HeaderValue::from_str).transpose();
+        self.location = location.map_err(|_| troop_plugins_shared::config::wrong(field, "not a URL"))?;
+        Ok(self)
+    }
+}
+
+impl RefusalOptions {
+    pub fn new(realm: &str) -> Self {
+        RefusalOptions {
+            realm: realm.to_owned(),
+            unauthorized: Answer::new(401, "Unauthorized"),
+            forbidden: Answer::new(403, "Forbidden"),
+            failed: Answer::new(500, "An unexpected error occurred"),
+            shows_reason: false,
+            shows_code: true,
+        }
+    }
+
+    pub fn reply(&self, refusal: &Refusal) -> Reply {
+        let (answer, code) = match refusal {
+            Refusal::Missing => (&self.unauthorized, None),
+            Refusal::Invalid(_) => (&self.unauthorized, Some("invalid_token")),
+            Refusal::Unproven { code, .. } => (&self.unauthorized, Some(*code)),
+            Refusal::Forbidden { is_scope, .. } => {
+                (&self.forbidden, is_scope.then_some("insufficient_scope"))
+            }
+            Refusal::Failed(_) => (&self.failed, None),
+        };
+        if let Some(location) = &answer.location {
+            return Reply::empty(302).with_header(LOCATION, location.clone());
+        }
+        let is_failure = matches!(refusal, Refusal::Failed(_));
+        let (scheme, nonce) = match refusal {
+            Refusal::Unproven { nonce, .. } => ("DPoP", nonce.as_deref()),
+            _ => ("Bearer", None),
+        };
+        let reply = if self.shows_reason && !is_failure {
+            Reply::error(answer.status, format!("{} ({refusal})", answer.message))
+        } else {
+            Reply::error(answer.status, answer.message.clone())
+        };
+        if is_failure {
+            return reply;
+        }
+        let mut challenge = format!("{scheme} realm=\"{}\"", self.realm.replace(['"', '\\'], ""));
+        if let Some(code) = code.filter(|_| self.shows_code) {
+            challenge += &format!(", error=\"{code}\"");
+        }
+        let reply = match HeaderValue::try_from(challenge) {
+            Ok(challenge) => reply.with_header(WWW_AUTHENTICATE, challenge),
+            Err(_) => reply,
+        };
+        match nonce.map(HeaderValue::try_from) {
+            Some(Ok(nonce)) => reply.with_header(DPOP_NONCE, nonce),
+            _ => reply,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(refusal: Refusal, status: u16, challenge: Option<&str>) {
+        let reply = RefusalOptions::new("idp.test").reply(&refusal);
+        let sent = reply
+            .headers
+            .first()
+            .map(|(_, value)| value.to_str().expect("text"));
+        assert_eq!((reply.status, sent), (status, challenge), "{refusal:?}");
+    }
+
+    #[test]
+    fn the_challenge_names_the_error_as_bearer_tokens_demand() {
+        check(Refusal::Missing, 401, Some("Bearer realm=\"idp.test\""));
+        check(
+            Refusal::Invalid("secret detail".to_owned()),
+            401,
+            Some("Bearer realm=\"idp.test\", error=\"invalid_token\""),
+        );
+        let forbidden = |is_scope| Refusal::Forbidden { is_scope, reason: "" };
+        check(
+            forbidden(true),
+            403,
+            Some("Bearer realm=\"idp.test\", error=\"insufficient_scope\""),
+        );
+        check(forbidden(false), 403, Some("Bearer realm=\"idp.test\""));
+        check(Refusal::Failed("secret detail".to_owned()), 500, None);
+    }
+}

@@ -1,0 +1,235 @@
+//! An authenticated client: whether it is allowed in, and what its tokens mean for the request.
+//! All of it follows from the tokens and the configuration, so it is computed once and cached.
+
+use super::{
+    claims::{ClaimPath, Claims, Requirement, header_text},
+    client::Tokens,
+    refusal::Refusal,
+};
+use crate::authentication::{admit_consumer, admit_without_consumer};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared};
+use uuid::Uuid;
+
+/// What is made of the claims of a client.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SubjectRules {
+    pub requirements: Vec<Requirement>,
+    pub consumer: ConsumerRules,
+    /// The claim that identifies a client without a consumer.
+    pub credential_claim: ClaimPath,
+    /// Groups for `acl`.
+    pub groups_claim: Option<ClaimPath>,
+    /// Headers for the service.
+    pub request_headers: Vec<(HeaderName, HeaderSource)>,
+    /// Headers for the client.
+    pub response_headers: Vec<(HeaderName, HeaderSource)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConsumerRules {
+    /// The claim that names the consumer; `None` if clients need none.
+    pub claim: Option<ClaimPath>,
+    /// A consumer for all clients.
+    pub name: Option<String>,
+    pub by: Vec<ConsumerField>,
+    /// Whether a client may have no consumer.
+    pub is_optional: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConsumerField {
+    CustomId,
+    Username,
+    Id,
+}
+
+/// Where the value of a header comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum HeaderSource {
+    Claim(ClaimPath),
+    AccessToken,
+    /// After the word `Bearer`.
+    Bearer,
+    IdToken,
+    RefreshToken,
+    /// The claims as JSON in Base64.
+    AccessClaims,
+    IdClaims,
+    UserInfo,
+    /// The user info, or else the claims of the access token, or of the ID token.
+    AnyClaims,
+}
+
+/// `None` removes the header.
+type HeaderEdit = (HeaderName, Option<HeaderValue>);
+
+/// It has no `Debug`, because of the tokens.
+pub(crate) struct Subject {
+    pub claims: Claims,
+    pub tokens: Tokens,
+    refusal: Option<Refusal>,
+    consumer: Option<String>,
+    credential: Arc<Credential>,
+    identifier: Option<HeaderValue>,
+    groups: Option<Groups>,
+    request_headers: Vec<HeaderEdit>,
+    response_headers: Vec<HeaderEdit>,
+}
+
+impl Subject {
+    pub fn new(rules: &SubjectRules, issuer: &str, claims: Claims, tokens: Tokens) -> Self {
+        let unmet = rules
+            .requirements
+            .iter()
+            .find(|requirement| !requirement.is_met(&claims));
+        let text = |path: &ClaimPath| claims.find(path).map(header_text).filter(|text| !text.is_empty());
+        let identifier = text(&rules.credential_claim);
+        let named = rules.consumer.claim.as_ref().and_then(text);
+        let groups = rules.groups_claim.as_ref().map(|path| {
+            let names = claims.words(path);
+            Groups::new(names.into_iter().map(str::to_owned).collect())
+        });
+        let edits = |headers: &[(HeaderName, HeaderSource)]| {
+            let edit = |(name, source): &(HeaderName, HeaderSource)| {
+                let value = source.value(&claims, &tokens);
+                let mut value = value.and_then(|value| HeaderValue::from_bytes(value.as_bytes()).ok());
+                if let Some(value) = &mut value {
+                    value.set_sensitive(source.is_token());
+                }
+                (name.clone(), value)
+            };
+            headers.iter().map(edit).collect()
+        };
+        Subject {
+            refusal: unmet.map(|requirement| Refusal::Forbidden {
+                is_scope: requirement.is_scope(),
+                reason: "a required claim is missing",
+            }),
+            consumer: rules.consumer.name.clone().or(named),
+            credential: Arc::new(credential(
+                issuer,
+                identifier.as_deref().unwrap_or_default(),
+                &claims,
+            )),
+            identifier: identifier.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()),
+            groups,
+            request_headers: edits(&rules.request_headers),
+            response_headers: edits(&rules.response_headers),
+            claims,
+            tokens,
+        }
+    }
+
+    /// Lets the request through, or says why not. Changes the exchange only after all lookups.
+    pub async fn admit(&self, rules: &SubjectRules, exchange: &mut Exchange<'_>) -> Result<(), Refusal> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+        let consumer = match &self.consumer {
+            Some(name) => find_consumer(&rules.consumer.by, name, exchange).await,
+            None => Ok(None),
+        };
+        let consumer = consumer.map_err(|error| Refusal::Failed(error.to_string()))?;
+        let needs_consumer = rules.consumer.claim.is_some() || rules.consumer.name.is_some();
+        if consumer.is_none() && needs_consumer && !rules.consumer.is_optional {
+            return Err(Refusal::Forbidden {
+                is_scope: false,
+                reason: "there is no such consumer",
+            });
+        }
+        let (credential, identifier) = (Arc::clone(&self.credential), self.identifier.clone());
+        match consumer {
+            Some(consumer) => admit_consumer(exchange, consumer, credential, identifier),
+            None => admit_without_consumer(exchange, credential, identifier),
+        }
+        if let Some(groups) = &self.groups {
+            // Kong: they replace those that an earlier script set.
+            exchange.shared.take::<Groups>(Shared::REQUEST_GROUPS);
+            exchange.shared.put(Shared::LOGIN_GROUPS, groups.clone());
+        }
+        for (name, value) in self.request_headers.iter().chain(&self.response_headers) {
+            // The value of `Authorization` is never logged.
+            if value.as_ref().is_some_and(HeaderValue::is_sensitive) && *name != AUTHORIZATION {
+                exchange.shared.hide(name.as_str());
+            }
+        }
+        for (name, value) in &self.request_headers {
+            match value {
+                Some(value) => exchange.request.set_header(name.clone(), value.clone()),
+                // It would be about another client.
+                None if *name != AUTHORIZATION => exchange.request.remove_header(name.clone()),
+                None => {}
+            }
+        }
+        for (name, value) in &self.response_headers {
+            match value {
+                Some(value) => exchange.response_headers.set(name.clone(), value.clone()),
+                None => exchange.response_headers.remove(name.clone()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Stands for the client in logs and rate limits. Its id is the same on all nodes.
+fn credential(issuer: &str, identifier: &str, claims: &Claims) -> Credential {
+    let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, format!("{issuer}#{identifier}").as_bytes());
+    let username = claims.text("preferred_username");
+    let record = json!({ "sub": identifier, "username": username });
+    let record: Map<String, Value> = record.as_object().cloned().unwrap_or_default();
+    Credential::new(id, Uuid::nil(), record)
+}
+
+async fn find_consumer(
+    by: &[ConsumerField],
+    name: &str,
+    exchange: &Exchange<'_>,
+) -> Result<Option<Arc<Consumer>>, LookupError> {
+    let lookup = exchange.lookup();
+    for field in by {
+        let found = match field {
+            ConsumerField::CustomId => lookup.consumer_by_custom_id(name).await?,
+            ConsumerField::Username => lookup.consumer_by_username(name).await?,
+            ConsumerField::Id => match name.parse() {
+                Ok(id) => lookup.consumer(id).await?,
+                Err(_) => None,
+            },
+        };
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+impl HeaderSource {
+    pub fn is_token(&self) -> bool {
+        use HeaderSource::{AccessToken, Bearer, IdToken, RefreshToken};
+        matches!(self, AccessToken | Bearer | IdToken | RefreshToken)
+    }
+
+    fn value(&self, claims: &Claims, tokens: &Tokens) -> Option<String> {
+        let token = |token: &str| (!token.is_empty()).then(|| token.to_owned());
+        let encoded = |claims: &Map<String, Value>| -> Option<String> {
+            let text = serde_json::to_vec(claims).ok()?;
+            (!claims.is_empty()).then(|| STANDARD.encode(text))
+        };
+        match self {
+            HeaderSource::Claim(path) => claims.find(path).map(header_text),
+            HeaderSource::AccessToken => token(&tokens.access),
+            HeaderSource::Bearer => token(&tokens.access).map(|token| format!("Bearer {token}")),
+            HeaderSource::IdToken => tokens.id.clone(),
+            HeaderSource::RefreshToken => tokens.refresh.clone(),
+            HeaderSource::AccessClaims => encoded(&claims.access),
+            HeaderSource::IdClaims => encoded(&claims.id),
+            HeaderSource::UserInfo => encoded(&claims.user),
+            HeaderSource::AnyClaims => [&claims.user, &claims.access, &claims.id]
+                .into_iter()
+                .find_map(encoded),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Verifies the tokens of one issuer for a part of the node that is no plugin: people who use the Admin API.
+
+use super::{
+    config::RESPONSE_MAX_BYTES,
+    provider::{Provider, ProviderOptions, ProviderSource},
+    signature::TokenRules,
+};
+use serde_json::{Map, Value};
+use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, Trust};
+use troop_plugin_api::BackgroundTasks;
+
+/// Somebody waits for the response to a command.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Clocks of providers and nodes differ by some seconds.
+const LEEWAY_S: u64 = 30;
+
+pub struct TokenIssuer {
+    provider: Arc<Provider>,
+    rules: TokenRules,
+    audience: String,
+}
+
+impl TokenIssuer {
+    /// Tokens of `issuer` that are meant for `audience`. `authorities` are certificates in PEM; without them, those
+    /// of the machine are trusted.
+    ///
+    /// # Errors
+    /// The authorities are no certificates.
+    pub fn new(
+        issuer: &str,
+        audience: &str,
+        authorities: Option<&str>,
+        tasks: &Arc<dyn BackgroundTasks>,
+    ) -> Result<Self, &'static str> {
+        let trust = authorities.map_or(Trust::System, Trust::Own);
+        let http = HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES)?;
+        let options = ProviderOptions::new(issuer);
+        let source = ProviderSource::new(options.clone(), Arc::new(http), tasks);
+        let provider = Provider::new(source, &options);
+        provider.prepare();
+        Ok(TokenIssuer {
+            provider,
+            rules: TokenRules {
+                leeway_s: LEEWAY_S,
+                ..TokenRules::default()
+            },
+            audience: audience.to_owned(),
+        })
+    }
+
+    /// The claims of a valid token.
+    ///
+    /// # Errors
+    /// Why it is not valid, or why that is unknown.
+    pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, String> {
+        let claims = self.rules.verify(token, &self.provider, &[]).await;
+        let claims = claims.map_err(|error| error.to_string())?;
+        let is_meant = match claims.get("aud") {
+            Some(Value::String(one)) => *one == self.audience,
+            Some(Value::Array(all)) => all.iter().any(|one| *one == self.audience),
+            _ => false,
+        };
+        if is_meant {
+            Ok(claims)
+        } else {
+            Err(format!("it is not meant for '{}'", self.audience))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::openid::test_provider::TestProvider;
+    use serde_json::json;
+    use troop_plugins_testing::TestTasks;
+
+    #[tokio::test]
+    async fn only_valid_tokens_of_the_issuer_for_this_audience_are_accepted() {
+        let provider = TestProvider::start().await;
+        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        let issuer = TokenIssuer::new(&provider.issuer, "api", None, &tasks).unwrap();
+        let claims = issuer
+            .claims(&provider.token(json!({ "roles": ["admin"] })))
+            .await
+            .unwrap();
+        assert_eq!(
+            (&claims["sub"], &claims["roles"]),
+            (&json!("ann"), &json!(["admin"]))
+        );
+        for (changes, part) in [
+            (json!({ "aud": "shop" }), "not meant for 'api'"),
+            (json!({ "aud": null }), "not meant for 'api'"),
+            (json!({ "exp": 1 }), "expired"),
+            (json!({ "iss": "http://other.test" }), "iss"),
+        ] {
+            let error = issuer.claims(&provider.token(changes.clone())).await.unwrap_err();
+            assert!(error.contains(part), "{changes}: {error}");
+        }
+        let unsigned = provider.signed(json!({ "alg": "none" }), json!({}));
+        assert!(issuer.claims(&unsigned).await.is_err());
+        provider.rotate("unpublished", false);
+        assert!(issuer.claims(&provider.token(json!({}))).await.is_err());
+    }
+}

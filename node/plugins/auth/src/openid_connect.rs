@@ -1,0 +1,167 @@
+//! `openid-connect`: authentication by an identity provider, for browsers and other clients.
+
+mod browser_fields;
+mod client_fields;
+mod clients;
+mod endpoints;
+mod enterprise_defaults;
+mod fields;
+mod options;
+mod stored_sessions;
+
+use crate::openid::{
+    cluster_storage::{self, ClusterStorage},
+    cookie_keys::{self, CookieKeys},
+    engine::{Engine, Resources},
+    handler::OpenId,
+    own_keys::{self, OwnKeys},
+    possession::Need,
+    providers::Providers,
+};
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use endpoints::{Endpoints, Message, PLUGIN};
+use std::sync::{Arc, OnceLock, Weak};
+use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
+use troop_plugins_shared::{config::Config, redis_client::RedisClients};
+use troop_schema::{PluginSchema, Shape};
+
+/// The entity with the keys of cookies.
+const COOKIE_KEYS: &str = "openid_connect_cookie_keys";
+/// The entity with the keys of clients that sign.
+const CLIENT_KEYS: &str = "openid_connect_client_keys";
+/// The entity for what nodes share while they serve browsers.
+const STORAGE: &str = "openid_connect_storage";
+
+pub struct OpenIdConnect {
+    providers: Providers,
+    redis_clients: RedisClients,
+    cookie_keys: Arc<CookieKeys>,
+    client_keys: Arc<OwnKeys>,
+    records: Arc<OnceLock<Arc<dyn Records>>>,
+    certificate_requests: Arc<CertificateRequests>,
+}
+
+impl Default for OpenIdConnect {
+    fn default() -> Self {
+        OpenIdConnect::with(&Providers::default(), &RedisClients::default())
+    }
+}
+
+impl OpenIdConnect {
+    pub fn with(providers: &Providers, redis_clients: &RedisClients) -> Self {
+        OpenIdConnect {
+            providers: providers.clone(),
+            redis_clients: redis_clients.clone(),
+            cookie_keys: Arc::default(),
+            client_keys: Arc::new(OwnKeys::new(CLIENT_KEYS)),
+            records: Arc::default(),
+            certificate_requests: Arc::default(),
+        }
+    }
+}
+
+/// Clients are asked for a certificate as long as there is an instance that wants to see one.
+#[derive(Default)]
+struct CertificateRequests(ArcSwap<Vec<Weak<Engine>>>);
+
+impl CertificateRequests {
+    fn add(&self, engine: &Arc<Engine>) {
+        self.0.rcu(|engines| {
+            let alive = engines.iter().filter(|own| own.strong_count() > 0).cloned();
+            alive.chain([Arc::downgrade(engine)]).collect::<Vec<_>>()
+        });
+    }
+}
+
+impl CertificateSource for CertificateRequests {
+    fn asks_clients(&self) -> bool {
+        self.0.load().iter().any(|engine| engine.strong_count() > 0)
+    }
+}
+
+impl Plugin for OpenIdConnect {
+    fn name(&self) -> &'static str {
+        PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        1050
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let fields = [
+            fields::of_provider(),
+            client_fields::of_clients(),
+            browser_fields::of_browsers(),
+        ];
+        let config = enterprise_defaults::accepted(Shape::new(fields.concat()));
+        let schema = PluginSchema::with_config(PLUGIN, config)
+            .without_consumer()
+            .entity(cookie_keys::entity(COOKIE_KEYS))
+            .entity(own_keys::entity(CLIENT_KEYS))
+            .entity(cluster_storage::entity(STORAGE));
+        stored_sessions::with_redis(schema)
+    }
+
+    fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {
+        Some(Arc::new(Endpoints {
+            providers: self.providers.clone(),
+            client_keys: Arc::clone(&self.client_keys),
+            records: Arc::clone(&self.records),
+        }))
+    }
+
+    fn certificate_source(&self) -> Option<Arc<dyn CertificateSource>> {
+        Some(Arc::clone(&self.certificate_requests) as Arc<dyn CertificateSource>)
+    }
+
+    fn receive(&self, message: Option<&Bytes>) {
+        let message = message.and_then(Message::read);
+        // Also if messages were lost, or if a newer version sends others.
+        if message.as_ref().is_none_or(|message| *message == Message::Keys) {
+            self.client_keys.forget();
+        }
+        let providers = self.providers.all();
+        let named = |issuer: &str| match &message {
+            Some(Message::Keys) => false,
+            Some(Message::Issuer(own)) => own == issuer,
+            Some(Message::AllIssuers) | None => true,
+        };
+        let named = providers.iter().filter(|provider| named(provider.issuer()));
+        named.for_each(|provider| provider.read_again());
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let tasks = setup.background_tasks;
+        let records = self.records.get_or_init(|| tasks.records());
+        self.client_keys.stored_in(|| Arc::clone(records));
+        let (options, http) = options::read(setup.config, &self.client_keys, tasks)?;
+        let secret = Config(setup.config).secret("session_secret")?;
+        let needs_keys = options.methods.login || options.methods.session || options.possession.needs_nonce;
+        let cookie_keys = match secret {
+            Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
+            None => {
+                if needs_keys {
+                    self.cookie_keys.start(COOKIE_KEYS, tasks);
+                }
+                Arc::clone(&self.cookie_keys)
+            }
+        };
+        let storage = ClusterStorage {
+            entity: STORAGE,
+            records: Arc::clone(records),
+        };
+        let needs_certificates = options.possession.certificate != Need::Never;
+        let resources = Resources {
+            session_storage: stored_sessions::configure(setup, &self.redis_clients, &storage)?,
+            agreement: Some(storage),
+            ..Resources::new(&self.providers, http, cookie_keys, tasks)
+        };
+        let engine = Engine::start(options, resources);
+        if needs_certificates {
+            self.certificate_requests.add(&engine);
+        }
+        Ok(Arc::new(OpenId::new(engine)))
+    }
+}

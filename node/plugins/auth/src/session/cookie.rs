@@ -1,0 +1,69 @@
+//! The `Set-Cookie` headers of a session, in Kong's format.
+
+use http::HeaderValue;
+use serde_json::Value;
+use std::time::{Duration, SystemTime};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::config::{Config, wrong};
+
+/// Browsers keep no cookie for more than 400 days, and a date has four digits for the year.
+const EXPIRES_MAX_S: u64 = 400 * 24 * 60 * 60;
+
+/// Name and attributes of a cookie.
+pub(super) struct CookieFormat {
+    pub name: String,
+    /// With a semicolon before each.
+    attributes: String,
+}
+
+impl CookieFormat {
+    /// The cookie whose name is in `field`. All have the same attributes.
+    pub fn configure(config: &Config<'_>, field: &'static str) -> Result<Self, Misconfigured> {
+        let is_on = |field: &str| config.get(field) != Some(&Value::Bool(false));
+        let mut attributes = String::new();
+        if let Some(domain) = config.text("cookie_domain") {
+            attributes += &format!("; Domain={domain}");
+        }
+        attributes += &format!("; Path={}", config.text("cookie_path").unwrap_or("/"));
+        match config.text("cookie_same_site") {
+            None | Some("Default") => {}
+            Some(same_site) => attributes += &format!("; SameSite={same_site}"),
+        }
+        if is_on("cookie_secure") {
+            attributes += "; Secure";
+        }
+        if is_on("cookie_http_only") {
+            attributes += "; HttpOnly";
+        }
+        let name = config.text(field).ok_or_else(|| wrong(field, "missing"))?;
+        let format = CookieFormat {
+            name: name.to_owned(),
+            attributes,
+        };
+        format
+            .value("", None)
+            .ok_or_else(|| wrong(field, "the cookie is not a valid header"))?;
+        Ok(format)
+    }
+
+    /// A cookie that ends with the browser, or after `age_s` seconds.
+    pub fn value(&self, content: &str, age_s: Option<u64>) -> Option<HeaderValue> {
+        let age = age_s.map_or_else(String::new, |age_s| {
+            let end = SystemTime::now() + Duration::from_secs(age_s.min(EXPIRES_MAX_S));
+            format!("; Expires={}; Max-Age={age_s}", httpdate::fmt_http_date(end))
+        });
+        sensitive(format!("{}={content}{}{age}", self.name, self.attributes))
+    }
+
+    /// Makes the browser forget the cookie.
+    pub fn removal(&self) -> Option<HeaderValue> {
+        const PAST: &str = "; Expires=Thu, 01 Jan 1970 00:00:01 GMT; Max-Age=0";
+        sensitive(format!("{}={}{PAST}", self.name, self.attributes))
+    }
+}
+
+fn sensitive(text: String) -> Option<HeaderValue> {
+    let mut value = HeaderValue::try_from(text).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}

@@ -1,0 +1,482 @@
+//! Admits clients with a valid session, begins a session for others that a plugin has authenticated, and ends
+//! sessions.
+//! The cookie is encrypted. With the storage `kong` it names a record, so a session can be deleted.
+
+use super::{
+    cookie::CookieFormat,
+    ticket::{Login, Stale, StoredLogin, Ticket, Timeouts, seconds},
+};
+use crate::{
+    authentication::{GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and},
+    openid::{
+        cookie_keys::CookieKeys,
+        cookies::{self, SET_COOKIE},
+    },
+};
+use http::{HeaderName, HeaderValue, header::COOKIE};
+use serde_json::json;
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+use troop_plugin_api::{
+    AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
+    Phases, PluginError, Reply, Response, ScriptValue, Setup, Shared,
+};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    form::{Field, FormBody},
+};
+use troop_schema::Record;
+use troop_stdx::clock::now_s;
+use troop_web::query;
+use uuid::Uuid;
+
+const SESSIONS: &str = "sessions";
+
+/// Name of the shared value.
+const OPENED: &str = "session";
+
+/// Sessions that are being written. Further clients get no session, and log in again with their next request.
+const WRITES_MAX: usize = 1_000;
+
+/// A session is written while its cookie is on the way. For this time after the login, with the difference between
+/// the clocks of nodes, a record that is missing may still come.
+const NEW_S: u64 = 10;
+/// A write takes milliseconds. Without a quorum, or with the cookie of a session that was ended at once, a request
+/// goes on without a session after this time.
+const WRITE_WAIT: Duration = Duration::from_secs(2);
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) struct SessionHandler {
+    keys: CookieKeys,
+    audience: String,
+    cookie: CookieFormat,
+    timeouts: Timeouts,
+    remembering: Option<(CookieFormat, Timeouts)>,
+    /// With the storage `kong`.
+    store: Option<SessionStore>,
+    logout_methods: Vec<String>,
+    logout_argument: Option<String>,
+    /// `None` if the body is not read.
+    logout_field: Option<String>,
+    response_headers: Vec<String>,
+    request_headers: Vec<String>,
+    identity_headers: Vec<HeaderName>,
+}
+
+struct SessionStore {
+    tasks: Arc<dyn BackgroundTasks>,
+    writes: Arc<Semaphore>,
+    life_s: Option<u64>,
+    /// How long a cookie stays valid after it was renewed.
+    stale_s: u64,
+}
+
+/// The session of a request.
+#[derive(Clone)]
+struct Opened {
+    ticket: Ticket,
+    login: Login,
+    /// Whether the client needs a new cookie.
+    is_changed: bool,
+}
+
+impl SessionHandler {
+    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let is_on = |field: &str| config.get(field).and_then(|flag| flag.as_bool()) == Some(true);
+        let text = |field| config.text(field).map(str::to_owned);
+        let timeouts = Timeouts::configure(&config);
+        let remembering = if is_on("remember") {
+            let cookie = CookieFormat::configure(&config, "remember_cookie_name")?;
+            Some((cookie, Timeouts::configure_remembered(&config)))
+        } else {
+            None
+        };
+        let longest = remembering.as_ref().map_or(timeouts, |(_, timeouts)| *timeouts);
+        let ends_s = [longest.rolling_s, longest.absolute_s];
+        let store = (config.text("storage") == Some("kong")).then(|| SessionStore {
+            tasks: Arc::clone(setup.background_tasks),
+            writes: Arc::new(Semaphore::new(WRITES_MAX)),
+            life_s: ends_s.into_iter().filter(|end_s| *end_s > 0).min(),
+            stale_s: seconds(&config, "stale_ttl"),
+        });
+        let request_headers = config.optional_strings("request_headers")?.unwrap_or_default();
+        let own_headers = request_headers.iter().map(|fact| header_of(fact));
+        Ok(SessionHandler {
+            keys: CookieKeys::of_secret(
+                config
+                    .secret("secret")?
+                    .ok_or_else(|| wrong("secret", "missing"))?,
+            ),
+            audience: text("audience").unwrap_or_default(),
+            cookie: CookieFormat::configure(&config, "cookie_name")?,
+            timeouts,
+            remembering,
+            store,
+            logout_methods: config.optional_strings("logout_methods")?.unwrap_or_default(),
+            logout_argument: text("logout_query_arg"),
+            logout_field: text("logout_post_arg").filter(|_| is_on("read_body_for_logout")),
+            response_headers: config.optional_strings("response_headers")?.unwrap_or_default(),
+            identity_headers: consumer_headers_and(own_headers.chain([GROUPS_HEADER])),
+            request_headers,
+        })
+    }
+
+    fn seal(&self, purpose: &str, value: &impl serde::Serialize) -> Option<String> {
+        let text = serde_json::to_vec(value).ok()?;
+        self.keys
+            .seal(&format!("{purpose}:{}", self.audience), &text)
+            .ok()
+    }
+
+    fn unseal<T: serde::de::DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
+        let text = self.keys.open(&format!("{purpose}:{}", self.audience), text)?;
+        serde_json::from_slice(&text).ok()
+    }
+
+    /// The ticket in the cookies of a request. One that comes from the cookie for `remember` begins again.
+    fn read(&self, exchange: &Exchange<'_>, now_s: u64) -> Option<(Ticket, bool)> {
+        let (mut session, mut remembered) = (None, None);
+        cookies::each(&exchange.request, &mut |name, value| {
+            if name == self.cookie.name && session.is_none() {
+                session = self.unseal("session", value);
+            }
+            if let Some((cookie, _)) = &self.remembering
+                && name == cookie.name
+                && remembered.is_none()
+            {
+                remembered = self.unseal("remember", value);
+            }
+        });
+        let session = session.filter(|ticket| !self.timeouts.is_over(ticket, now_s));
+        if let Some(ticket) = session {
+            return Some((ticket, false));
+        }
+        let (_, timeouts) = self.remembering.as_ref()?;
+        let ticket: Ticket = remembered?;
+        Some((ticket.begin_again(timeouts, now_s)?, true))
+    }
+
+    async fn open(
+        &self,
+        exchange: &mut Exchange<'_>,
+        mut ticket: Ticket,
+        is_new: bool,
+        now_s: u64,
+    ) -> Result<Action, PluginError> {
+        let Some(login) = self.login(exchange, &ticket, now_s).await? else {
+            return Ok(Action::Continue);
+        };
+        exchange.shared.hide(COOKIE.as_str());
+        if self.is_logout(exchange).await {
+            if self.store.is_some() {
+                self.delete(ticket.id).await?;
+            }
+            let mut reply = Reply::empty(200);
+            reply.headers = self.removals().map(|value| (SET_COOKIE, value)).collect();
+            return Ok(reply.into());
+        }
+        let credential = Credential::new(login.credential, login.consumer, Record::new());
+        let (credential, identifier) = (
+            Arc::new(credential),
+            HeaderValue::try_from(login.credential.to_string()),
+        );
+        if login.consumer.is_nil() {
+            admit_without_consumer(exchange, credential, identifier.ok());
+        } else {
+            let found = exchange.lookup().consumer(login.consumer).await;
+            let found = found.map_err(|error| PluginError::caused_by("consumer lookup failed", error))?;
+            let Some(consumer) = found else {
+                // It was deleted, which ends the session.
+                self.removals()
+                    .for_each(|value| exchange.response_headers.add(SET_COOKIE, value));
+                return Ok(Action::Continue);
+            };
+            admit_consumer(exchange, consumer, credential, identifier.ok());
+        }
+        if !login.groups.is_empty() {
+            let groups = Groups::new(login.groups.clone());
+            if let Some(listed) = groups.listed() {
+                exchange.request.set_header(GROUPS_HEADER, listed);
+            }
+            exchange.shared.put(Shared::LOGIN_GROUPS, groups);
+        }
+        let renewed_s = ticket.renewed_s;
+        let is_changed = self.timeouts.refresh(&mut ticket, now_s) || is_new;
+        // The record must live as long as the new cookie.
+        if let Some(store) = &self.store
+            && (is_new || ticket.renewed_s != renewed_s)
+        {
+            let stored = StoredLogin {
+                login: login.clone(),
+                stale: Some(Stale {
+                    renewed_s,
+                    ends_s: now_s.saturating_add(store.stale_s),
+                }),
+            };
+            // A remembered client has no cookie that is replaced.
+            let data = self.seal("data", &stored).filter(|_| !is_new);
+            store.extend(ticket.id, data, now_s);
+        }
+        for name in &self.request_headers {
+            let (name, value) = self.about(name, &ticket, now_s);
+            match value {
+                Some(value) => exchange.request.set_header(name, value),
+                None => exchange.request.remove_header(name),
+            }
+        }
+        let for_scripts = self.for_scripts(exchange, &ticket, &login);
+        exchange.shared.put(Shared::AUTHENTICATED_SESSION, for_scripts);
+        let opened = Opened {
+            ticket,
+            login,
+            is_changed,
+        };
+        exchange.shared.put(OPENED, opened);
+        Ok(Action::Continue)
+    }
+
+    /// Kong: the data of a session are consumer, credential and groups.
+    fn for_scripts(&self, exchange: &Exchange<'_>, ticket: &Ticket, login: &Login) -> ScriptValue {
+        let consumer = exchange.identity().map(|identity| Arc::clone(&identity.consumer));
+        let (id, audience, login) = (ticket.id, self.audience.clone(), login.clone());
+        ScriptValue::new(move || {
+            let subject = consumer.as_ref().map(|own| {
+                let name = own.username.as_ref().or(own.custom_id.as_ref());
+                String::from_utf8_lossy(name.unwrap_or(&own.id_text).as_bytes())
+            });
+            let data = json!([login.consumer, login.credential, login.groups]);
+            json!({ "id": id, "audience": audience, "subject": subject, "data": data })
+        })
+    }
+
+    /// Who the client is; `None` if the session was deleted, or the cookie was replaced.
+    async fn login(
+        &self,
+        exchange: &Exchange<'_>,
+        ticket: &Ticket,
+        now_s: u64,
+    ) -> Result<Option<Login>, PluginError> {
+        let Some(store) = &self.store else {
+            return Ok(ticket.login.clone());
+        };
+        let found = exchange
+            .lookup()
+            .credential(SESSIONS, "session_id", &ticket.id.to_string());
+        let found = found
+            .await
+            .map_err(|error| PluginError::caused_by("session lookup failed", error))?;
+        let written;
+        let data = match &found {
+            Some(record) => record.text("data"),
+            None => {
+                written = timeout(WRITE_WAIT, store.written(ticket)).await.ok().flatten();
+                written.as_deref()
+            }
+        };
+        let stored: Option<StoredLogin> = data.and_then(|data| self.unseal("data", data));
+        Ok(stored.and_then(|stored| stored.login_of(ticket, now_s)))
+    }
+
+    async fn is_logout(&self, exchange: &mut Exchange<'_>) -> bool {
+        let method = exchange.request.method();
+        if !self.logout_methods.iter().any(|own| own == method) {
+            return false;
+        }
+        let has_argument = self.logout_argument.as_ref().is_some_and(|name| {
+            query::arguments(exchange.request.query()).any(|argument| argument.name == *name)
+        });
+        if has_argument {
+            return true;
+        }
+        let Some(name) = &self.logout_field else {
+            return false;
+        };
+        let form = FormBody::of_request(exchange).await;
+        form.is_some_and(|form| form.field(name) != Field::Absent)
+    }
+
+    async fn delete(&self, id: Uuid) -> Result<(), PluginError> {
+        let Some(store) = &self.store else { return Ok(()) };
+        let deleted = store.tasks.records().delete(SESSIONS, id).await;
+        deleted
+            .map(drop)
+            .map_err(|error| PluginError::caused_by("the session could not be deleted", error))
+    }
+
+    /// A new session; `None` if it cannot be stored.
+    fn begin(&self, login: Login, now_s: u64) -> Option<Opened> {
+        let mut ticket = Ticket {
+            id: Uuid::new_v4(),
+            began_s: now_s,
+            renewed_s: now_s,
+            used_s: now_s,
+            logged_in_s: None,
+            login: Some(login.clone()),
+        };
+        if let Some(store) = &self.store {
+            ticket.login = None;
+            store.insert(ticket.id, self.seal("data", &login)?, now_s)?;
+        }
+        Some(Opened {
+            ticket,
+            login,
+            is_changed: true,
+        })
+    }
+
+    fn cookies(&self, ticket: &Ticket) -> impl Iterator<Item = HeaderValue> {
+        let session = self.seal("session", ticket);
+        let session = session.and_then(|text| self.cookie.value(&text, None));
+        let remembered = self.remembering.as_ref().and_then(|(cookie, timeouts)| {
+            let life_s = Some(timeouts.rolling_s).filter(|life_s| *life_s > 0);
+            cookie.value(&self.seal("remember", ticket)?, life_s)
+        });
+        session.into_iter().chain(remembered)
+    }
+
+    fn removals(&self) -> impl Iterator<Item = HeaderValue> {
+        let remembered = self.remembering.as_ref().and_then(|(cookie, _)| cookie.removal());
+        self.cookie.removal().into_iter().chain(remembered)
+    }
+
+    /// A header with one of the facts about a session.
+    fn about(&self, fact: &str, ticket: &Ticket, now_s: u64) -> (HeaderName, Option<HeaderValue>) {
+        let [idling_s, rolling_s, absolute_s] = self.timeouts.left_s(ticket, now_s);
+        let seconds = |left: Option<u64>| left.map(HeaderValue::from);
+        let value = match fact {
+            "id" => HeaderValue::try_from(ticket.id.to_string()).ok(),
+            "audience" => HeaderValue::try_from(&self.audience).ok(),
+            "timeout" => seconds([idling_s, rolling_s, absolute_s].into_iter().flatten().min()),
+            "idling-timeout" => seconds(idling_s),
+            "rolling-timeout" => seconds(rolling_s),
+            "absolute-timeout" => seconds(absolute_s),
+            // Kong: its sessions have no subject.
+            _ => None,
+        };
+        (header_of(fact), value)
+    }
+}
+
+fn header_of(fact: &str) -> HeaderName {
+    HeaderName::try_from(format!("session-{fact}")).expect("invariant: the schema lists the facts")
+}
+
+impl SessionStore {
+    /// The data of a session that this node does not have yet. Only a cookie of ours leads here.
+    async fn written(&self, ticket: &Ticket) -> Option<String> {
+        let (records, id) = (self.tasks.records(), ticket.id.to_string());
+        let mut pause = LOOK_INTERVAL;
+        loop {
+            if let Some(record) = records.find(SESSIONS, "session_id", &id).await.ok()? {
+                return Some(record.get("data")?.as_str()?.to_owned());
+            }
+            if now_s().saturating_sub(ticket.logged_in_s.unwrap_or(ticket.began_s)) > NEW_S {
+                return None;
+            }
+            sleep(pause).await;
+            pause += LOOK_INTERVAL;
+        }
+    }
+
+    /// Writes a session while the response is sent. `None` if too many are being written.
+    fn insert(&self, id: Uuid, data: String, now_s: u64) -> Option<()> {
+        let record = json!({
+            "id": id, "session_id": id, "data": data, "ttl": self.life_s,
+            "expires": self.life_s.map(|life_s| now_s + life_s),
+        });
+        let writing = self.tasks.records().insert(SESSIONS, as_record(record));
+        self.write(async move { writing.await.map(drop) })
+    }
+
+    fn extend(&self, id: Uuid, data: Option<String>, now_s: u64) {
+        let Some(life_s) = self.life_s else { return };
+        let mut changes = as_record(json!({ "ttl": life_s, "expires": now_s + life_s }));
+        changes.extend(data.map(|data| ("data".to_owned(), data.into())));
+        let writing = self.tasks.records().update(SESSIONS, id, changes);
+        // If it is not written, the next request tries again.
+        self.write(async move { writing.await.map(drop) });
+    }
+
+    fn write(
+        &self,
+        writing: impl Future<Output = Result<(), troop_plugin_api::RecordError>> + Send + 'static,
+    ) -> Option<()> {
+        let permit = Arc::clone(&self.writes).try_acquire_owned().ok()?;
+        let task = async move {
+            if let Err(error) = writing.await {
+                tracing::warn!(%error, "a session was not stored; its client must log in again");
+            }
+            drop(permit);
+        };
+        self.tasks.spawn("store a session", Box::pin(task));
+        Some(())
+    }
+}
+
+fn as_record(value: serde_json::Value) -> Record {
+    value.as_object().cloned().unwrap_or_default()
+}
+
+impl Login {
+    /// `None` for clients that are anonymous or cannot be told from others.
+    fn of(identity: &Identity, shared: &Shared) -> Option<Self> {
+        let groups = shared.get::<Groups>(Shared::LOGIN_GROUPS);
+        Some(Login {
+            consumer: identity.consumer.id,
+            credential: Some(identity.credential.as_ref()?.id).filter(|id| !id.is_nil())?,
+            groups: groups.map(|groups| groups.names().to_vec()).unwrap_or_default(),
+        })
+    }
+}
+
+impl Handler for SessionHandler {
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.identity_headers
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS | Phases::HEADER_FILTER
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let now_s = now_s();
+        match self.read(exchange, now_s) {
+            Some((ticket, is_new)) => AccessResult::later(self.open(exchange, ticket, is_new, now_s)),
+            None => AccessResult::CONTINUE,
+        }
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let Some(login) = response
+            .identity()
+            .and_then(|identity| Login::of(identity, shared))
+        else {
+            return Ok(());
+        };
+        let now_s = now_s();
+        let opened = shared
+            .take::<Opened>(OPENED)
+            .filter(|opened| opened.login == login);
+        let Some(opened) = opened.or_else(|| self.begin(login, now_s)) else {
+            return Ok(());
+        };
+        if opened.is_changed {
+            shared.hide(SET_COOKIE.as_str());
+            self.cookies(&opened.ticket)
+                .for_each(|value| response.add_header(SET_COOKIE, value));
+        }
+        for name in &self.response_headers {
+            if let (name, Some(value)) = self.about(name, &opened.ticket, now_s) {
+                response.set_header(name, value);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,222 @@
+//! What a session cookie says, and when a session ends. Times are in seconds since 1970.
+
+use serde::{Deserialize, Serialize};
+use troop_plugins_shared::config::Config;
+use uuid::Uuid;
+
+/// A session in use gets a new cookie this often, so that its idle time is known.
+const TOUCH_INTERVAL_S: u64 = 60;
+
+/// Who the client is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Login {
+    /// Nil if the credential has none.
+    pub consumer: Uuid,
+    pub credential: Uuid,
+    pub groups: Vec<String>,
+}
+
+/// What the record of a stored session holds.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredLogin {
+    #[serde(flatten)]
+    pub login: Login,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale: Option<Stale>,
+}
+
+/// The cookies that a renewal has replaced.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Stale {
+    /// That of the newest of them.
+    pub renewed_s: u64,
+    pub ends_s: u64,
+}
+
+impl StoredLogin {
+    /// `None` for a cookie that was replaced too long ago.
+    pub fn login_of(self, ticket: &Ticket, now_s: u64) -> Option<Login> {
+        let is_over = |stale: Stale| ticket.renewed_s <= stale.renewed_s && now_s > stale.ends_s;
+        (!self.stale.is_some_and(is_over)).then_some(self.login)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ticket {
+    pub id: Uuid,
+    pub began_s: u64,
+    pub renewed_s: u64,
+    pub used_s: u64,
+    /// When the client logged in, if the session began again since then.
+    pub logged_in_s: Option<u64>,
+    /// `None` if it is in the store.
+    pub login: Option<Login>,
+}
+
+impl Ticket {
+    /// A new session of a remembered client; `None` if the client must log in. The absolute timeout counts from the
+    /// login, however often sessions begin again.
+    pub fn begin_again(self, timeouts: &Timeouts, now_s: u64) -> Option<Self> {
+        let logged_in_s = self.logged_in_s.unwrap_or(self.began_s);
+        let ticket = Ticket {
+            began_s: logged_in_s,
+            ..self
+        };
+        (!timeouts.is_over(&ticket, now_s)).then_some(Ticket {
+            began_s: now_s,
+            renewed_s: now_s,
+            used_s: now_s,
+            logged_in_s: Some(logged_in_s),
+            ..ticket
+        })
+    }
+}
+
+/// Zero stands for no limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    pub idling_s: u64,
+    pub rolling_s: u64,
+    pub absolute_s: u64,
+}
+
+impl Timeouts {
+    pub fn configure(config: &Config<'_>) -> Self {
+        Timeouts {
+            idling_s: seconds(config, "idling_timeout"),
+            rolling_s: seconds(config, "rolling_timeout"),
+            absolute_s: seconds(config, "absolute_timeout"),
+        }
+    }
+
+    /// Those of remembered clients, who may be away for long.
+    pub fn configure_remembered(config: &Config<'_>) -> Self {
+        Timeouts {
+            idling_s: 0,
+            rolling_s: seconds(config, "remember_rolling_timeout"),
+            absolute_s: seconds(config, "remember_absolute_timeout"),
+        }
+    }
+
+    /// Seconds until each of them; `None` for those that do not exist.
+    pub fn left_s(&self, ticket: &Ticket, now_s: u64) -> [Option<u64>; 3] {
+        [
+            (self.idling_s, ticket.used_s),
+            (self.rolling_s, ticket.renewed_s),
+            (self.absolute_s, ticket.began_s),
+        ]
+        .map(|(limit_s, since_s)| {
+            let left_s = since_s.saturating_add(limit_s).saturating_sub(now_s);
+            (limit_s > 0).then_some(left_s)
+        })
+    }
+
+    pub fn is_over(&self, ticket: &Ticket, now_s: u64) -> bool {
+        self.left_s(ticket, now_s).contains(&Some(0))
+    }
+
+    /// Whether the client needs a new cookie. Updates the ticket.
+    pub fn refresh(&self, ticket: &mut Ticket, now_s: u64) -> bool {
+        let age_s = now_s.saturating_sub(ticket.renewed_s);
+        // In its last quarter, which has at least one second.
+        if self.rolling_s > 0 && age_s >= self.rolling_s - self.rolling_s.div_ceil(4) {
+            ticket.renewed_s = now_s;
+            ticket.used_s = now_s;
+            return true;
+        }
+        let unused_s = now_s.saturating_sub(ticket.used_s);
+        let is_due = self.idling_s > 0 && unused_s > TOUCH_INTERVAL_S.min(self.idling_s / 4);
+        if is_due {
+            ticket.used_s = now_s;
+        }
+        is_due
+    }
+}
+
+pub(super) fn seconds(config: &Config<'_>, field: &str) -> u64 {
+    // The cast saturates.
+    config.number(field).unwrap_or(0.0).ceil() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUTS: Timeouts = Timeouts {
+        idling_s: 100,
+        rolling_s: 400,
+        absolute_s: 900,
+    };
+
+    fn ticket() -> Ticket {
+        Ticket {
+            id: Uuid::nil(),
+            began_s: 1_000,
+            renewed_s: 1_000,
+            used_s: 1_000,
+            logged_in_s: None,
+            login: None,
+        }
+    }
+
+    #[test]
+    fn a_session_ends_when_it_is_idle_not_renewed_or_old() {
+        let mut ticket = ticket();
+        assert!(!TIMEOUTS.is_over(&ticket, 1_099) && TIMEOUTS.is_over(&ticket, 1_100));
+        ticket.used_s = 1_390;
+        assert!(!TIMEOUTS.is_over(&ticket, 1_399) && TIMEOUTS.is_over(&ticket, 1_400));
+        (ticket.used_s, ticket.renewed_s) = (1_890, 1_890);
+        assert!(!TIMEOUTS.is_over(&ticket, 1_899) && TIMEOUTS.is_over(&ticket, 1_900));
+        let none = Timeouts {
+            idling_s: 0,
+            rolling_s: 0,
+            absolute_s: 0,
+        };
+        assert!(!none.is_over(&ticket, u64::MAX));
+    }
+
+    #[test]
+    fn a_remembered_client_must_log_in_again_after_the_absolute_timeout() {
+        let timeouts = Timeouts {
+            idling_s: 0,
+            ..TIMEOUTS
+        };
+        let mut remembered = ticket();
+        for now_s in [1_300, 1_600, 1_899] {
+            remembered = remembered.begin_again(&timeouts, now_s).expect("a session");
+            assert_eq!((remembered.began_s, remembered.renewed_s), (now_s, now_s));
+        }
+        assert_eq!(remembered.begin_again(&timeouts, 1_900), None);
+        // It was away for long.
+        assert_eq!(ticket().begin_again(&timeouts, 1_400), None);
+    }
+
+    #[test]
+    fn a_session_in_use_is_refreshed_but_not_with_each_request() {
+        let mut ticket = ticket();
+        assert!(!TIMEOUTS.refresh(&mut ticket, 1_025));
+        assert!(TIMEOUTS.refresh(&mut ticket, 1_026));
+        assert_eq!((ticket.used_s, ticket.renewed_s), (1_026, 1_000));
+        ticket.used_s = 1_299;
+        assert!(!TIMEOUTS.refresh(&mut ticket, 1_299));
+        assert!(TIMEOUTS.refresh(&mut ticket, 1_300));
+        assert_eq!(ticket.renewed_s, 1_300);
+    }
+
+    #[test]
+    fn a_session_that_is_used_every_second_outlives_any_rolling_timeout() {
+        for rolling_s in 2..20 {
+            let (timeouts, mut ticket) = (
+                Timeouts {
+                    rolling_s,
+                    ..TIMEOUTS
+                },
+                ticket(),
+            );
+            for now_s in 1_001..1_100 {
+                assert!(!timeouts.is_over(&ticket, now_s), "{rolling_s} s, at {now_s}");
+                timeouts.refresh(&mut ticket, now_s);
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `tls-handshake-modifier`: asks clients for a certificate, for other plugins to read. Any is accepted, and none too.
+
+use std::sync::Arc;
+use troop_plugin_api::{CertificateRequest, Handler, Misconfigured, Phases, Plugin, Setup};
+use troop_plugins_shared::config::refuse_foreign;
+use troop_schema::{Field, PluginSchema};
+
+pub struct TlsHandshakeModifier;
+
+impl Plugin for TlsHandshakeModifier {
+    fn name(&self) -> &'static str {
+        "tls-handshake-modifier"
+    }
+
+    fn priority(&self) -> i32 {
+        997
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let mode = Field::string()
+            .default("REQUEST")
+            .one_of(["REQUEST"])
+            .describe("Clients are asked for a certificate. It is neither required nor verified.");
+        // Kong also lists `tls`. Stream routes cannot ask for a certificate here.
+        PluginSchema::new(self.name(), vec![("tls_client_certificate", mode)])
+            .protocols(["grpcs", "https"])
+            .without_consumer()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        Ok(Arc::new(AnyCertificate(CertificateRequest::new(
+            Vec::new(),
+            false,
+        ))))
+    }
+}
+
+struct AnyCertificate(CertificateRequest);
+
+impl Handler for AnyCertificate {
+    fn phases(&self) -> Phases {
+        Phases::NONE
+    }
+
+    fn certificate_request(&self) -> Option<&CertificateRequest> {
+        Some(&self.0)
+    }
+}

@@ -1,0 +1,85 @@
+//! `tls-metadata-headers`: tells the service about the client's certificate. Another plugin has to ask for it, and this
+//! one does not verify it.
+
+mod handler;
+
+use super::authorizer_headers::is_transferable;
+use http::HeaderName;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign};
+use troop_schema::{Check, Field, PluginSchema};
+
+pub struct TlsMetadataHeaders;
+
+impl Plugin for TlsMetadataHeaders {
+    fn name(&self) -> &'static str {
+        "tls-metadata-headers"
+    }
+
+    fn priority(&self) -> i32 {
+        996
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let fields = vec![
+            (
+                "inject_client_cert_details",
+                flag(false).describe(
+                    "Whether the headers are set. Those that a client sends are removed in any case.",
+                ),
+            ),
+            (
+                "client_cert_header_name",
+                header("X-Client-Cert")
+                    .describe("Header for the certificate and the chain after it, as percent-encoded PEM."),
+            ),
+            (
+                "client_serial_header_name",
+                header("X-Client-Cert-Serial").describe("Header for its serial number."),
+            ),
+            (
+                "client_cert_issuer_dn_header_name",
+                header("X-Client-Cert-Issuer-DN")
+                    .describe("Header for the distinguished name of its issuer."),
+            ),
+            (
+                "client_cert_subject_dn_header_name",
+                header("X-Client-Cert-Subject-DN")
+                    .describe("Header for the distinguished name of its subject."),
+            ),
+            (
+                "client_cert_fingerprint_header_name",
+                header("X-Client-Cert-Fingerprint").describe("Header for its SHA-1 fingerprint."),
+            ),
+        ];
+        // Kong also lists `tls`, whose sessions have no headers.
+        PluginSchema::new(self.name(), fields)
+            .protocols(["grpcs", "https"])
+            .without_consumer()
+            .check(Check::Distinct(vec![
+                "config.client_cert_header_name",
+                "config.client_serial_header_name",
+                "config.client_cert_issuer_dn_header_name",
+                "config.client_cert_subject_dn_header_name",
+                "config.client_cert_fingerprint_header_name",
+            ]))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        Ok(Arc::new(handler::CertificateHeaders::configure(
+            setup.read(self)?,
+        )?))
+    }
+}
+
+fn header(default: &'static str) -> Field {
+    Field::string().required().default(default).custom(|name| {
+        let name = name.as_str().unwrap_or_default();
+        match HeaderName::try_from(name) {
+            Ok(name) if is_transferable(&name) => Ok(()),
+            _ => Err(format!("'{name}' cannot be the name of this header").into()),
+        }
+    })
+}

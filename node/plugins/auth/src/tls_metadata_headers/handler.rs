@@ -1,0 +1,97 @@
+//! Sets the headers, in the formats of nginx's variables `ssl_client_*`. The gateway has removed the client's own, also
+//! on a connection without TLS.
+
+use crate::mtls_auth::subject::pem;
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
+use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases};
+use troop_plugins_shared::config::wrong;
+use troop_schema::pki::distinguished_name;
+use troop_web::query;
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    inject_client_cert_details: bool,
+    client_cert_header_name: String,
+    client_serial_header_name: String,
+    client_cert_issuer_dn_header_name: String,
+    client_cert_subject_dn_header_name: String,
+    client_cert_fingerprint_header_name: String,
+}
+
+pub(super) struct CertificateHeaders {
+    injects: bool,
+    /// For the certificates, the fingerprint, the serial number, the issuer and the subject.
+    names: [HeaderName; 5],
+}
+
+impl CertificateHeaders {
+    pub fn configure(config: Config) -> Result<Self, Misconfigured> {
+        let name = |field: &'static str, text: &str| {
+            HeaderName::try_from(text).map_err(|_| wrong(field, "not a header name"))
+        };
+        Ok(CertificateHeaders {
+            injects: config.inject_client_cert_details,
+            names: [
+                name("client_cert_header_name", &config.client_cert_header_name)?,
+                name(
+                    "client_cert_fingerprint_header_name",
+                    &config.client_cert_fingerprint_header_name,
+                )?,
+                name("client_serial_header_name", &config.client_serial_header_name)?,
+                name(
+                    "client_cert_issuer_dn_header_name",
+                    &config.client_cert_issuer_dn_header_name,
+                )?,
+                name(
+                    "client_cert_subject_dn_header_name",
+                    &config.client_cert_subject_dn_header_name,
+                )?,
+            ],
+        })
+    }
+}
+
+impl Handler for CertificateHeaders {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &self.names
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let sent = exchange.info.tls.map(|tls| tls.certificates).unwrap_or_default();
+        let Some(own) = sent.first().filter(|_| self.injects) else {
+            return AccessResult::CONTINUE;
+        };
+        let mut set = |name: &HeaderName, text: String| {
+            // A distinguished name may be empty.
+            if let Some(value) = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty()) {
+                exchange.request.set_header(name, value);
+            }
+        };
+        let [certificates, fingerprint, serial, issuer, subject] = &self.names;
+        let chain: String = sent.iter().map(Vec::as_slice).map(pem).collect();
+        set(certificates, query::encoded(&chain));
+        set(fingerprint, hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, own)));
+        // One that cannot be parsed has no names, and the service can judge it by its bytes.
+        if let Ok((_, parsed)) = x509_parser::parse_x509_certificate(own) {
+            set(serial, serial_text(parsed.raw_serial()));
+            set(issuer, distinguished_name(parsed.issuer()));
+            set(subject, distinguished_name(parsed.subject()));
+        }
+        AccessResult::CONTINUE
+    }
+}
+
+/// Without the zero that keeps a number positive in DER.
+fn serial_text(raw: &[u8]) -> String {
+    hex::encode_upper(
+        raw.strip_prefix(b"\0")
+            .filter(|rest| !rest.is_empty())
+            .unwrap_or(raw),
+    )
+}

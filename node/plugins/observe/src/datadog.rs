@@ -1,0 +1,141 @@
+//! `datadog`: sends metrics of requests and sessions to a Datadog agent.
+
+mod sink;
+
+use crate::{
+    log_queue::{LogPlugin, old_queue_fields, queue_field, queue_options},
+    statsd_format::needs_sample_rate,
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_schema::{Field, Masking, PluginSchema, Shape, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let sink = sink::Agent::configure;
+    LogPlugin::new("datadog", 10, |_| schema(), queue_options, sink, scripts)
+}
+
+fn default_metrics() -> Value {
+    let metric = |name| {
+        let mut metric = json!({"name": name, "stat_type": "timer", "tags": ["app:kong"], "consumer_identifier": "custom_id"});
+        if name == "request_count" {
+            metric["stat_type"] = "counter".into();
+            metric["sample_rate"] = 1.into();
+        }
+        metric
+    };
+    let names = [
+        "request_count",
+        "latency",
+        "request_size",
+        "response_size",
+        "upstream_latency",
+        "kong_latency",
+    ];
+    names.map(metric).into_iter().collect()
+}
+
+fn metric() -> Field {
+    let fields = vec![
+        (
+            "name",
+            Field::string()
+                .required()
+                .one_of([
+                    "kong_latency",
+                    "latency",
+                    "request_count",
+                    "request_size",
+                    "response_size",
+                    "upstream_latency",
+                ])
+                .describe("What is measured; latencies are in ms, sizes in bytes."),
+        ),
+        (
+            "stat_type",
+            Field::string()
+                .required()
+                .one_of([
+                    "counter",
+                    "gauge",
+                    "histogram",
+                    "meter",
+                    "set",
+                    "timer",
+                    "distribution",
+                ])
+                .describe("Type of the metric for the agent."),
+        ),
+        (
+            "tags",
+            Field::array(Field::string().matches("^.*[^:]$")).describe("Further tags of the metric."),
+        ),
+        (
+            "sample_rate",
+            Field::number()
+                .between(0, 1)
+                .describe("Share of the values that are sent; counters and gauges need one."),
+        ),
+        (
+            "consumer_identifier",
+            Field::string()
+                .one_of(["consumer_id", "custom_id", "username"])
+                .describe("What the consumer's tag contains; null for no such tag."),
+        ),
+    ];
+    Field::record_of(Shape::new(fields).check(needs_sample_rate()))
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    let fields = [
+        (
+            "host",
+            typedef::host()
+                .default("localhost")
+                .referenceable().masked(Masking::Never)
+                .describe("Host name or IP address of the agent. The environment variable `KONG_DATADOG_AGENT_HOST` takes precedence."),
+        ),
+        (
+            "port",
+            typedef::port()
+                .default(8125)
+                .describe("UDP port of the agent. The environment variable `KONG_DATADOG_AGENT_PORT` takes precedence."),
+        ),
+        (
+            "prefix",
+            Field::string()
+                .default("kong")
+                .describe("First part of the names of all metrics."),
+        ),
+        (
+            "service_name_tag",
+            Field::string()
+                .default("name")
+                .describe("Name of the tag with the service."),
+        ),
+        (
+            "status_tag",
+            Field::string()
+                .default("status")
+                .describe("Name of the tag with the status."),
+        ),
+        (
+            "consumer_tag",
+            Field::string()
+                .default("consumer")
+                .describe("Name of the tag with the consumer."),
+        ),
+        (
+            "metrics",
+            Field::array(metric())
+                .required()
+                .default(default_metrics())
+                .describe("Metrics that are sent for each request."),
+        ),
+        ("queue", queue_field()),
+    ];
+    let fields = fields.into_iter().chain(old_queue_fields("datadog"));
+    PluginSchema::new("datadog", fields.collect()).protocols(typedef::PROTOCOLS)
+}

@@ -1,0 +1,38 @@
+//! `file-log`: appends a JSON line to a file for each request and each session.
+
+mod sink;
+
+use crate::log_queue::{LogPlugin, QueueOptions, fields_field};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_plugins_shared::config::flag;
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let queue = |_: &_| Ok(QueueOptions::bundled(sink::LINES_MAX));
+    LogPlugin::new("file-log", 9, schema, queue, sink::File::configure, scripts)
+}
+
+/// Kong's fields and rules.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    PluginSchema::new(
+        "file-log",
+        vec![
+            (
+                "path",
+                Field::string()
+                    .required()
+                    .matches(r"^[^*&%\\`]+$")
+                    .err("not a valid filename")
+                    .describe("File on each node that entries are appended to."),
+            ),
+            (
+                "reopen",
+                flag(false)
+                    .describe("Whether the file is reopened for each write, so that it can be rotated."),
+            ),
+            ("custom_fields_by_lua", fields_field(scripts)),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+}

@@ -1,0 +1,163 @@
+//! Appends log lines to a file.
+//! The file stays open, so after a rename lines still go to the old file. With `reopen` it is opened for each
+//! write. A path takes one thread at most, however many plugins name it. While it is blocked, its lines are dropped.
+
+use crate::log_queue::{SendError, Sink};
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use std::{
+    collections::BTreeMap,
+    fs::File as Opened,
+    io::{self, Write as _},
+    path::PathBuf,
+    sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
+};
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::sleep,
+};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::config::{Config, wrong};
+use troop_runtime::open_log_file;
+use troop_schema::Record;
+use troop_telemetry::WriteWatch;
+
+/// Lines per write. Lines queue up while the disk is busy.
+pub(super) const LINES_MAX: usize = 256;
+
+/// Kong: readable by all users.
+const MODE: u32 = 0o644;
+
+/// Only its pool of up to 512 blocking threads is used. In the pool of the node, blocked files would take the threads
+/// of the Admin API, and the process would wait for them at its end.
+static THREADS: LazyLock<io::Result<Runtime>> =
+    LazyLock::new(|| Builder::new_current_thread().thread_name("file-log").build());
+
+/// What the plugins with the same path share.
+struct Target {
+    path: PathBuf,
+    /// Held during a write, also after its plugin gave up.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    watch: Arc<WriteWatch>,
+}
+
+impl Target {
+    fn of(path: &str) -> Arc<Target> {
+        static TARGETS: Mutex<BTreeMap<String, Weak<Target>>> = Mutex::new(BTreeMap::new());
+        let mut targets = TARGETS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(target) = targets.get(path).and_then(Weak::upgrade) {
+            return target;
+        }
+        let target = Arc::new(Target {
+            path: path.into(),
+            turn: Arc::default(),
+            watch: WriteWatch::new(format!("file-log {path}")),
+        });
+        targets.retain(|_, target| target.strong_count() > 0);
+        targets.insert(path.to_owned(), Arc::downgrade(&target));
+        target
+    }
+}
+
+pub(super) struct File {
+    target: Arc<Target>,
+    reopens: bool,
+    /// Stays open after a blocked write: the reader of a FIFO would take its closing for the end.
+    opened: Arc<Mutex<Option<Opened>>>,
+}
+
+impl File {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let path = config.text("path").ok_or_else(|| wrong("path", "missing"))?;
+        Ok(File {
+            target: Target::of(path),
+            reopens: config.flag("reopen")?,
+            opened: Arc::default(),
+        })
+    }
+
+    async fn write(&self, lines: Vec<u8>) -> io::Result<()> {
+        let threads = THREADS.as_ref().map_err(io::Error::other)?;
+        let turn = Arc::clone(&self.target.turn).lock_owned().await;
+        let (target, opened, reopens) = (Arc::clone(&self.target), Arc::clone(&self.opened), self.reopens);
+        let written = threads.spawn_blocking(move || {
+            let _turn = turn;
+            let mut opened = opened.lock().unwrap_or_else(PoisonError::into_inner);
+            target.watch.during(|| {
+                let kept = opened.take().filter(|_| !reopens);
+                let mut file = kept.map_or_else(|| open_log_file(&target.path, MODE), Ok)?;
+                // One call, so that lines of several writers are not mixed.
+                file.write_all(&lines)?;
+                *opened = Some(file);
+                Ok::<_, io::Error>(())
+            })
+        });
+        written.await.map_err(io::Error::other)?
+    }
+
+    async fn blocked(&self) {
+        while !self.target.watch.is_blocked() {
+            sleep(WriteWatch::POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Drop for File {
+    /// Closing a file on a network disk waits for its server.
+    fn drop(&mut self) {
+        let opened = self.opened.try_lock().ok().and_then(|mut opened| opened.take());
+        if let Some(file) = opened
+            && let Ok(threads) = &*THREADS
+        {
+            threads.spawn_blocking(move || drop(file));
+        }
+    }
+}
+
+impl Sink for File {
+    fn name(&self) -> &'static str {
+        "file-log"
+    }
+
+    fn deliver<'a>(&'a mut self, batch: &'a [Bytes]) -> BoxFuture<'a, Result<(), SendError>> {
+        let mut lines = batch.join(&b'\n');
+        lines.push(b'\n');
+        async move {
+            tokio::select! {
+                written = self.write(lines) => written.map_err(SendError::Io),
+                () = self.blocked() => Err(SendError::Timeout),
+            }
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    async fn deliver(file: &mut File, line: &'static str) {
+        file.deliver(&[Bytes::from_static(line.as_bytes())])
+            .await
+            .expect("written");
+    }
+
+    #[tokio::test]
+    async fn a_renamed_file_is_still_written_unless_reopen_is_set() {
+        let folder = tempfile::tempdir().expect("a folder");
+        for (reopen, old, new) in [(false, "a\nb\nc\n", None), (true, "a\nb\n", Some("c\n"))] {
+            let path = folder.path().join(format!("log-{reopen}"));
+            let moved = folder.path().join(format!("moved-{reopen}"));
+            let config = json!({"path": path, "reopen": reopen});
+            let mut file = File::configure(config.as_object().expect("an object")).expect("a file");
+            deliver(&mut file, "a").await;
+            deliver(&mut file, "b").await;
+            std::fs::rename(&path, &moved).expect("moved");
+            deliver(&mut file, "c").await;
+            assert_eq!(std::fs::read_to_string(&moved).expect("a log"), old);
+            assert_eq!(std::fs::read_to_string(&path).ok().as_deref(), new);
+        }
+    }
+}

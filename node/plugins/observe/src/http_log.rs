@@ -1,0 +1,98 @@
+//! `http-log`: posts log records of requests and sessions to an HTTP endpoint.
+
+mod sink;
+
+use crate::log_queue::{LogPlugin, fields_field, old_queue_fields, queue_field, queue_options};
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_plugins_shared::config::ssl_verify;
+use troop_schema::{Field, FieldError, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    LogPlugin::new(
+        "http-log",
+        12,
+        schema,
+        queue_options,
+        sink::Collector::configure,
+        scripts,
+    )
+}
+
+/// Kong's fields and defaults.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    let header = typedef::header_name().match_none([
+        ("^[Hh][Oo][Ss][Tt]$", "cannot contain 'Host' header"),
+        ("^(?i)content-length$", "cannot contain 'Content-Length' header"),
+        ("^(?i)content-type$", "cannot contain 'Content-Type' header"),
+    ]);
+    let fields = vec![
+        (
+            "http_endpoint",
+            typedef::url()
+                .required()
+                .referenceable()
+                .secret()
+                .describe("URL that entries are sent to; it may hold a user name and a password."),
+        ),
+        (
+            "method",
+            Field::string()
+                .default("POST")
+                .one_of(["POST", "PUT", "PATCH"])
+                .describe("Method of the requests that carry entries."),
+        ),
+        (
+            "content_type",
+            Field::string()
+                .default("application/json")
+                .one_of(["application/json", "application/json; charset=utf-8"])
+                .describe("Value of the header `Content-Type`."),
+        ),
+        (
+            "timeout",
+            Field::number()
+                .default(10_000)
+                .describe("Longest time for sending entries and reading the response, in ms."),
+        ),
+        (
+            "keepalive",
+            Field::number()
+                .default(60_000)
+                .describe("Time for which an idle connection is kept, in ms."),
+        ),
+        (
+            "headers",
+            Field::map(header, Field::string().referenceable())
+                .describe("Further headers of the requests; null for none."),
+        ),
+        ("ssl_verify", ssl_verify()),
+        ("queue", queue_field()),
+        ("custom_fields_by_lua", fields_field(scripts)),
+    ];
+    let fields = fields.into_iter().chain(old_queue_fields("http-log"));
+    PluginSchema::new("http-log", fields.collect())
+        .protocols(typedef::PROTOCOLS)
+        .config_rule(has_one_authorization)
+}
+
+fn has_one_authorization(config: &Value) -> Result<(), FieldError> {
+    let url = config["http_endpoint"]
+        .as_str()
+        .and_then(|url| url.split_once("://"));
+    let authority = url.and_then(|(_, rest)| rest.split(['/', '?', '#']).next());
+    let mut names = config["headers"]
+        .as_object()
+        .into_iter()
+        .flat_map(|headers| headers.keys());
+    if authority.is_some_and(|authority| authority.contains('@'))
+        && names.any(|name| name.eq_ignore_ascii_case("authorization"))
+    {
+        return Err(
+            "specifying both an 'Authorization' header and user info in 'http_endpoint' is not allowed"
+                .into(),
+        );
+    }
+    Ok(())
+}

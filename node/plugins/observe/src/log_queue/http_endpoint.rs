@@ -1,0 +1,119 @@
+//! Sends batches to an HTTP endpoint over a connection that is kept open.
+//! Any status below 300 counts as success. By default certificates are not verified, see `connection.rs`.
+
+use super::queue::SENDERS_MAX;
+use base64::Engine as _;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
+use percent_encoding::percent_decode_str;
+use std::{sync::Arc, time::Duration};
+use troop_client::{HttpClient, Reuse, Trust};
+use troop_export::{Destination, SendError};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::{
+    base64_engines::BASE64,
+    config::{Config, wrong},
+};
+use troop_schema::Record;
+
+/// Responses are read up to this size, so that the connection can be reused.
+const RESPONSE_MAX_BYTES: usize = 64 * 1024;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts {
+    pub connect: Duration,
+    /// For everything: connecting, sending and reading the response.
+    pub whole: Duration,
+    /// Time for which an idle connection is kept.
+    pub keepalive: Duration,
+}
+
+impl Timeouts {
+    /// Reads `connect_timeout`, `send_timeout` and `read_timeout`.
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let connect = config.milliseconds("connect_timeout", 1_000.0)?;
+        let send = config.milliseconds("send_timeout", 5_000.0)?;
+        let read = config.milliseconds("read_timeout", 5_000.0)?;
+        Ok(Timeouts {
+            connect,
+            whole: connect + send + read,
+            // Kong: nginx's default.
+            keepalive: Duration::from_secs(60),
+        })
+    }
+}
+
+/// Clones share their connections.
+#[derive(Clone)]
+pub(crate) struct HttpEndpoint {
+    pub method: Method,
+    /// `Authorization`, if the URL has a user name.
+    pub headers: HeaderMap,
+    url: Uri,
+    client: Arc<HttpClient>,
+}
+
+impl HttpEndpoint {
+    /// `field` is where the URL comes from.
+    pub fn new(url: &str, timeouts: Timeouts, field: &'static str) -> Result<Self, Misconfigured> {
+        HttpEndpoint::verifying(url, timeouts, field, false)
+    }
+
+    pub fn verifying(
+        url: &str,
+        timeouts: Timeouts,
+        field: &'static str,
+        verifies: bool,
+    ) -> Result<Self, Misconfigured> {
+        let trust = if verifies { Trust::System } else { Trust::Nothing };
+        let invalid = || wrong(field, "not a URL of http or https");
+        let url: Uri = url.parse().map_err(|_| invalid())?;
+        if !["http", "https"].contains(&url.scheme_str().unwrap_or_default()) {
+            return Err(invalid());
+        }
+        let client = HttpClient::new(trust, timeouts.whole, RESPONSE_MAX_BYTES);
+        let client = client.map_err(|reason| wrong(field, reason))?;
+        Ok(HttpEndpoint {
+            method: Method::POST,
+            headers: credentials(&url).ok_or_else(invalid)?,
+            url,
+            client: client
+                .connecting_within(timeouts.connect)
+                .keeping_idle_for(timeouts.keepalive)
+                .keeping_idle_up_to(SENDERS_MAX)
+                .into(),
+        })
+    }
+
+    /// If the collector closes an idle connection while it gets a batch, the batch is sent again, so it may arrive
+    /// twice rather than not at all.
+    pub async fn send(&self, body: Bytes) -> Result<(), SendError> {
+        let mut request = Request::new(body);
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = self.url.clone();
+        *request.headers_mut() = self.headers.clone();
+        let head = self.client.exchange(request, Reuse::Repeatable).await?.head;
+        match head.status.as_u16() {
+            ..300 => Ok(()),
+            _ => Err(SendError::of_response(&head)),
+        }
+    }
+
+    /// For OTLP.
+    pub fn into_collector(self) -> Destination {
+        Destination::over_http(self.url, self.headers, self.client)
+    }
+}
+
+fn credentials(url: &Uri) -> Option<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    if let Some((credentials, _)) = authority.rsplit_once('@') {
+        let plain: Vec<u8> = percent_decode_str(credentials).collect();
+        let mut value = HeaderValue::try_from(format!("Basic {}", BASE64.encode(plain))).ok()?;
+        value.set_sensitive(true);
+        headers.insert(AUTHORIZATION, value);
+    }
+    Some(headers)
+}

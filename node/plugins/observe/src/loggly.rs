@@ -1,0 +1,57 @@
+//! `loggly`: sends log records to Loggly as syslog messages over UDP.
+
+mod sink;
+
+use crate::{
+    log_queue::{LogPlugin, QueueOptions, fields_field},
+    severity::severity_fields,
+};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let queue = |_: &_| Ok(QueueOptions::single());
+    LogPlugin::new("loggly", 6, schema, queue, sink::Loggly::configure, scripts)
+}
+
+/// Kong's fields and defaults.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    let fields = [
+        (
+            "host",
+            typedef::host()
+                .default("logs-01.loggly.com")
+                .describe("Host name or IP address that entries are sent to."),
+        ),
+        (
+            "port",
+            typedef::port()
+                .default(514)
+                .describe("Port that entries are sent to."),
+        ),
+        (
+            "key",
+            Field::string()
+                .required()
+                .secret()
+                .referenceable()
+                .describe("Customer token of the Loggly account."),
+        ),
+        (
+            "tags",
+            Field::set(Field::string())
+                .default(vec!["kong"])
+                .describe("Tags of the entries, by which Loggly can filter."),
+        ),
+        (
+            "timeout",
+            Field::number()
+                .default(10_000)
+                .describe("Longest time for sending entries, in ms."),
+        ),
+        ("custom_fields_by_lua", fields_field(scripts)),
+    ];
+    let fields = fields.into_iter().chain(severity_fields(|field| field));
+    PluginSchema::new("loggly", fields.collect()).protocols(typedef::PROTOCOLS)
+}

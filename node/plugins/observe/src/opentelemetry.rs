@@ -1,0 +1,131 @@
+//! `opentelemetry`: sends spans and log records of requests to OpenTelemetry collectors, and passes traces on to
+//! services.
+
+mod export;
+mod handler;
+
+use crate::{
+    log_queue::{DroppedRecords, queue_field},
+    trace_propagation::{header_type_field, propagation_field},
+};
+use serde_json::json;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Scripts, Setup};
+use troop_schema::{Check, Field, PluginSchema, Shape, typedef};
+use troop_telemetry::Exposition;
+
+pub struct OpenTelemetry {
+    scripts: Arc<dyn Scripts>,
+    dropped_records: Arc<DroppedRecords>,
+}
+
+impl OpenTelemetry {
+    pub fn with(scripts: &Arc<dyn Scripts>) -> Self {
+        OpenTelemetry {
+            scripts: Arc::clone(scripts),
+            dropped_records: Arc::default(),
+        }
+    }
+}
+
+impl Plugin for OpenTelemetry {
+    fn name(&self) -> &'static str {
+        "opentelemetry"
+    }
+
+    fn priority(&self) -> i32 {
+        14
+    }
+
+    fn only_observes(&self) -> bool {
+        true
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.dropped_records.report("opentelemetry", out);
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let tracer = handler::Tracer::configure(setup, &self.scripts, &self.dropped_records)?;
+        Ok(Arc::new(tracer))
+    }
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    let timeout = |default: i32, text| typedef::timeout().default(default).describe(text);
+    let attribute = Field::string().required();
+    let fields = vec![
+        (
+            "traces_endpoint",
+            typedef::url()
+                .referenceable()
+                .describe("URL that spans are sent to, such as `http://127.0.0.1:4318/v1/traces`; null for none."),
+        ),
+        (
+            "logs_endpoint",
+            typedef::url()
+                .referenceable()
+                .describe("URL that a log record of each request is sent to, such as `http://127.0.0.1:4318/v1/logs`; null for none."),
+        ),
+        (
+            "headers",
+            Field::map(typedef::header_name(), Field::string().referenceable())
+                .describe("Further headers of requests to the collectors."),
+        ),
+        (
+            "resource_attributes",
+            Field::map(attribute.clone(), attribute)
+                .describe("Attributes of the gateway in spans and log records; `service.name` is `kong` unless it is set here."),
+        ),
+        ("queue", queue_field().default(json!({"max_batch_size": 200}))),
+        (
+            "batch_span_count",
+            Field::integer()
+                .deprecated(
+                    "opentelemetry: config.batch_span_count is deprecated, please use config.queue.max_batch_size instead",
+                    200,
+                )
+                .describe("Former name of `queue.max_batch_size`. Takes precedence, unless it is 200."),
+        ),
+        (
+            "batch_flush_delay",
+            Field::integer()
+                .deprecated(
+                    "opentelemetry: config.batch_flush_delay is deprecated, please use config.queue.max_coalescing_delay instead",
+                    3,
+                )
+                .describe("Former name of `queue.max_coalescing_delay`. Takes precedence, unless it is 3."),
+        ),
+        (
+            "connect_timeout",
+            timeout(1_000, "Longest time for connecting to a collector, in ms."),
+        ),
+        (
+            "send_timeout",
+            timeout(5_000, "Longest time for sending spans, in ms."),
+        ),
+        (
+            "read_timeout",
+            timeout(5_000, "Longest time for reading a collector's response, in ms."),
+        ),
+        (
+            "http_response_header_for_traceid",
+            Field::string().describe("Response header with the trace id; null for none."),
+        ),
+        ("header_type", header_type_field("opentelemetry")),
+        (
+            "sampling_rate",
+            Field::number().between(0, 1).describe(
+                "Share of requests that are recorded, unless the client has decided. Null: the setting `tracing_sampling_rate`, if the node records traces, else 0.01.",
+            ),
+        ),
+        ("propagation", propagation_field("w3c")),
+    ];
+    let config = Shape::new(fields).check(Check::AtLeastOneOf(vec!["traces_endpoint", "logs_endpoint"]));
+    PluginSchema::with_config("opentelemetry", config).old_name("endpoint", typedef::url(), "traces_endpoint")
+}

@@ -1,0 +1,230 @@
+//! Spans of a request and of each attempt to reach a target, with the attributes that Kong gives them.
+
+use super::export::{LogSink, SPAN_FIELD, collector};
+use crate::{
+    log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, queue_options, start_queue},
+    trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
+};
+use http::{HeaderName, HeaderValue, Version};
+use serde_json::json;
+use std::{
+    borrow::Cow,
+    sync::{Arc, OnceLock},
+};
+use troop_export::Spans;
+use troop_plugin_api::{
+    AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, PluginError,
+    Response, Scripts, Setup, Shared,
+};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_stdx::clock::now_us;
+use troop_telemetry::trace::{AttributeValue, Span, SpanKind};
+
+/// The name under which the state of a request is shared.
+const STATE: &str = "opentelemetry";
+/// The trace of a request that did not get to `access`: an earlier plugin responded, or it has no route.
+const LATE_TRACE: &str = "opentelemetry late trace";
+
+pub(super) struct Tracer {
+    propagation: Propagation,
+    new_traces: NewTraces,
+    response_header: Option<HeaderName>,
+    /// For the collectors. A plugin learns it with its first request.
+    node_id: Arc<OnceLock<String>>,
+    spans: Option<BoundedQueue<Spans>>,
+    logs: Option<LogQueue>,
+}
+
+#[derive(Clone, Copy)]
+struct State {
+    trace: RequestTrace,
+    started_us: u64,
+    version: Version,
+}
+
+impl Tracer {
+    pub fn configure(
+        setup: &Setup<'_>,
+        scripts: &Arc<dyn Scripts>,
+        dropped_records: &Arc<DroppedRecords>,
+    ) -> Result<Self, Misconfigured> {
+        let (config, tasks) = (Config(setup.config), setup.background_tasks);
+        let header = config.text("http_response_header_for_traceid");
+        let header = header.map(HeaderName::try_from).transpose();
+        let options = queue_options(setup.config)?.of(setup.id);
+        let node_id = Arc::new(OnceLock::new());
+        let traces = collector(setup.config, "traces_endpoint", &node_id)?;
+        let logs = collector(setup.config, "logs_endpoint", &node_id)?;
+        let custom = CustomFields::configure("opentelemetry", setup, scripts);
+        Ok(Tracer {
+            propagation: Propagation::configure(setup.config)?,
+            new_traces: NewTraces {
+                sampling_rate: config.number("sampling_rate"),
+                has_short_ids: false,
+                joins_spans: false,
+            },
+            response_header: header
+                .map_err(|_| wrong("http_response_header_for_traceid", "not a header name"))?,
+            node_id,
+            spans: traces.map(|collector| start_queue(tasks, options.clone(), collector, dropped_records)),
+            logs: logs.map(|collector| {
+                LogQueue::start(tasks, options, LogSink(collector), custom, dropped_records)
+            }),
+        })
+    }
+
+    /// Kong: requests without a route are recorded too. They did not get to `access`.
+    fn state(&self, record: &LogRecord<'_>) -> State {
+        record
+            .shared
+            .get::<State>(STATE)
+            .copied()
+            .unwrap_or_else(|| State {
+                trace: record
+                    .shared
+                    .get::<RequestTrace>(LATE_TRACE)
+                    .copied()
+                    .unwrap_or_else(|| {
+                        self.propagation
+                            .trace_of(record.request, record.trace, self.new_traces)
+                    }),
+                started_us: record.started_at_ms * 1_000,
+                version: Version::HTTP_11,
+            })
+    }
+}
+
+fn spans_of(record: &LogRecord<'_>, state: &State) -> Vec<Span> {
+    let (request, trace) = (record.request, &state.trace);
+    let host = request.first("host").unwrap_or_default();
+    let host = String::from_utf8_lossy(host);
+    let (scheme, path) = (record.scheme.as_str(), request.target());
+    // Without the query: it may contain keys.
+    let path = path.split_once('?').map_or(path, |(path, _)| path);
+    let name = |name: Option<&str>| name.unwrap_or_default().to_owned();
+    let mut attributes: Vec<(&'static str, AttributeValue)> = vec![
+        ("http.method", request.method().into()),
+        ("http.url", format!("{scheme}://{host}{path}").into()),
+        ("http.host", host.into_owned().into()),
+        ("http.scheme", scheme.into()),
+        ("http.flavor", version(state.version).into()),
+        ("http.client_ip", record.client.to_string().into()),
+        ("http.status_code", record.status.into()),
+        ("kong.request.id", record.request_id.into()),
+    ];
+    if let Some(route) = record.route {
+        attributes.push(("http.route", name(route.name).into()));
+    }
+    if let Some(service) = record.service {
+        attributes.push(("kong.service.name", name(service.name).into()));
+    }
+    if let Some(identity) = record.identity.filter(|identity| !identity.consumer.id.is_nil()) {
+        attributes.push(("kong.consumer.id", identity.consumer.id.to_string().into()));
+    }
+    let mut spans = vec![Span {
+        trace_id: trace.trace_id,
+        id: trace.request_span,
+        parent: trace.parent_id,
+        name: Cow::Borrowed("kong"),
+        kind: SpanKind::Server,
+        from_ns: state.started_us.saturating_mul(1_000),
+        to_ns: now_us().saturating_mul(1_000),
+        attributes,
+        failed: record.status >= 500,
+    }];
+    for (at, attempt) in record.attempts.iter().enumerate() {
+        let status = attempt.status.or(attempt.failed_as);
+        let mut attributes: Vec<(&'static str, AttributeValue)> = vec![
+            ("try_count", AttributeValue::Number(at as i64 + 1)),
+            ("net.peer.ip", attempt.address.ip().to_string().into()),
+            ("net.peer.port", attempt.address.port().into()),
+            ("http.method", request.method().into()),
+        ];
+        attributes.extend(status.map(|status| ("http.status_code", status.into())));
+        let is_last = at + 1 == record.attempts.len();
+        let from_ns = attempt.picked_at_us.saturating_mul(1_000);
+        spans.push(Span {
+            trace_id: trace.trace_id,
+            // The service got the id of the last attempt.
+            id: if is_last { trace.upstream_span } else { random_id() },
+            parent: Some(trace.request_span),
+            name: Cow::Borrowed("kong.balancer"),
+            kind: SpanKind::Client,
+            from_ns,
+            to_ns: from_ns.saturating_add(attempt.took_us.saturating_mul(1_000)),
+            attributes,
+            failed: attempt.status.is_none_or(|status| status >= 500),
+        });
+    }
+    spans
+}
+
+fn version(version: Version) -> &'static str {
+    match version {
+        Version::HTTP_10 => "1.0",
+        Version::HTTP_2 => "2.0",
+        _ => "1.1",
+    }
+}
+
+impl Handler for Tracer {
+    fn phases(&self) -> Phases {
+        let phases = Phases::ACCESS | Phases::LOG;
+        match self.response_header {
+            Some(_) => phases | Phases::HEADER_FILTER,
+            None => phases,
+        }
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let state = State {
+            trace: self.propagation.propagate(exchange, self.new_traces),
+            started_us: exchange.info.started_at_us,
+            version: exchange.info.version,
+        };
+        exchange.shared.put(STATE, state);
+        self.node_id.get_or_init(|| exchange.info.node.id.clone());
+        AccessResult::CONTINUE
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let Some(name) = &self.response_header else {
+            return Ok(());
+        };
+        let trace = shared.get::<State>(STATE).map(|state| state.trace);
+        let trace = trace.or_else(|| shared.get(LATE_TRACE).copied());
+        let trace = trace.unwrap_or_else(|| {
+            let (request, node_trace) = (response.request(), response.trace());
+            let trace = self.propagation.trace_of(request, node_trace, self.new_traces);
+            shared.put(LATE_TRACE, trace);
+            trace
+        });
+        if let Ok(value) = HeaderValue::try_from(format!("{:032x}", trace.trace_id)) {
+            response.add_header(name.clone(), value);
+        }
+        Ok(())
+    }
+
+    fn log(&self, record: &LogRecord<'_>) {
+        let state = self.state(record);
+        let trace = &state.trace;
+        if let Some(queue) = self.spans.as_ref().filter(|_| trace.sampled) {
+            queue.push(Spans(spans_of(record, &state)));
+        }
+        if let Some(logs) = &self.logs {
+            let ids = json!({
+                "trace_id": format!("{:032x}", trace.trace_id),
+                "id": format!("{:016x}", trace.request_span),
+            });
+            let span = LogField {
+                path: SPAN_FIELD.into(),
+                value: ids,
+                condition: FieldCondition::Always,
+            };
+            logs.log_with(record, [span]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,194 @@
+//! Records requests and sessions in the metrics that the instance has enabled.
+
+use super::{
+    known_rows::{self, KnownRows, Subject},
+    metric_store::{Entities, Latency, MetricStore, Span},
+    model_metrics::ModelMetrics,
+};
+use std::{
+    borrow::Cow,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+use troop_plugin_api::{Handler, LogRecord, Matched, Misconfigured, Phases, SessionRecord, Source};
+use troop_plugins_shared::{config::Config, usage};
+use troop_schema::Record;
+
+pub(super) struct Counter {
+    metric_store: Arc<MetricStore>,
+    /// `None` if they are not counted.
+    model_metrics: Option<Arc<ModelMetrics>>,
+    per_consumer: bool,
+    statuses: bool,
+    latencies: bool,
+    bandwidth: bool,
+    /// While an instance holds this, the node reports the health of all targets.
+    _target_health: Option<Arc<()>>,
+}
+
+impl Counter {
+    pub fn configure(
+        config: &Record,
+        metric_store: Arc<MetricStore>,
+        model_metrics: Arc<ModelMetrics>,
+        target_health: &Arc<()>,
+    ) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let switch = |name| config.flag(name).unwrap_or(false);
+        Ok(Counter {
+            metric_store,
+            model_metrics: Some(model_metrics).filter(|_| switch("ai_metrics")),
+            per_consumer: switch("per_consumer"),
+            statuses: switch("status_code_metrics"),
+            latencies: switch("latency_metrics"),
+            bandwidth: switch("bandwidth_metrics"),
+            _target_health: switch("upstream_health_metrics").then(|| Arc::clone(target_health)),
+        })
+    }
+
+    /// Counts in `rows`, and completes them with those that it has to find by their labels.
+    fn count(&self, record: &LogRecord<'_>, entities: Entities, consumer: &str, rows: &mut KnownRows) {
+        let metric_store = &self.metric_store;
+        let service = || record.service.as_ref().map(label).unwrap_or_default();
+        let route = || record.route.as_ref().map(label).unwrap_or_default();
+        if self.statuses {
+            if let Some(row) = &rows.requests {
+                row.fetch_add(1, Relaxed);
+            } else {
+                let source = match record.source {
+                    Source::Upstream => "service",
+                    Source::Gateway => "kong",
+                };
+                let code = record.status.to_string();
+                rows.requests =
+                    metric_store.count_request(entities, [&service(), &route(), &code, source, consumer]);
+            }
+        }
+        if self.bandwidth {
+            let ingress = record.request_body_bytes + record.request.header_bytes() as u64;
+            let egress = record.response_body_bytes + record.response.header_bytes() as u64;
+            for (known, direction, bytes) in [
+                (&mut rows.ingress, "ingress", ingress),
+                (&mut rows.egress, "egress", egress),
+            ] {
+                if let Some(row) = known.as_deref() {
+                    row.fetch_add(bytes, Relaxed);
+                } else {
+                    *known = metric_store.count_bytes(
+                        entities,
+                        [&service(), &route(), direction, consumer],
+                        bytes,
+                    );
+                }
+            }
+        }
+        if self.latencies {
+            let count = |known: &mut Option<Arc<Latency>>, span: Span, ms: u32| {
+                if let Some(row) = known.as_deref() {
+                    row.count(span, ms.into());
+                } else {
+                    *known = metric_store.count_latency(span, entities, [&service(), &route()], ms.into());
+                }
+            };
+            let timing = record.timing;
+            count(&mut rows.gateway_latency, Span::Gateway, timing.gateway_ms);
+            count(&mut rows.request_latency, Span::Request, timing.request_ms);
+            if let Some(ms) = timing.upstream_ms {
+                count(&mut rows.upstream_latency, Span::Upstream, ms);
+            }
+        }
+    }
+}
+
+/// Empty if the label is the id, or there is no entity.
+fn name_of(entity: Option<Matched<'_>>) -> &str {
+    entity
+        .and_then(|entity| entity.name.or(entity.host))
+        .unwrap_or_default()
+}
+
+/// Kong: the host of a service stands for a missing name.
+fn label<'a>(entity: &Matched<'a>) -> Cow<'a, str> {
+    match entity.name.or(entity.host) {
+        Some(name) => name.into(),
+        None => entity.id.to_string().into(),
+    }
+}
+
+impl Handler for Counter {
+    fn phases(&self) -> Phases {
+        Phases::LOG | Phases::SESSION_LOG
+    }
+
+    fn logs_details(&self) -> bool {
+        self.bandwidth
+    }
+
+    fn log(&self, record: &LogRecord<'_>) {
+        if let Some(model_metrics) = &self.model_metrics {
+            usage::calls(record.shared)
+                .iter()
+                .for_each(|call| model_metrics.count(call));
+        }
+        // Kong: requests without a route are not counted.
+        if record.route.is_none() || !(self.statuses || self.bandwidth || self.latencies) {
+            return;
+        }
+        let username = record
+            .identity
+            .and_then(|identity| identity.consumer.username.as_ref());
+        let consumer = username
+            .filter(|_| self.per_consumer)
+            .and_then(|name| str::from_utf8(name.as_bytes()).ok());
+        let entities = Entities {
+            service: record.service.map(|service| service.id),
+            route: record.route.map(|route| route.id),
+            consumer: record
+                .identity
+                .filter(|_| consumer.is_some())
+                .map(|identity| identity.consumer.id),
+        };
+        let consumer = consumer.unwrap_or_default();
+        let subject = Subject {
+            version: self.metric_store.version(),
+            entities,
+            status: record.status,
+            source: record.source,
+        };
+        let names = [name_of(record.service), name_of(record.route), consumer];
+        known_rows::with(subject, names, |rows| {
+            self.count(record, entities, consumer, rows)
+        });
+    }
+
+    fn session_log(&self, record: &SessionRecord<'_>) {
+        let route = label(&record.route);
+        let service = record.service.as_ref().map(label).unwrap_or_default();
+        let entities = Entities {
+            service: record.service.map(|service| service.id),
+            route: Some(record.route.id),
+            consumer: None,
+        };
+        let metric_store = &self.metric_store;
+        if self.statuses {
+            let source = if record.reached_upstream() {
+                "service"
+            } else {
+                "kong"
+            };
+            let code = record.status.to_string();
+            metric_store.count_session(entities, [&service, &route, &code, source]);
+        }
+        if self.bandwidth {
+            metric_store.count_session_bytes(entities, [&service, &route, "ingress"], record.received_bytes);
+            metric_store.count_session_bytes(entities, [&service, &route, "egress"], record.sent_bytes);
+        }
+        if self.latencies {
+            let labels = [&*service, &*route];
+            metric_store.count_latency(Span::Gateway, entities, labels, record.gateway_ms.into());
+            metric_store.count_latency(Span::Session, entities, labels, record.session_ms.into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+//! Syslog severities of log records, by the status of the response.
+
+use serde_json::{Map, Value};
+use troop_plugins_shared::config::Config;
+use troop_schema::{Field, Record};
+
+/// By their numbers.
+const NAMES: [&str; 8] = [
+    "emerg", "alert", "crit", "err", "warning", "notice", "info", "debug",
+];
+
+const INFO: u8 = 6;
+
+pub(crate) struct Severities {
+    /// Records with a higher number are not sent.
+    max: u8,
+    successes: u8,
+    client_errors: u8,
+    server_errors: u8,
+}
+
+impl Severities {
+    pub fn configure(config: &Record) -> Self {
+        let number = |field: &str| {
+            let name = Config(config).text(field)?;
+            let at = NAMES.iter().position(|own| *own == name)?;
+            u8::try_from(at).ok()
+        };
+        let number = |field| number(field).unwrap_or(INFO);
+        Severities {
+            max: number("log_level"),
+            successes: number("successful_severity"),
+            client_errors: number("client_errors_severity"),
+            server_errors: number("server_errors_severity"),
+        }
+    }
+
+    /// `None` if the record is not sent. TCP, TLS and UDP sessions count as successes.
+    pub fn of(&self, record: &Map<String, Value>) -> Option<u8> {
+        let response = record.get("response");
+        let status = response.and_then(|response| response.get("status"));
+        let severity = match status.and_then(Value::as_u64) {
+            Some(500..) => self.server_errors,
+            Some(400..) => self.client_errors,
+            _ => self.successes,
+        };
+        (severity <= self.max).then_some(severity)
+    }
+}
+
+/// The fields that [`Severities`] reads.
+pub(crate) fn severity_fields(edit: fn(Field) -> Field) -> [(&'static str, Field); 4] {
+    let texts = [
+        (
+            "log_level",
+            "Least important severity that is sent; entries below it are left out.",
+        ),
+        (
+            "successful_severity",
+            "Severity of requests with a status below 400.",
+        ),
+        (
+            "client_errors_severity",
+            "Severity of requests with a status from 400 to 499.",
+        ),
+        (
+            "server_errors_severity",
+            "Severity of requests with a status of 500 or more.",
+        ),
+    ];
+    texts.map(|(name, text)| {
+        // Kong: messages list them in this order.
+        let field = Field::string().default("info").one_of(NAMES.into_iter().rev());
+        (name, edit(field).describe(text))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[track_caller]
+    fn check(status: Option<u16>, expected: Option<u8>) {
+        let config = json!({
+            "log_level": "warning",
+            "successful_severity": "notice",
+            "client_errors_severity": "warning",
+            "server_errors_severity": "crit",
+        });
+        let record = match status {
+            Some(status) => json!({"response": {"status": status}}),
+            None => json!({"session": {"status": 200}}),
+        };
+        let severities = Severities::configure(config.as_object().expect("an object"));
+        assert_eq!(severities.of(record.as_object().expect("an object")), expected);
+    }
+
+    #[test]
+    fn the_status_decides_about_the_severity_and_the_level_about_sending() {
+        check(Some(399), None);
+        check(Some(400), Some(4));
+        check(Some(499), Some(4));
+        check(Some(500), Some(2));
+        check(None, None);
+    }
+}

@@ -1,0 +1,183 @@
+//! `statsd`: sends metrics of requests and sessions to a StatsD server.
+
+mod metrics;
+mod sink;
+
+use crate::{
+    log_queue::{LogPlugin, old_queue_fields, queue_field, queue_options},
+    statsd_format::needs_sample_rate,
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_schema::{Field, PluginSchema, Shape, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let sink = sink::Server::configure;
+    LogPlugin::new("statsd", 11, |_| schema(), queue_options, sink, scripts)
+}
+
+const CONSUMER_IDENTIFIERS: [&str; 3] = ["consumer_id", "custom_id", "username"];
+
+const SERVICE_IDENTIFIERS: [&str; 4] = [
+    "service_id",
+    "service_name",
+    "service_host",
+    "service_name_or_host",
+];
+
+const WORKSPACE_IDENTIFIERS: [&str; 2] = ["workspace_id", "workspace_name"];
+
+/// Name and type.
+const DEFAULT_METRICS: [(&str, &str); 13] = [
+    ("request_count", "counter"),
+    ("latency", "timer"),
+    ("request_size", "counter"),
+    ("status_count", "counter"),
+    ("response_size", "counter"),
+    ("unique_users", "set"),
+    ("request_per_user", "counter"),
+    ("upstream_latency", "timer"),
+    ("kong_latency", "timer"),
+    ("status_count_per_user", "counter"),
+    ("status_count_per_workspace", "counter"),
+    ("status_count_per_user_per_route", "counter"),
+    ("shdict_usage", "gauge"),
+];
+
+fn default_metrics() -> Value {
+    let metric = |(name, kind)| match kind {
+        "counter" | "gauge" => json!({"name": name, "stat_type": kind, "sample_rate": 1}),
+        _ => json!({"name": name, "stat_type": kind}),
+    };
+    DEFAULT_METRICS.map(metric).into_iter().collect()
+}
+
+fn metric() -> Field {
+    let fields =
+        vec![
+        (
+            "name",
+            Field::string().required().one_of(metrics::NAMES).or_unlisted(metrics::OF_ENTERPRISE).describe(
+                "What is measured; latencies are in ms, sizes in bytes. `shdict_usage` sends nothing.",
+            ),
+        ),
+        (
+            "stat_type",
+            Field::string()
+                .required()
+                .one_of(["counter", "gauge", "histogram", "meter", "set", "timer"])
+                .describe("Type of the metric for the server."),
+        ),
+        (
+            "sample_rate",
+            Field::number()
+                .gt(0)
+                .describe("Share of the values that are sent; counters and gauges need one."),
+        ),
+        (
+            "consumer_identifier",
+            Field::string()
+                .one_of(CONSUMER_IDENTIFIERS)
+                .describe("What stands for the consumer; null means `consumer_identifier_default`."),
+        ),
+        (
+            "service_identifier",
+            Field::string()
+                .one_of(SERVICE_IDENTIFIERS)
+                .describe("What stands for the service; null means `service_identifier_default`."),
+        ),
+        (
+            "workspace_identifier",
+            Field::string()
+                .one_of(WORKSPACE_IDENTIFIERS)
+                .describe("What stands for the workspace; null means `workspace_identifier_default`."),
+        ),
+    ];
+    Field::record_of(Shape::new(fields).check(needs_sample_rate()))
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    let fields = [
+        (
+            "host",
+            typedef::host()
+                .default("localhost")
+                .describe("Host name or IP address of the server."),
+        ),
+        (
+            "port",
+            typedef::port().default(8125).describe("Port of the server."),
+        ),
+        (
+            "prefix",
+            Field::string()
+                .default("kong")
+                .describe("First part of the names of all metrics."),
+        ),
+        (
+            "metrics",
+            Field::array(metric())
+                .default(default_metrics())
+                .describe("Metrics that are sent for each request."),
+        ),
+        (
+            "allow_status_codes",
+            Field::array(Field::string().matches("^[0-9]+-[0-9]+$"))
+                .describe("Ranges such as `200-299`: only requests with these statuses are measured; null for all."),
+        ),
+        (
+            "udp_packet_size",
+            Field::number()
+                .default(0)
+                .between(0, 65_507)
+                .describe("Largest datagram into which several metrics are put, in bytes; 0 sends each by itself."),
+        ),
+        (
+            "use_tcp",
+            Field::boolean()
+                .default(false)
+                .describe("Whether metrics are sent over TCP instead of UDP."),
+        ),
+        (
+            "hostname_in_prefix",
+            Field::boolean()
+                .default(false)
+                .describe("Whether `node.` and the name of the machine follow the prefix."),
+        ),
+        (
+            "consumer_identifier_default",
+            Field::string()
+                .required()
+                .default("custom_id")
+                .one_of(CONSUMER_IDENTIFIERS)
+                .describe("What stands for the consumer."),
+        ),
+        (
+            "service_identifier_default",
+            Field::string()
+                .required()
+                .default("service_name_or_host")
+                .one_of(SERVICE_IDENTIFIERS)
+                .describe("What stands for the service."),
+        ),
+        (
+            "workspace_identifier_default",
+            Field::string()
+                .required()
+                .default("workspace_id")
+                .one_of(WORKSPACE_IDENTIFIERS)
+                .describe("What stands for the workspace."),
+        ),
+        (
+            "tag_style",
+            Field::string()
+                .one_of(["dogstatsd", "influxdb", "librato", "signalfx"])
+                .describe("Puts service, route, consumer, node and status into tags of this form instead of the name."),
+        ),
+        ("queue", queue_field()),
+    ];
+    let fields = fields.into_iter().chain(old_queue_fields("statsd"));
+    PluginSchema::new("statsd", fields.collect()).protocols(typedef::PROTOCOLS)
+}

@@ -1,0 +1,332 @@
+//! The lines for one log record.
+//! Without tags, service, consumer and status are parts of a metric's name. With tags, only measured numbers are
+//! sent: the others would all have the same name.
+
+use crate::statsd_format::{MetricType, clean, measured, member, service_name};
+use serde_json::{Map, Value};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+
+/// In the order in which messages list them.
+pub(super) const NAMES: [&str; 13] = [
+    "kong_latency",
+    "latency",
+    "request_count",
+    "request_per_user",
+    "request_size",
+    "response_size",
+    "status_count",
+    "status_count_per_user",
+    "unique_users",
+    "upstream_latency",
+    "status_count_per_workspace",
+    "status_count_per_user_per_route",
+    "shdict_usage",
+];
+
+/// Among the defaults of Kong Enterprise. There is no such cache, so they send nothing.
+pub(super) const OF_ENTERPRISE: [&str; 2] = ["cache_datastore_hits_total", "cache_datastore_misses_total"];
+
+pub(super) struct Metric {
+    name: String,
+    metric_type: MetricType,
+    /// The type of metrics that count something by its name. Kong: always a counter.
+    counter: MetricType,
+    consumer_identifier: String,
+    service_identifier: String,
+    workspace_identifier: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TagStyle {
+    Dogstatsd,
+    Influxdb,
+    Librato,
+    Signalfx,
+}
+
+impl TagStyle {
+    pub fn configure(name: &str) -> Option<Self> {
+        match name {
+            "dogstatsd" => Some(TagStyle::Dogstatsd),
+            "influxdb" => Some(TagStyle::Influxdb),
+            "librato" => Some(TagStyle::Librato),
+            "signalfx" => Some(TagStyle::Signalfx),
+            _ => None,
+        }
+    }
+
+    fn line(self, name: &str, value: &str, tags: &[(&str, String)]) -> String {
+        let sign = if self == TagStyle::Dogstatsd { ":" } else { "=" };
+        let tags: Vec<String> = tags
+            .iter()
+            .map(|(tag, value)| format!("{tag}{sign}{value}"))
+            .collect();
+        let tags = tags.join(",");
+        match self {
+            TagStyle::Dogstatsd => format!("{name}:{value}|#{tags}"),
+            TagStyle::Influxdb => format!("{name},{tags}:{value}"),
+            TagStyle::Librato => format!("{name}#{tags}:{value}"),
+            TagStyle::Signalfx => format!("{name}[{tags}]:{value}"),
+        }
+    }
+}
+
+impl Metric {
+    pub fn configure(metric: &Map<String, Value>, config: &Record) -> Result<Self, Misconfigured> {
+        let (own, config) = (Config(metric), Config(config));
+        let name = own
+            .text("name")
+            .ok_or_else(|| wrong("metrics", "without a name"))?;
+        let identifier = |field, usual, otherwise: &str| {
+            let chosen = own.text(field).or_else(|| config.text(usual));
+            chosen.unwrap_or(otherwise).to_owned()
+        };
+        let rate = metric.get("sample_rate").and_then(Value::as_f64);
+        Ok(Metric {
+            name: name.to_owned(),
+            metric_type: MetricType::configure(metric)?,
+            counter: MetricType::new("c", rate),
+            consumer_identifier: identifier(
+                "consumer_identifier",
+                "consumer_identifier_default",
+                "custom_id",
+            ),
+            service_identifier: identifier(
+                "service_identifier",
+                "service_identifier_default",
+                "service_name_or_host",
+            ),
+            workspace_identifier: identifier(
+                "workspace_identifier",
+                "workspace_identifier_default",
+                "workspace_id",
+            ),
+        })
+    }
+
+    /// Whether to send it for this request. A set has no rate by which a server could make up for missing members.
+    pub fn samples(&self) -> bool {
+        self.name == "unique_users" || self.metric_type.samples()
+    }
+
+    /// The metric as a line; `None` if the record has no value for it.
+    pub fn line(&self, prefix: &str, record: &Map<String, Value>) -> Option<String> {
+        let counter = self.counter.as_str();
+        let status = || member(record, "response", "status");
+        let name = match self.name.as_str() {
+            "unique_users" => {
+                let (scope, consumer) = (self.scope(record), self.consumer(record)?);
+                return Some(format!("{prefix}.{scope}.user.uniques:{consumer}|s"));
+            }
+            "request_per_user" => {
+                format!(
+                    "{}.user.{}.request.count",
+                    self.scope(record),
+                    self.consumer(record)?
+                )
+            }
+            "status_count" => format!("{}.status.{}", self.scope(record), status()?),
+            "status_count_per_user" => {
+                format!(
+                    "{}.user.{}.status.{}",
+                    self.scope(record),
+                    self.consumer(record)?,
+                    status()?
+                )
+            }
+            "status_count_per_workspace" => {
+                format!(
+                    "{}.workspace.{}.status.{}",
+                    self.scope(record),
+                    self.workspace(record)?,
+                    status()?
+                )
+            }
+            "status_count_per_user_per_route" => {
+                let route = member(record, "route", "id")?.as_str()?;
+                format!(
+                    "route.{route}.user.{}.status.{}",
+                    self.consumer(record)?,
+                    status()?
+                )
+            }
+            measured_name => {
+                let (name, value) = measured(record, measured_name)?;
+                let (scope, metric_type) = (self.scope(record), self.metric_type.as_str());
+                return Some(format!("{prefix}.{scope}.{name}:{value}|{metric_type}"));
+            }
+        };
+        Some(format!("{prefix}.{name}:1|{counter}"))
+    }
+
+    /// As [`Metric::line`], with tags.
+    pub fn tagged_line(
+        &self,
+        style: TagStyle,
+        prefix: &str,
+        hostname: &str,
+        record: &Map<String, Value>,
+    ) -> Option<String> {
+        let (name, value) = measured(record, &self.name)?;
+        let route = member(record, "route", "name").or_else(|| member(record, "route", "id"));
+        let tag = |text: String| clean(&text, &[',', '=', ']']);
+        let status = member(record, "response", "status").map(Value::to_string);
+        let tags = [
+            ("service", self.service(record)),
+            ("route", route.and_then(Value::as_str).map(str::to_owned)),
+            ("workspace", self.workspace(record)),
+            ("consumer", self.consumer(record)),
+            ("node", Some(hostname.to_owned())),
+            ("status", status),
+        ];
+        let tags: Vec<_> = tags
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, tag(value?))))
+            .collect();
+        let value = format!("{value}|{}", self.metric_type.as_str());
+        Some(style.line(&format!("{prefix}.{name}"), &value, &tags))
+    }
+
+    /// Kong: requests without a service are counted under a name of their own.
+    fn scope(&self, record: &Map<String, Value>) -> String {
+        if !record.contains_key("service") {
+            return "global.unmatched".to_owned();
+        }
+        let service = self.service(record);
+        format!("service.{}", service.as_deref().unwrap_or("unnamed"))
+    }
+
+    fn service(&self, record: &Map<String, Value>) -> Option<String> {
+        let field = match self.service_identifier.as_str() {
+            "service_id" => "id",
+            "service_name" => "name",
+            "service_host" => "host",
+            _ => return service_name(record),
+        };
+        Some(clean(member(record, "service", field)?.as_str()?, &['.']))
+    }
+
+    fn consumer(&self, record: &Map<String, Value>) -> Option<String> {
+        let field = match self.consumer_identifier.as_str() {
+            "consumer_id" => "id",
+            field => field,
+        };
+        Some(clean(member(record, "consumer", field)?.as_str()?, &[]))
+    }
+
+    fn workspace(&self, record: &Map<String, Value>) -> Option<String> {
+        let field = match self.workspace_identifier.as_str() {
+            "workspace_name" => "workspace_name",
+            _ => "workspace",
+        };
+        record.get(field)?.as_str().map(str::to_owned)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn record() -> Value {
+        json!({
+            "service": {"id": "s1", "name": "a.b", "host": "h"}, "route": {"id": "r1", "name": "r"},
+            "consumer": {"id": "c1", "custom_id": "x:1"}, "response": {"status": 404, "size": 9},
+            "latencies": {"request": 5, "proxy": -1}, "workspace": "w1", "workspace_name": "default",
+        })
+    }
+
+    fn metric(name: &str, kind: &str) -> Metric {
+        let metric = json!({"name": name, "stat_type": kind, "sample_rate": 0.5});
+        Metric::configure(metric.as_object().expect("an object"), &Record::new()).expect("a metric")
+    }
+
+    #[track_caller]
+    fn check(name: &str, kind: &str, expected: Option<&str>) {
+        let line = metric(name, kind).line("kong", record().as_object().expect("an object"));
+        assert_eq!(line.as_deref(), expected, "{name}");
+    }
+
+    #[test]
+    fn service_consumer_and_status_are_parts_of_the_name() {
+        check(
+            "request_count",
+            "counter",
+            Some("kong.service.a_b.request.count:1|c|@0.5"),
+        );
+        check("latency", "timer", Some("kong.service.a_b.latency:5|ms|@0.5"));
+        check("upstream_latency", "timer", None);
+        check(
+            "status_count",
+            "counter",
+            Some("kong.service.a_b.status.404:1|c|@0.5"),
+        );
+        check("unique_users", "set", Some("kong.service.a_b.user.uniques:x_1|s"));
+        check(
+            "request_per_user",
+            "counter",
+            Some("kong.service.a_b.user.x_1.request.count:1|c|@0.5"),
+        );
+        check(
+            "status_count_per_user",
+            "counter",
+            Some("kong.service.a_b.user.x_1.status.404:1|c|@0.5"),
+        );
+        check(
+            "status_count_per_workspace",
+            "counter",
+            Some("kong.service.a_b.workspace.w1.status.404:1|c|@0.5"),
+        );
+        check(
+            "status_count_per_user_per_route",
+            "counter",
+            Some("kong.route.r1.user.x_1.status.404:1|c|@0.5"),
+        );
+        check("shdict_usage", "gauge", None);
+    }
+
+    #[test]
+    fn requests_without_a_service_have_a_name_of_their_own() {
+        let mut record = record();
+        record.as_object_mut().expect("an object").remove("service");
+        let line = metric("request_count", "counter").line("kong", record.as_object().expect("an object"));
+        assert_eq!(
+            line.as_deref(),
+            Some("kong.global.unmatched.request.count:1|c|@0.5")
+        );
+    }
+
+    #[test]
+    fn tags_stand_where_the_style_has_them() {
+        let tags = |sign: &str| {
+            let tags = [
+                ("service", "a_b"),
+                ("route", "r"),
+                ("workspace", "w1"),
+                ("consumer", "x_1"),
+                ("node", "h"),
+                ("status", "404"),
+            ];
+            tags.map(|(name, value)| format!("{name}{sign}{value}")).join(",")
+        };
+        let equal = tags("=");
+        for (style, expected) in [
+            ("dogstatsd", format!("kong.latency:5|ms|@0.5|#{}", tags(":"))),
+            ("influxdb", format!("kong.latency,{equal}:5|ms|@0.5")),
+            ("librato", format!("kong.latency#{equal}:5|ms|@0.5")),
+            ("signalfx", format!("kong.latency[{equal}]:5|ms|@0.5")),
+        ] {
+            let style = TagStyle::configure(style).expect("a style");
+            let record = record();
+            let record = record.as_object().expect("an object");
+            let line = metric("latency", "timer").tagged_line(style, "kong", "h", record);
+            assert_eq!(line, Some(expected));
+            assert_eq!(
+                metric("status_count", "counter").tagged_line(style, "kong", "h", record),
+                None
+            );
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Metrics of log records in the text format of StatsD: `name:value|type|@rate`.
+
+use serde_json::{Map, Value};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::config::wrong;
+use troop_schema::{Check, Match};
+
+/// Name in configurations, and what stands for it in a line.
+const TYPES: [(&str, &str); 7] = [
+    ("counter", "c"),
+    ("gauge", "g"),
+    ("histogram", "h"),
+    ("meter", "m"),
+    ("set", "s"),
+    ("timer", "ms"),
+    ("distribution", "d"),
+];
+
+/// A check of the record that configures a metric.
+pub(crate) fn needs_sample_rate() -> Check {
+    Check::conditional(
+        "stat_type",
+        Match::one_of(["counter", "gauge"]),
+        "sample_rate",
+        Match::required(),
+    )
+}
+
+/// Type and sample rate of a metric, as they end its line.
+pub(crate) struct MetricType {
+    text: String,
+    sample_rate: f64,
+}
+
+impl MetricType {
+    pub fn configure(metric: &Map<String, Value>) -> Result<Self, Misconfigured> {
+        let name = metric.get("stat_type").and_then(Value::as_str);
+        let known = TYPES.iter().find(|(own, _)| Some(*own) == name);
+        let (_, letters) = known.ok_or_else(|| wrong("metrics", "no such type"))?;
+        Ok(MetricType::new(
+            letters,
+            metric.get("sample_rate").and_then(Value::as_f64),
+        ))
+    }
+
+    pub fn new(letters: &str, sample_rate: Option<f64>) -> Self {
+        let sample_rate = sample_rate.unwrap_or(1.0);
+        let text = match sample_rate < 1.0 {
+            true => format!("{letters}|@{sample_rate}"),
+            false => letters.to_owned(),
+        };
+        MetricType { text, sample_rate }
+    }
+
+    /// DogStatsD has no meters, and drops their lines. They count events, as counters do.
+    pub fn for_dogstatsd(self) -> Self {
+        match self.text.split('|').next() {
+            Some("m") => MetricType::new("c", Some(self.sample_rate)),
+            _ => self,
+        }
+    }
+
+    /// Whether to send this value. Servers divide by the rate, so Kong, which sends all, makes them count too much.
+    pub fn samples(&self) -> bool {
+        rand::random::<f64>() < self.sample_rate
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+}
+
+/// A member of a member of the record.
+pub(crate) fn member<'a>(record: &'a Map<String, Value>, parent: &str, name: &str) -> Option<&'a Value> {
+    record.get(parent)?.get(name).filter(|value| !value.is_null())
+}
+
+/// Name and value of a metric that is a measured number. `None` if the record has no such number: nothing was
+/// sent to an upstream, or it is a TCP, TLS or UDP session.
+pub(crate) fn measured(record: &Map<String, Value>, metric: &str) -> Option<(&'static str, i64)> {
+    let number = |parent, name| member(record, parent, name)?.as_i64();
+    let (name, value) = match metric {
+        "request_count" => ("request.count", Some(1)),
+        "request_size" => ("request.size", number("request", "size")),
+        "response_size" => ("response.size", number("response", "size")),
+        "latency" => ("latency", number("latencies", "request")),
+        "upstream_latency" => ("upstream_latency", number("latencies", "proxy")),
+        "kong_latency" => ("kong_latency", number("latencies", "kong")),
+        _ => return None,
+    };
+    // Kong: -1 stands for "none".
+    Some((name, value.filter(|value| *value >= 0)?))
+}
+
+/// The service's name, or its host; dots would begin a new part of a metric's name.
+pub(crate) fn service_name(record: &Map<String, Value>) -> Option<String> {
+    let name = member(record, "service", "name").or_else(|| member(record, "service", "host"))?;
+    Some(clean(name.as_str()?, &['.']))
+}
+
+/// Replaces characters that have a meaning in a line, and these.
+pub(crate) fn clean(text: &str, more: &[char]) -> String {
+    let special = |c: char| c.is_control() || matches!(c, '|' | ':' | '#' | '@') || more.contains(&c);
+    text.replace(special, "_")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_sample_rate_other_than_one_is_told() {
+        for (rate, expected) in [(json!(1), "ms"), (json!(0.25), "ms|@0.25"), (Value::Null, "ms")] {
+            let metric = json!({"stat_type": "timer", "sample_rate": rate});
+            let metric_type = MetricType::configure(metric.as_object().expect("an object"));
+            assert_eq!(metric_type.expect("a type").as_str(), expected);
+        }
+    }
+
+    #[test]
+    fn only_what_was_measured_has_a_value() {
+        let record = json!({"latencies": {"request": 5, "proxy": -1}});
+        let record = record.as_object().expect("an object");
+        assert_eq!(measured(record, "latency"), Some(("latency", 5)));
+        assert_eq!(measured(record, "request_count"), Some(("request.count", 1)));
+        for absent in ["upstream_latency", "kong_latency", "request_size", "other"] {
+            assert_eq!(measured(record, absent), None, "{absent}");
+        }
+    }
+
+    #[test]
+    fn names_cannot_end_a_line_or_a_value() {
+        assert_eq!(clean("a.b:1|c\nx", &['.']), "a_b_1_c_x");
+    }
+}

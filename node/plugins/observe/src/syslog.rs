@@ -1,0 +1,30 @@
+//! `syslog`: sends log records to the syslog of the machine.
+
+mod sink;
+
+use crate::{
+    log_queue::{LogPlugin, QueueOptions, fields_field},
+    severity::severity_fields,
+};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let queue = |_: &_| Ok(QueueOptions::bundled(sink::MESSAGES_MAX));
+    LogPlugin::new("syslog", 4, schema, queue, sink::Syslog::configure, scripts)
+}
+
+/// Kong's fields and defaults.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    let facility = Field::string()
+        .required()
+        .default("user")
+        .one_of(sink::FACILITIES.map(|(name, _)| name))
+        .describe("Facility that the entries are sent under.");
+    let fields = severity_fields(Field::required).into_iter().chain([
+        ("custom_fields_by_lua", fields_field(scripts)),
+        ("facility", facility),
+    ]);
+    PluginSchema::new("syslog", fields.collect()).protocols(typedef::PROTOCOLS)
+}

@@ -1,0 +1,55 @@
+//! `tcp-log`: sends a JSON line over TCP for each request and each session.
+
+mod sink;
+
+use crate::log_queue::{LogPlugin, QueueOptions, fields_field};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_plugins_shared::config::{flag, ssl_verify};
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let queue = |_: &_| Ok(QueueOptions::single());
+    LogPlugin::new("tcp-log", 7, schema, queue, sink::Receiver::configure, scripts)
+}
+
+/// Kong's fields and defaults.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    PluginSchema::new(
+        "tcp-log",
+        vec![
+            (
+                "host",
+                typedef::host()
+                    .required()
+                    .describe("Host name or IP address that entries are sent to."),
+            ),
+            (
+                "port",
+                typedef::port()
+                    .required()
+                    .describe("Port that entries are sent to."),
+            ),
+            (
+                "timeout",
+                Field::number()
+                    .default(10_000)
+                    .describe("Longest time for connecting, and for writing, in ms."),
+            ),
+            (
+                "keepalive",
+                Field::number()
+                    .default(60_000)
+                    .describe("Time for which an idle connection is kept, in ms."),
+            ),
+            ("tls", flag(false).describe("Whether the connection uses TLS.")),
+            (
+                "tls_sni",
+                Field::string().describe("SNI of the TLS handshake; null for `host`."),
+            ),
+            ("ssl_verify", ssl_verify()),
+            ("custom_fields_by_lua", fields_field(scripts)),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+}

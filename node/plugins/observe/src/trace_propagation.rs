@@ -1,0 +1,360 @@
+//! The trace of a request, as the tracing plugins continue it: from the client's headers to those for the
+//! upstream.
+//! If the node records traces itself, plugins and node share the trace.
+
+use http::{HeaderName, HeaderValue};
+use serde_json::json;
+use std::borrow::Cow;
+use troop_plugin_api::{Exchange, Head, Misconfigured};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    log_fields,
+};
+use troop_schema::{Field, Record, typedef};
+use troop_telemetry::trace::{
+    ReadHeader, ReceivedTrace, RequestTrace as NodeTrace, TraceFlags, TraceFormat, TraceIds,
+};
+
+/// Kong: the order in which formats are tried unless `propagation.extract` is set.
+const EXTRACTED: [TraceFormat; 7] = [
+    TraceFormat::B3Several,
+    TraceFormat::W3c,
+    TraceFormat::Jaeger,
+    TraceFormat::Ot,
+    TraceFormat::Datadog,
+    TraceFormat::Aws,
+    TraceFormat::Gcp,
+];
+
+/// How new traces are made.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NewTraces {
+    /// Share of traces that are recorded if nobody has decided yet. `None`: the node decides.
+    pub sampling_rate: Option<f64>,
+    pub has_short_ids: bool,
+    /// Whether the request's span is the one that the caller began, if the format is B3 or Jaeger's.
+    pub joins_spans: bool,
+}
+
+impl NewTraces {
+    /// A trace that belongs to no request, but to a TCP, TLS or UDP session.
+    pub fn begin(self) -> RequestTrace {
+        begin(None, ReceivedTrace::default(), None, self)
+    }
+}
+
+/// Used if the node records no traces: the default of its `tracing_sampling_rate`.
+const SAMPLING_RATE: f64 = 0.01;
+
+/// The trace of one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RequestTrace {
+    pub trace_id: u128,
+    pub is_short: bool,
+    /// Span of the caller.
+    pub parent_id: Option<u64>,
+    pub request_span: u64,
+    /// Whether the caller began that span.
+    pub is_joined: bool,
+    /// The span that calls the upstream.
+    pub upstream_span: u64,
+    pub sampled: bool,
+    flags: TraceFlags,
+}
+
+impl RequestTrace {
+    /// In hexadecimal digits.
+    pub fn trace_text(&self) -> String {
+        match self.is_short {
+            true => format!("{:016x}", self.trace_id as u64),
+            false => format!("{:032x}", self.trace_id),
+        }
+    }
+}
+
+pub(crate) struct Propagation {
+    extract: Vec<TraceFormat>,
+    clear: Vec<HeaderName>,
+    /// `None` stands for the format of the client.
+    inject: Vec<Option<TraceFormat>>,
+    default_format: TraceFormat,
+}
+
+impl Propagation {
+    /// Reads `propagation`. Kong: unless one of its lists is set, `header_type` and `default_header_type` count.
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let own = Config(config).get("propagation").and_then(|own| own.as_object());
+        let empty = Record::new();
+        let own = Config(own.unwrap_or(&empty));
+        let format = |name: Option<&str>| name.and_then(TraceFormat::named);
+        let default_format = format(own.text("default_format"));
+        let lists = ["extract", "clear", "inject"].map(|list| own.optional_strings(list));
+        let [extract, clear, inject] = lists;
+        let (extract, clear, inject) = (extract?, clear?, inject?);
+        if extract.is_some() || clear.is_some() || inject.is_some() {
+            let formats = |names: Option<Vec<String>>| names.unwrap_or_default().into_iter();
+            let names = clear.unwrap_or_default();
+            let names = names.iter().map(|name| HeaderName::try_from(name.as_str()));
+            return Ok(Propagation {
+                extract: formats(extract)
+                    .filter_map(|name| format(Some(name.as_str())))
+                    .collect(),
+                clear: names
+                    .collect::<Result<_, _>>()
+                    .map_err(|_| wrong("propagation", "not a header name"))?,
+                inject: formats(inject).map(|name| format(Some(name.as_str()))).collect(),
+                default_format: default_format.unwrap_or(TraceFormat::W3c),
+            });
+        }
+        let config = Config(config);
+        let default_format = format(
+            config
+                .if_present("default_header_type")
+                .and_then(|config| config.text("default_header_type")),
+        )
+        .or(default_format)
+        .unwrap_or(TraceFormat::W3c);
+        let header_type = config.text("header_type").unwrap_or("preserve");
+        let (extract, inject) = match header_type {
+            "ignore" => (Vec::new(), vec![Some(default_format)]),
+            "preserve" => (EXTRACTED.to_vec(), vec![None]),
+            other => (EXTRACTED.to_vec(), vec![None, format(Some(other))]),
+        };
+        Ok(Propagation {
+            extract,
+            clear: Vec::new(),
+            inject,
+            default_format,
+        })
+    }
+
+    /// Continues the client's trace or begins one, and passes it on to the upstream.
+    pub fn propagate(&self, exchange: &mut Exchange<'_>, new: NewTraces) -> RequestTrace {
+        let request = &exchange.request;
+        let read = |name: &str| String::from_utf8(request.header(name)?).ok().map(Cow::Owned);
+        let (found, context) = self.extract(&read);
+        let trace = begin(found, context, exchange.trace.as_deref(), new);
+        if let Some(node_trace) = &mut exchange.trace {
+            node_trace.trace_id = trace.trace_id;
+            node_trace.parent = trace.parent_id;
+            node_trace.id = trace.request_span;
+            node_trace.sampled = trace.sampled;
+        }
+        for name in &self.clear {
+            exchange.request.remove_header(name.clone());
+        }
+        self.inject(exchange, found, &trace);
+        trace
+    }
+
+    /// As [`Propagation::propagate`], for a request that got no further than the log.
+    pub fn trace_of(&self, request: &dyn Head, node: Option<&NodeTrace>, new: NewTraces) -> RequestTrace {
+        let read = |name: &str| str::from_utf8(request.first(name)?).ok().map(Cow::Borrowed);
+        let (found, context) = self.extract(&read);
+        begin(found, context, node, new)
+    }
+
+    fn extract(&self, read: &ReadHeader<'_>) -> (Option<TraceFormat>, ReceivedTrace) {
+        let mut found = self.extract.iter().filter_map(|format| format.read(read));
+        match found.next() {
+            Some((format, context)) => (Some(format), context),
+            None => (None, ReceivedTrace::default()),
+        }
+    }
+
+    fn inject(&self, exchange: &mut Exchange<'_>, found: Option<TraceFormat>, trace: &RequestTrace) {
+        let ids = TraceIds {
+            trace_id: trace.trace_id,
+            is_short: trace.is_short,
+            span_id: trace.upstream_span,
+            parent_id: Some(trace.request_span).filter(|id| *id != trace.upstream_span),
+            sampled: trace.sampled,
+            flags: trace.flags,
+        };
+        for format in &self.inject {
+            let format = format.or(found).unwrap_or(self.default_format);
+            let written = format.write(&ids);
+            for (name, value) in written.headers {
+                if let Ok(value) = HeaderValue::try_from(value) {
+                    let name = HeaderName::from_static(name);
+                    exchange.request.set_header(name, value);
+                }
+            }
+            let path = format!("trace_id.{}", format.as_str());
+            log_fields::set(&mut exchange.shared, &path, written.trace_text.into());
+        }
+    }
+}
+
+fn begin(
+    found: Option<TraceFormat>,
+    context: ReceivedTrace,
+    node: Option<&NodeTrace>,
+    new: NewTraces,
+) -> RequestTrace {
+    let decide = || match (new.sampling_rate, node) {
+        (Some(rate), _) => rand::random::<f64>() < rate,
+        (None, Some(node)) => node.sampled,
+        (None, None) => rand::random::<f64>() < SAMPLING_RATE,
+    };
+    let node_id = node.map(|node| node.trace_id).filter(|_| !new.has_short_ids);
+    let new_id = || match new.has_short_ids {
+        true => u128::from(random_id()),
+        false => rand::random::<u128>().max(1),
+    };
+    let joined = matches!(
+        found,
+        Some(TraceFormat::B3Several | TraceFormat::B3 | TraceFormat::Jaeger)
+    ) && new.joins_spans;
+    let joined = context.span_id.filter(|_| joined);
+    RequestTrace {
+        trace_id: context.trace_id.or(node_id).unwrap_or_else(new_id),
+        is_short: context.trace_id.map_or(new.has_short_ids, |_| context.is_short),
+        parent_id: match joined {
+            Some(_) => context.parent_id,
+            None => context.span_id,
+        },
+        request_span: joined.or(node.map(|node| node.id)).unwrap_or_else(random_id),
+        is_joined: joined.is_some(),
+        upstream_span: random_id(),
+        sampled: context.sampled.unwrap_or_else(decide),
+        flags: context.flags,
+    }
+}
+
+/// Zero would mean "none".
+pub(crate) fn random_id() -> u64 {
+    rand::random::<u64>().max(1)
+}
+
+/// The field `propagation`.
+pub(crate) fn propagation_field(default_format: &str) -> Field {
+    let extracted = TraceFormat::ALL
+        .into_iter()
+        .filter(|format| *format != TraceFormat::B3);
+    let extracted = extracted.map(TraceFormat::name);
+    let injected = || TraceFormat::ALL.map(TraceFormat::name);
+    Field::record(vec![
+        (
+            "extract",
+            Field::array(Field::string().one_of(extracted))
+                .describe("Formats in which the client's trace is looked for; the first that is found counts. Null: none."),
+        ),
+        (
+            "clear",
+            Field::array(typedef::header_name())
+                .describe("Headers that are removed from the request to the service."),
+        ),
+        (
+            "inject",
+            Field::array(Field::string().one_of(["preserve"].into_iter().chain(injected())))
+                .describe("Formats in which the service gets the trace; `preserve` is that of the client. Null: none."),
+        ),
+        (
+            "default_format",
+            Field::string()
+                .required()
+                .one_of(injected())
+                .describe("Format that `preserve` means for clients that send no trace."),
+        ),
+    ])
+    .default(json!({ "default_format": default_format }))
+    .describe("How traces of clients are read and passed on. If only `default_format` is set, `header_type` counts.")
+}
+
+/// The deprecated field `header_type`.
+pub(crate) fn header_type_field(plugin: &str) -> Field {
+    let formats = TraceFormat::ALL.map(TraceFormat::name);
+    Field::string()
+        .default("preserve")
+        .one_of(["preserve", "ignore"].into_iter().chain(formats))
+        .deprecated(&replaced_by_propagation(plugin, "header_type"), "preserve")
+        .describe("Format in which the service gets the trace, beside that of the client. `ignore` begins a new trace. Replaced by `propagation`.")
+}
+
+/// The deprecated field `default_header_type`.
+pub(crate) fn default_header_type_field(plugin: &str) -> Field {
+    Field::string()
+        .default("b3")
+        .one_of(TraceFormat::ALL.map(TraceFormat::name))
+        .deprecated(&replaced_by_propagation(plugin, "default_header_type"), "b3")
+        .describe("Format of the trace for clients that send none. Replaced by `propagation.default_format`.")
+}
+
+fn replaced_by_propagation(plugin: &str, field: &str) -> String {
+    format!("{plugin}: config.{field} is deprecated, please use config.propagation options instead")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: NewTraces = NewTraces {
+        sampling_rate: Some(1.0),
+        has_short_ids: false,
+        joins_spans: true,
+    };
+
+    fn extracted(config: serde_json::Value, header: (&str, &str)) -> (Option<TraceFormat>, ReceivedTrace) {
+        let propagation = Propagation::configure(config.as_object().expect("an object"));
+        let read = |name: &str| (name == header.0).then(|| header.1.into());
+        propagation.expect("a propagation").extract(&read)
+    }
+
+    #[test]
+    fn only_listed_formats_are_extracted() {
+        let header = ("uber-trace-id", "ab:cd:0:1");
+        let all = json!({"header_type": "preserve"});
+        assert_eq!(extracted(all, header).0, Some(TraceFormat::Jaeger));
+        for none in [
+            json!({"propagation": {"extract": ["w3c"], "default_format": "w3c"}}),
+            json!({"propagation": {"inject": ["w3c"], "default_format": "w3c"}}),
+            json!({"header_type": "ignore"}),
+        ] {
+            assert_eq!(extracted(none, header).0, None);
+        }
+    }
+
+    #[test]
+    fn a_shared_span_keeps_its_id_and_its_parent() {
+        let context = ReceivedTrace {
+            trace_id: Some(7),
+            span_id: Some(8),
+            parent_id: Some(9),
+            ..ReceivedTrace::default()
+        };
+        let trace = begin(Some(TraceFormat::B3Several), context, None, NEW);
+        assert_eq!((trace.request_span, trace.parent_id), (8, Some(9)));
+        let trace = begin(Some(TraceFormat::W3c), context, None, NEW);
+        assert_eq!((trace.request_span == 8, trace.parent_id), (false, Some(8)));
+    }
+
+    #[test]
+    fn a_trace_that_nobody_began_is_that_of_the_node() {
+        let node = NodeTrace::begin(None, 0xab, 0xcd, 1.0);
+        let new = NewTraces {
+            sampling_rate: None,
+            ..NEW
+        };
+        let trace = begin(None, ReceivedTrace::default(), Some(&node), new);
+        assert_eq!(
+            (trace.trace_id, trace.request_span, trace.sampled),
+            (0xab, 0xcd, true)
+        );
+    }
+
+    #[test]
+    fn an_earlier_sampling_decision_holds() {
+        let context = ReceivedTrace {
+            sampled: Some(false),
+            ..ReceivedTrace::default()
+        };
+        assert!(!begin(Some(TraceFormat::B3Several), context, None, NEW).sampled);
+        let never = NewTraces {
+            sampling_rate: Some(0.0),
+            ..NEW
+        };
+        assert!(!begin(None, ReceivedTrace::default(), None, never).sampled);
+        assert!(begin(None, ReceivedTrace::default(), None, NEW).sampled);
+    }
+}

@@ -1,0 +1,42 @@
+//! `udp-log`: sends a JSON datagram for each request and each session.
+
+mod sink;
+
+use crate::log_queue::{LogPlugin, QueueOptions, fields_field};
+use std::sync::Arc;
+use troop_plugin_api::{Plugin, Scripts};
+use troop_schema::{Field, PluginSchema, typedef};
+
+pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
+    let queue = |_: &_| Ok(QueueOptions::single());
+    LogPlugin::new("udp-log", 8, schema, queue, sink::Receiver::configure, scripts)
+}
+
+/// Kong's fields and defaults.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    PluginSchema::new(
+        "udp-log",
+        vec![
+            (
+                "host",
+                typedef::host()
+                    .required()
+                    .describe("Host name or IP address that entries are sent to."),
+            ),
+            (
+                "port",
+                typedef::port()
+                    .required()
+                    .describe("Port that entries are sent to."),
+            ),
+            (
+                "timeout",
+                Field::number()
+                    .default(10_000)
+                    .describe("Longest time for sending entries, in ms."),
+            ),
+            ("custom_fields_by_lua", fields_field(scripts)),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+}

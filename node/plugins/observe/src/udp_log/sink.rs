@@ -1,0 +1,47 @@
+//! Sends one datagram per record.
+
+use crate::log_queue::{SendError, Sink, datagrams::Datagrams};
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use troop_plugin_api::Misconfigured;
+use troop_schema::Record;
+
+pub(super) struct Receiver(Datagrams);
+
+impl Receiver {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        Datagrams::configure(config).map(Receiver)
+    }
+}
+
+impl Sink for Receiver {
+    fn name(&self) -> &'static str {
+        "udp-log"
+    }
+
+    fn deliver<'a>(&'a mut self, batch: &'a [Bytes]) -> BoxFuture<'a, Result<(), SendError>> {
+        self.0.send(batch).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use tokio::net::UdpSocket;
+
+    #[tokio::test]
+    async fn each_record_is_a_datagram() {
+        let receiver = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+        let port = receiver.local_addr().expect("an address").port();
+        let config = json!({"host": "127.0.0.1", "port": port});
+        let mut sink = Receiver::configure(config.as_object().expect("an object")).expect("a sink");
+        let batch = [Bytes::from_static(b"a"), Bytes::from_static(b"bc")];
+        sink.deliver(&batch).await.expect("sent");
+        let mut buffer = [0; 16];
+        for expected in ["a", "bc"] {
+            let bytes = receiver.recv(&mut buffer).await.expect("a datagram");
+            assert_eq!(&buffer[..bytes], expected.as_bytes());
+        }
+    }
+}

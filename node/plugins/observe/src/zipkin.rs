@@ -1,0 +1,187 @@
+//! `zipkin`: sends spans of requests and sessions to a Zipkin collector, and passes traces on to services.
+
+mod handler;
+mod report;
+mod span;
+
+use crate::{
+    log_queue::{DroppedRecords, queue_field},
+    trace_propagation::{default_header_type_field, header_type_field, propagation_field},
+};
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_schema::{Field, FieldError, PluginSchema, typedef};
+use troop_telemetry::Exposition;
+
+#[derive(Default)]
+pub struct Zipkin {
+    dropped_records: Arc<DroppedRecords>,
+}
+
+impl Plugin for Zipkin {
+    fn name(&self) -> &'static str {
+        "zipkin"
+    }
+
+    fn priority(&self) -> i32 {
+        100_000
+    }
+
+    fn only_observes(&self) -> bool {
+        true
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.dropped_records.report("zipkin", out);
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::Tracer::configure(
+            setup,
+            &self.dropped_records,
+        )?))
+    }
+}
+
+/// Tags that the plugin sets itself.
+const OWN_TAGS: [&str; 13] = [
+    "error",
+    "http.method",
+    "http.path",
+    "http.status_code",
+    "kong.balancer.state",
+    "kong.balancer.try",
+    "kong.consumer",
+    "kong.credential",
+    "kong.node.id",
+    "kong.route",
+    "kong.service",
+    "lc",
+    "peer.hostname",
+];
+
+fn static_tags() -> Field {
+    let tag = Field::record(vec![
+        (
+            "name",
+            Field::string()
+                .required()
+                .not_one_of(OWN_TAGS)
+                .describe("Name of the tag."),
+        ),
+        ("value", Field::string().required().describe("Value of the tag.")),
+    ]);
+    let distinct = |tags: &Value| {
+        let names = tags.as_array().into_iter().flatten().map(|tag| &tag["name"]);
+        let names: Vec<&Value> = names.collect();
+        let repeated = (1..names.len()).find(|at| names[..*at].contains(&names[*at]));
+        match repeated.and_then(|at| names[at].as_str()) {
+            Some(name) => Err(FieldError::from(format!("repeated tags are not allowed: {name}"))),
+            None => Ok(()),
+        }
+    };
+    Field::array(tag)
+        .custom(distinct)
+        .describe("Tags of all request spans; null for none.")
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    let timeout = |default: i32, text| typedef::timeout().default(default).describe(text);
+    PluginSchema::new(
+        "zipkin",
+        vec![
+            (
+                "local_service_name",
+                Field::string()
+                    .required()
+                    .default("kong")
+                    .describe("Name under which the gateway appears in traces."),
+            ),
+            (
+                "http_endpoint",
+                typedef::url()
+                    .describe("URL of the collector; null passes traces on without recording them."),
+            ),
+            (
+                "sample_ratio",
+                Field::number()
+                    .default(0.001)
+                    .between(0, 1)
+                    .describe("Share of requests that are recorded, unless the client has decided."),
+            ),
+            (
+                "default_service_name",
+                Field::string().describe("Name of services without one in traces."),
+            ),
+            (
+                "include_credential",
+                Field::boolean()
+                    .required()
+                    .default(true)
+                    .describe("Whether spans have the id of the credential."),
+            ),
+            (
+                "traceid_byte_count",
+                Field::integer()
+                    .required()
+                    .default(16)
+                    .one_of([8, 16])
+                    .describe("Length of new trace ids, in bytes."),
+            ),
+            ("header_type", header_type_field("zipkin").required()),
+            (
+                "default_header_type",
+                default_header_type_field("zipkin").required(),
+            ),
+            (
+                "tags_header",
+                Field::string()
+                    .required()
+                    .default("Zipkin-Tags")
+                    .describe("Request header with further tags, such as `a=1; b=2`."),
+            ),
+            ("static_tags", static_tags()),
+            (
+                "http_span_name",
+                Field::string()
+                    .required()
+                    .default("method")
+                    .one_of(["method", "method_path"])
+                    .describe("Whether the names of spans contain the path."),
+            ),
+            (
+                "connect_timeout",
+                timeout(2_000, "Longest time for connecting to the collector, in ms."),
+            ),
+            (
+                "send_timeout",
+                timeout(5_000, "Longest time for sending spans, in ms."),
+            ),
+            (
+                "read_timeout",
+                timeout(5_000, "Longest time for reading the collector's response, in ms."),
+            ),
+            (
+                "http_response_header_for_traceid",
+                Field::string().describe("Response header with the trace id; null for none."),
+            ),
+            (
+                "phase_duration_flavor",
+                Field::string()
+                    .required()
+                    .default("annotations")
+                    .one_of(["annotations", "tags"])
+                    .describe("Whether times of phases are annotations or tags."),
+            ),
+            ("queue", queue_field()),
+            ("propagation", propagation_field("b3")),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+}

@@ -1,0 +1,428 @@
+//! Orders certificates from the authority.
+
+use super::{
+    connection::Connection,
+    instance::{Instance, KeyType},
+    known::Message,
+    own_key::OwnKey,
+    storage::{PLUGIN, Storage, StoredCertificate, account_key, lock_key},
+};
+use base64::Engine as _;
+use instant_acme::{
+    Account, AccountBuilder, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType,
+    Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
+};
+use rcgen::{
+    CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
+};
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use serde_json::Value;
+use std::time::Duration;
+use thiserror::Error;
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use troop_plugin_api::{RecordError, Records};
+use troop_plugins_shared::base64_engines::BASE64_URL;
+use troop_stdx::clock::now_s;
+
+/// If the authority asks to wait no longer than this, the order waits. Its lock lasts for five minutes.
+const SHORT_PAUSE: Duration = Duration::from_secs(60);
+const SHORT_PAUSES_MAX: u32 = 2;
+/// The longest limits of Let's Encrypt are per week.
+const PAUSE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The other nodes get the challenge through the log; the authority may ask any of them.
+const SPREAD_TIME: Duration = Duration::from_millis(500);
+/// The authority checks a name from several places, one after the other.
+const RETRIES: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(90));
+/// Making an account takes three calls.
+const ACCOUNT_TIME: Duration = Duration::from_secs(100);
+/// How often an order looks for the account that another one makes.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// RFC 8555, section 6.7
+const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
+
+#[derive(Debug, Error)]
+pub(super) enum OrderError {
+    #[error("the authority refused or failed: {0}")]
+    Authority(#[from] Error),
+    #[error(transparent)]
+    Records(#[from] RecordError),
+    #[error("the key cannot be made: {0}")]
+    Key(#[from] rcgen::Error),
+    #[error("account_key cannot be used: {0}")]
+    AccountKey(String),
+    #[error("not offered by the authority")]
+    NotOffered,
+    /// With the reason for each challenge.
+    #[error("the authority could not reach the nodes under this name: {0}")]
+    Unproven(String),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+/// An order that has failed.
+pub(super) struct Failure {
+    pub error: OrderError,
+    /// How long the authority asks to wait.
+    pub pause: Option<Duration>,
+    /// Whether that holds for other names too.
+    pub is_for_all: bool,
+}
+
+/// A certificate for a name, in place of the one with the id `replaced`. It takes up to some minutes.
+pub(super) async fn order(
+    instance: &Instance,
+    records: &dyn Records,
+    name: &str,
+    replaced: Option<&CertificateIdentifier<'static>>,
+) -> Result<StoredCertificate, Failure> {
+    let key = own_key(instance, records).await.map_err(|reason| Failure {
+        error: OrderError::AccountKey(reason),
+        pause: None,
+        is_for_all: false,
+    })?;
+    let connection = Connection::new(key);
+    let mut attempt = Attempt {
+        instance,
+        records,
+        name,
+        replaced,
+        connection: &connection,
+        has_account: false,
+    };
+    let mut pauses = 0;
+    loop {
+        let error = match attempt.run().await {
+            Ok(certificate) => return Ok(certificate),
+            Err(error) => error,
+        };
+        let last = connection.last();
+        match last.retry_after {
+            Some(pause) if last.is_busy() && pause <= SHORT_PAUSE && pauses < SHORT_PAUSES_MAX => {
+                sleep(pause).await
+            }
+            pause => {
+                let is_for_all = last.status == 503 || !attempt.has_account;
+                return Err(Failure {
+                    error,
+                    pause: pause.map(|pause| pause.min(PAUSE_MAX)),
+                    is_for_all,
+                });
+            }
+        }
+        pauses += 1;
+    }
+}
+
+async fn own_key(instance: &Instance, records: &dyn Records) -> Result<Option<OwnKey>, String> {
+    let Some(name) = &instance.account_key else {
+        return Ok(None);
+    };
+    let external = instance.external.as_ref().and_then(|(_, key)| external_key(key));
+    OwnKey::read(name, external.as_deref(), records).await.map(Some)
+}
+
+struct Attempt<'a> {
+    instance: &'a Instance,
+    records: &'a dyn Records,
+    name: &'a str,
+    replaced: Option<&'a CertificateIdentifier<'static>>,
+    connection: &'a Connection,
+    has_account: bool,
+}
+
+impl Attempt<'_> {
+    async fn run(&mut self) -> Result<StoredCertificate, OrderError> {
+        let storage = Storage(self.records);
+        let mut key = account_key(&self.instance.directory, &self.instance.email);
+        if let Some(own) = &self.connection.key {
+            key = format!("{key}:{}", own.thumbprint);
+        }
+        self.has_account = false;
+        let known = account(self.instance, self.connection, &key, &storage).await?;
+        self.has_account = true;
+        match self.certificate(&known).await {
+            // The authority was set up anew.
+            Err(OrderError::Authority(Error::Api(problem)))
+                if problem.r#type.as_deref() == Some(NO_ACCOUNT) =>
+            {
+                forget(&known, &key, &storage).await?;
+                let new = account(self.instance, self.connection, &key, &storage).await?;
+                self.certificate(&new).await
+            }
+            result => result,
+        }
+    }
+
+    async fn certificate(&self, account: &Account) -> Result<StoredCertificate, OrderError> {
+        let name = self.name;
+        let mut reasons = Vec::new();
+        // Port 80 may be closed, and port 443 may belong to another server.
+        for (kind, challenge) in [
+            (ChallengeType::Http01, "http-01"),
+            (ChallengeType::TlsAlpn01, "tls-alpn-01"),
+        ] {
+            let mut order = self.new_order(account).await?;
+            let reason = match self.ready(&mut order, &kind).await {
+                Ok(OrderStatus::Ready) => return self.finish(account, order).await,
+                Ok(status) => refusal(&mut order).await.unwrap_or_else(|| format!("{status:?}")),
+                // Some authorities, such as step-ca, check the name at once and respond with the result.
+                Err(OrderError::Authority(Error::Api(problem))) if !self.connection.last().is_busy() => {
+                    problem.to_string()
+                }
+                Err(error @ OrderError::NotOffered) => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            tracing::warn!(
+                name,
+                challenge,
+                reason,
+                "the authority did not accept a challenge"
+            );
+            reasons.push(format!("{challenge}: {reason}"));
+        }
+        Err(OrderError::Unproven(reasons.join("; ")))
+    }
+
+    /// An order that names the certificate which it replaces may be free of rate limits.
+    async fn new_order(&self, account: &Account) -> Result<Order, Error> {
+        let names = [Identifier::Dns(self.name.to_owned())];
+        if let Some(id) = self.replaced {
+            match account
+                .new_order(&NewOrder::new(&names).replaces(id.clone()))
+                .await
+            {
+                // The authority has no renewal information, or the certificate is of another account or was replaced.
+                Err(error) if !self.connection.last().is_busy() => {
+                    tracing::debug!(name = self.name, %error, "a certificate is ordered as a new one");
+                }
+                result => return result,
+            }
+        }
+        account.new_order(&NewOrder::new(&names)).await
+    }
+
+    async fn ready(&self, order: &mut Order, kind: &ChallengeType) -> Result<OrderStatus, OrderError> {
+        prove(
+            order,
+            kind,
+            self.name,
+            self.connection.key.as_deref(),
+            self.records,
+        )
+        .await?;
+        self.wait_as_told().await;
+        Ok(order.poll_ready(&RETRIES).await?)
+    }
+
+    async fn finish(&self, account: &Account, mut order: Order) -> Result<StoredCertificate, OrderError> {
+        let key = new_key(self.instance.key_type).await?;
+        let mut parameters = CertificateParams::new([self.name.to_owned()])?;
+        parameters.distinguished_name = DistinguishedName::new();
+        let request = parameters.serialize_request(&key)?;
+        order.finalize_csr(request.der()).await?;
+        self.wait_as_told().await;
+        let certificate = order.poll_certificate(&RETRIES).await?;
+        Ok(StoredCertificate {
+            certificate: self.preferred(account, certificate).await,
+            key: key.serialize_pem(),
+            ordered_s: now_s(),
+            early: 0,
+        })
+    }
+
+    /// The chain that leads to the preferred root; `usual`, which was the last response, if there is none.
+    async fn preferred(&self, account: &Account, usual: String) -> String {
+        let Some(root) = self
+            .instance
+            .preferred_chain
+            .as_deref()
+            .filter(|root| !leads_to(&usual, root))
+        else {
+            return usual;
+        };
+        for url in self.connection.last().alternates {
+            // The library's only signed request to any URL. It fails because the response is no order.
+            _ = account.order(url).await;
+            let chain = String::from_utf8_lossy(&self.connection.last().body).into_owned();
+            if leads_to(&chain, root) {
+                return chain;
+            }
+        }
+        tracing::warn!(
+            name = self.name,
+            root,
+            "the authority has no chain to the preferred root"
+        );
+        usual
+    }
+
+    /// The library follows `Retry-After` only from its second look at an order on.
+    async fn wait_as_told(&self) {
+        if let Some(pause) = self.connection.last().retry_after {
+            sleep(pause.min(SHORT_PAUSE)).await;
+        }
+    }
+}
+
+/// Whether the issuer of the last certificate has this common name.
+fn leads_to(chain: &str, root: &str) -> bool {
+    let Some(Ok(last)) = CertificateDer::pem_slice_iter(chain.as_bytes()).last() else {
+        return false;
+    };
+    x509_parser::parse_x509_certificate(&last).is_ok_and(|(_, last)| {
+        last.issuer()
+            .iter_common_name()
+            .any(|name| name.as_str().is_ok_and(|name| name == root))
+    })
+}
+
+/// Why the authority did not accept a challenge.
+async fn refusal(order: &mut Order) -> Option<String> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let authorization = authorization.ok()?;
+        let mut problems = authorization
+            .challenges
+            .iter()
+            .filter_map(|challenge| challenge.error.as_ref());
+        if let Some(problem) = problems.next() {
+            return Some(problem.to_string());
+        }
+    }
+    None
+}
+
+/// The account in the store, or a new one. Authorities limit new accounts, and some accept an external account once,
+/// so one order makes the account and the others wait for it.
+async fn account(
+    instance: &Instance,
+    connection: &Connection,
+    key: &str,
+    storage: &Storage<'_>,
+) -> Result<Account, OrderError> {
+    let builder = Account::builder_with_http(Box::new(connection.clone()));
+    let (lock, until) = (lock_key(key), Instant::now() + ACCOUNT_TIME);
+    let mut is_locked = false;
+    let known = loop {
+        // Once more with the lock: another order may have finished before it.
+        let known: Option<AccountCredentials> = storage.get(key).await?;
+        if known.is_some() || is_locked {
+            break known;
+        }
+        is_locked = storage.create(&lock, &Value::Null, Some(ACCOUNT_TIME)).await?;
+        if !is_locked {
+            if Instant::now() >= until {
+                return Err(OrderError::Other(
+                    "another order takes too long to make the account",
+                ));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    };
+    let account = match known {
+        Some(known) => builder.from_credentials(known).await.map_err(OrderError::from),
+        None => new_account(instance, builder, key, storage).await,
+    };
+    if is_locked {
+        storage.remove(&lock).await?;
+    }
+    account
+}
+
+async fn new_account(
+    instance: &Instance,
+    builder: AccountBuilder,
+    key: &str,
+    storage: &Storage<'_>,
+) -> Result<Account, OrderError> {
+    let external = match &instance.external {
+        Some((id, key)) => {
+            let key = external_key(key).ok_or(OrderError::Other("eab_hmac_key is not in Base64"))?;
+            Some(ExternalAccountKey::new(id.clone(), &key))
+        }
+        None => None,
+    };
+    let contact = format!("mailto:{}", instance.email);
+    let wanted = NewAccount {
+        contact: &[&contact],
+        terms_of_service_agreed: instance.accepts_terms,
+        only_return_existing: false,
+    };
+    let made = builder
+        .create(&wanted, instance.directory.clone(), external.as_ref())
+        .await?;
+    let (account, credentials) = made;
+    let value =
+        serde_json::to_value(&credentials).map_err(|_| OrderError::Other("the account cannot be stored"))?;
+    // There may be one that this version cannot read.
+    storage.replace(key, &value).await?;
+    Ok(account)
+}
+
+/// Authorities show it in either alphabet of Base64.
+pub(super) fn external_key(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim().replace('+', "-").replace('/', "_");
+    BASE64_URL.decode(text).ok()
+}
+
+/// Removes an account that the authority does not know, unless another order has already replaced it.
+async fn forget(account: &Account, key: &str, storage: &Storage<'_>) -> Result<(), RecordError> {
+    let stored: Option<Value> = storage.get(key).await?;
+    if stored.is_some_and(|stored| stored["id"] == account.id()) {
+        storage.remove(key).await?;
+    }
+    Ok(())
+}
+
+/// Tells all nodes what to answer, and then the authority that it may ask.
+async fn prove(
+    order: &mut Order,
+    kind: &ChallengeType,
+    name: &str,
+    own_key: Option<&OwnKey>,
+    records: &dyn Records,
+) -> Result<(), OrderError> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        if authorization.status != AuthorizationStatus::Pending {
+            continue;
+        }
+        let challenge = authorization.challenge(kind.clone());
+        let mut challenge = challenge.ok_or(OrderError::NotOffered)?;
+        let message = Message::Challenge {
+            name: name.to_owned(),
+            token: challenge.token.clone(),
+            authorization: match own_key {
+                Some(key) => format!("{}.{}", challenge.token, key.thumbprint),
+                None => challenge.key_authorization().as_str().to_owned(),
+            },
+        };
+        let message =
+            serde_json::to_vec(&message).map_err(|_| OrderError::Other("the challenge cannot be sent"))?;
+        records.broadcast(PLUGIN, message.into()).await?;
+        sleep(SPREAD_TIME).await;
+        challenge.set_ready().await?;
+    }
+    Ok(())
+}
+
+async fn new_key(key_type: KeyType) -> Result<KeyPair, OrderError> {
+    // A large RSA key takes seconds.
+    let key = spawn_blocking(move || match key_type {
+        KeyType::Ecdsa => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
+        KeyType::Rsa(bits) => {
+            let size = match bits {
+                2048 => RsaKeySize::_2048,
+                3072 => RsaKeySize::_3072,
+                _ => RsaKeySize::_4096,
+            };
+            KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, size)
+        }
+    });
+    Ok(key.await.map_err(|_| OrderError::Other("this node stops"))??)
+}

@@ -1,0 +1,199 @@
+//! Kong's fields, defaults and checks.
+
+use troop_plugins_shared::{config::flag, redis_fields};
+use troop_schema::{Check, Field, Match, PluginSchema, Shape, Shorthand, typedef};
+
+pub(super) const LETS_ENCRYPT: [&str; 2] = [
+    "https://acme-v02.api.letsencrypt.org",
+    "https://acme-staging-v02.api.letsencrypt.org",
+];
+
+pub(super) fn schema() -> PluginSchema {
+    let needs_redis =
+        |field| Check::conditional("config.storage", Match::eq("redis"), field, Match::required());
+    PluginSchema::new("acme", fields())
+        .without_consumer()
+        .without_service()
+        .without_route()
+        .check(
+            Check::conditional(
+                "config.api_uri",
+                Match::one_of(LETS_ENCRYPT),
+                "config.tos_accepted",
+                Match::eq(true),
+            )
+            .or_say("terms of service must be accepted, see https://letsencrypt.org/repository/"),
+        )
+        .check(needs_redis("config.storage_config.redis.host"))
+        .check(needs_redis("config.storage_config.redis.port"))
+}
+
+fn fields() -> Vec<(&'static str, Field)> {
+    let secret = |text| Field::string().secret().referenceable().describe(text);
+    vec![
+        (
+            "account_email",
+            secret("Address of the account at the CA, for warnings.")
+                .required()
+                .matches(r"[A-Za-z0-9]*[[:punct:]]*@+[A-Za-z0-9]*\.?[A-Za-z0-9]*"),
+        ),
+        (
+            "account_key",
+            Field::record(vec![
+                ("key_id", Field::string().required().describe("Id of the key.")),
+                ("key_set", Field::string().describe("Name of its key set.")),
+            ])
+            .nullable()
+            .describe("Key of the account, from the entity `keys`; null for one that the cluster makes."),
+        ),
+        (
+            "api_uri",
+            typedef::url()
+                .default("https://acme-v02.api.letsencrypt.org/directory")
+                .describe("Directory of the CA."),
+        ),
+        (
+            "tos_accepted",
+            Field::boolean()
+                .default(false)
+                .describe("Whether you accept the CA's terms of service."),
+        ),
+        (
+            "eab_kid",
+            secret("Id of an account that the CA already knows; null for none."),
+        ),
+        ("eab_hmac_key", secret("Its key, in Base64.")),
+        (
+            "cert_type",
+            Field::string()
+                .one_of(["rsa", "ecc"])
+                .default("rsa")
+                .describe("Type of the certificates' keys."),
+        ),
+        (
+            "rsa_key_size",
+            Field::number()
+                .one_of([2048, 3072, 4096])
+                .default(4096)
+                .describe("Size of RSA keys, in bits."),
+        ),
+        (
+            "renew_threshold_days",
+            Field::number()
+                .default(14)
+                .describe("A certificate is renewed this long before it ends, in days, or earlier if the CA asks for it."),
+        ),
+        (
+            "domains",
+            Field::array(typedef::route_host()).describe(
+                "Names that get certificates. With `*`, a name gets one when a client first asks for it.",
+            ),
+        ),
+        (
+            "allow_any_domain",
+            Field::boolean()
+                .default(false)
+                .describe("Whether each name that a client asks for gets a certificate."),
+        ),
+        (
+            "fail_backoff_minutes",
+            Field::number()
+                .default(5)
+                .describe("Time until a failed order is repeated, in minutes."),
+        ),
+        (
+            "storage",
+            Field::string()
+                .one_of(["kong", "shm", "redis", "consul", "vault"])
+                .default("shm")
+                .describe("Has no effect: certificates are stored in the cluster."),
+        ),
+        ("storage_config", storage_config()),
+        (
+            "preferred_chain",
+            Field::string().describe("Common name of the root to which the chain should lead, if the CA has several."),
+        ),
+        (
+            "enable_ipv4_common_name",
+            flag(true)
+                .nullable()
+                .describe("Has no effect: a client that asks for an address sends no name to choose a certificate by."),
+        ),
+    ]
+}
+
+fn storage_config() -> Field {
+    const UNUSED: &str = "Has no effect.";
+    let text = || Field::string().describe(UNUSED);
+    let number = || Field::number().describe(UNUSED);
+    let switch = |default: bool| Field::boolean().default(default).describe(UNUSED);
+    let port = || typedef::port().describe(UNUSED);
+    let token = || Field::string().referenceable().secret().describe(UNUSED);
+    let record = |fields| Field::record(fields).describe(UNUSED);
+    let consul = vec![
+        ("https", switch(false)),
+        ("host", typedef::host().describe(UNUSED)),
+        ("port", port()),
+        ("kv_path", text()),
+        ("timeout", number()),
+        ("token", token()),
+    ];
+    let method = Field::string()
+        .one_of(["token", "kubernetes"])
+        .default("token")
+        .describe(UNUSED);
+    let vault = vec![
+        ("https", switch(false)),
+        ("host", typedef::host().describe(UNUSED)),
+        ("port", port()),
+        ("kv_path", text()),
+        ("timeout", number()),
+        ("token", token()),
+        ("tls_verify", switch(true)),
+        ("tls_server_name", text()),
+        ("auth_method", method),
+        ("auth_path", text()),
+        ("auth_role", text()),
+        ("jwt_path", text()),
+    ];
+    record(vec![
+        (
+            "shm",
+            record(vec![(
+                "shm_name",
+                Field::string().default("kong").describe(UNUSED),
+            )]),
+        ),
+        ("kong", record(Vec::new())),
+        ("redis", redis_config()),
+        ("consul", record(consul)),
+        ("vault", record(vault)),
+    ])
+}
+
+fn redis_config() -> Field {
+    const UNUSED: &str = "Has no effect.";
+    let namespace = Field::string().required().default("").len_min(0).describe(UNUSED);
+    let extra = vec![
+        ("namespace", namespace),
+        ("scan_count", Field::number().default(10).describe(UNUSED)),
+    ];
+    let mut fields = redis_fields::fields();
+    fields.push(("extra_options", Field::record(extra).describe(UNUSED)));
+    let old = |name, field: Field, path: &'static str| {
+        let message = format!(
+            "acme: config.storage_config.redis.{name} is deprecated, please use config.storage_config.redis.{path} instead"
+        );
+        Shorthand::old_name(name, field.replaced_by(message, path), path)
+    };
+    let shape = Shape::new(fields)
+        .shorthand(old("auth", Field::string().len_min(0), "password"))
+        .shorthand(old("ssl_server_name", Field::string(), "server_name"))
+        .shorthand(old(
+            "namespace",
+            Field::string().len_min(0),
+            "extra_options.namespace",
+        ))
+        .shorthand(old("scan_count", Field::integer(), "extra_options.scan_count"));
+    Field::record_of(shape).describe(UNUSED)
+}

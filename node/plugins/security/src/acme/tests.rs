@@ -1,0 +1,334 @@
+//! Certificates from a small authority over real sockets.
+
+mod test_authority;
+
+use super::*;
+use futures_util::future::BoxFuture;
+use rcgen::{CertificateParams, KeyPair};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+use test_authority::TestAuthority;
+use troop_plugin_api::{AdminRequest, BackgroundTasks, LookupError, RecordFuture, Records, Scope};
+use troop_plugins_testing::{TestRecords, TestTasks};
+use troop_schema::Record;
+use troop_test_kit::http_server::{HttpServer, response};
+use uuid::Uuid;
+
+/// The store of a cluster whose nodes get all messages.
+#[derive(Clone)]
+struct Cluster {
+    records: TestRecords,
+    nodes: Arc<Vec<Acme>>,
+    tasks: TestTasks,
+}
+
+impl Records for Cluster {
+    fn find(&self, entity: &'static str, field: &'static str, value: &str) -> RecordFuture<Option<Record>> {
+        self.records.find(entity, field, value)
+    }
+
+    fn insert(&self, entity: &'static str, record: Record) -> RecordFuture<Record> {
+        self.records.insert(entity, record)
+    }
+
+    fn update(&self, entity: &'static str, id: Uuid, changes: Record) -> RecordFuture<Option<Record>> {
+        self.records.update(entity, id, changes)
+    }
+
+    fn delete(&self, entity: &'static str, id: Uuid) -> RecordFuture<bool> {
+        self.records.delete(entity, id)
+    }
+
+    fn broadcast(&self, _plugin: &'static str, message: Bytes) -> RecordFuture<()> {
+        self.nodes.iter().for_each(|node| node.receive(Some(&message)));
+        Box::pin(async { Ok(()) })
+    }
+}
+
+impl BackgroundTasks for Cluster {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.tasks.spawn(name, task);
+    }
+
+    fn closing(&self) -> BoxFuture<'static, ()> {
+        self.tasks.closing()
+    }
+
+    fn record(
+        &self,
+        entity: &'static str,
+        id: Uuid,
+    ) -> BoxFuture<'static, Result<Option<Record>, LookupError>> {
+        self.tasks.record(entity, id)
+    }
+
+    fn records(&self) -> Arc<dyn Records> {
+        Arc::new(self.clone())
+    }
+}
+
+impl Cluster {
+    fn start(nodes: usize) -> Self {
+        Cluster {
+            records: TestRecords::default(),
+            nodes: Arc::new((0..nodes).map(|_| Acme::default()).collect()),
+            tasks: TestTasks::default(),
+        }
+    }
+
+    fn configure(&self, authority: &TestAuthority, domains: Value) -> Vec<Arc<dyn Handler>> {
+        self.configure_with(&authority.directory(), domains)
+    }
+
+    fn configure_with(&self, directory: &str, domains: Value) -> Vec<Arc<dyn Handler>> {
+        let config = json!({
+            "api_uri": directory, "account_email": "a@b.test", "tos_accepted": true, "cert_type": "ecc",
+            "domains": domains, "allow_any_domain": false, "fail_backoff_minutes": 5, "renew_threshold_days": 14,
+        });
+        let tasks: Arc<dyn BackgroundTasks> = Arc::new(self.clone());
+        let setup = Setup {
+            id: Uuid::from_u128(1),
+            scope: Scope::GLOBAL,
+            config: config.as_object().expect("an object"),
+            background_tasks: &tasks,
+        };
+        self.nodes
+            .iter()
+            .map(|node| node.configure(&setup).expect("an instance"))
+            .collect()
+    }
+
+    /// Waits until a record with this key is there, or until it is gone.
+    async fn wait_for_record(&self, key: &str, is_there: bool) {
+        let until = Instant::now() + Duration::from_secs(60);
+        while self.records.get("acme_storage", "key", key).is_some() != is_there {
+            assert!(Instant::now() < until, "{key}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Waits until all nodes have a certificate.
+    async fn wait_for(&self, name: &str) {
+        let until = Instant::now() + Duration::from_secs(60);
+        while !self
+            .nodes
+            .iter()
+            .all(|node| node.known.certificates.load().contains_key(name))
+        {
+            assert!(Instant::now() < until, "no certificate for {name}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_node_orders_a_certificate_and_all_use_it() {
+    let cluster = Cluster::start(3);
+    let authority = TestAuthority::start(&cluster.nodes, "http-01").await;
+    let _handlers = cluster.configure(&authority, json!(["a.test", "*.b.test"]));
+    cluster.wait_for("a.test").await;
+    assert_eq!(authority.orders(), 1);
+    let source = cluster.nodes[2].certificate_source().expect("a source");
+    assert!(source.certificate("a.test").is_some());
+    // A wildcard stands for the names that clients ask for.
+    assert!(source.certificate("x.b.test").is_none() && source.certificate("c.test").is_none());
+    cluster.wait_for("x.b.test").await;
+    assert_eq!(authority.orders(), 2);
+    // A new node reads what is there.
+    let later = Cluster {
+        nodes: Arc::new(vec![Acme::default()]),
+        ..cluster.clone()
+    };
+    let _handlers = later.configure(&authority, json!(["a.test", "*.b.test"]));
+    later.wait_for("x.b.test").await;
+    assert_eq!(authority.orders(), 2);
+}
+
+#[tokio::test]
+async fn without_port_80_the_name_is_proven_by_tls() {
+    let cluster = Cluster::start(1);
+    let authority = TestAuthority::start(&cluster.nodes, "tls-alpn-01").await;
+    let _handlers = cluster.configure(&authority, json!(["a.test"]));
+    cluster.wait_for("a.test").await;
+    assert_eq!(authority.orders(), 2);
+}
+
+#[tokio::test]
+async fn a_failed_order_is_not_repeated_at_once() {
+    let cluster = Cluster::start(2);
+    let authority = TestAuthority::start(&cluster.nodes, "none").await;
+    let _handlers = cluster.configure(&authority, json!(["a.test"]));
+    let until = Instant::now() + Duration::from_secs(60);
+    while authority.orders() < 2 {
+        assert!(Instant::now() < until, "no order");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for node in cluster.nodes.iter() {
+        node.known.wish(known::Wish::Get("a.test".to_owned()));
+    }
+    let has_failed = || {
+        cluster
+            .nodes
+            .iter()
+            .any(|node| node.known.failure("a.test").is_some())
+    };
+    while !has_failed() {
+        assert!(Instant::now() < until, "nobody says why there is no certificate");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(authority.orders(), 2);
+    assert!(
+        cluster
+            .records
+            .get("acme_storage", "key", "troop:lock:a.test")
+            .is_some()
+    );
+}
+
+#[tokio::test]
+async fn until_the_next_attempt_the_admin_api_says_why_the_last_one_failed() {
+    let cluster = Cluster::start(1);
+    let authority = TestAuthority::start(&cluster.nodes, "none").await;
+    let _handlers = cluster.configure(&authority, json!(["a.test"]));
+    let endpoints = cluster.nodes[0].admin_endpoints().expect("endpoints");
+    let mut answers = Vec::new();
+    for _ in 0..2 {
+        let request = AdminRequest {
+            method: http::Method::POST,
+            target: "/acme".to_owned(),
+            headers: http::HeaderMap::new(),
+            body: Bytes::new(),
+            fields: json!({"host": "a.test"}).as_object().cloned().expect("an object"),
+            is_form: false,
+            client: None,
+        };
+        let answer = tokio::time::timeout(Duration::from_secs(60), endpoints.respond(request)).await;
+        answers.push(answer.expect("an answer in time").into_body());
+    }
+    let reasons = String::from_utf8_lossy(&answers[0]);
+    assert!(
+        reasons.starts_with("{\"message\":\"failed to update certificate"),
+        "{reasons}"
+    );
+    for reason in ["no http-01 for you", "no tls-alpn-01 for you"] {
+        assert!(reasons.contains(reason), "{reasons}");
+    }
+    assert_eq!(answers[0], answers[1]);
+}
+
+#[tokio::test]
+async fn all_orders_share_one_account_until_the_authority_does_not_know_it() {
+    let cluster = Cluster::start(2);
+    let authority = TestAuthority::start(&cluster.nodes, "http-01").await;
+    let names = ["a.test", "b.test", "c.test", "d.test"];
+    let _handlers = cluster.configure(
+        &authority,
+        json!([names[0], names[1], names[2], names[3], "*.e.test"]),
+    );
+    for name in names {
+        cluster.wait_for(name).await;
+    }
+    assert_eq!(authority.accounts(), 1);
+    authority.forget_accounts();
+    cluster.nodes[0]
+        .known
+        .wish(known::Wish::Get("x.e.test".to_owned()));
+    cluster.wait_for("x.e.test").await;
+    assert_eq!(authority.accounts(), 2);
+}
+
+#[tokio::test]
+async fn an_authority_that_does_not_respond_delays_no_certificate_that_is_there() {
+    let cluster = Cluster::start(1);
+    // Clients can connect, and get no response.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let directory = format!("http://{}/directory", silent.local_addr().expect("an address"));
+    let names: Vec<String> = (0..20).map(|number| format!("{number}.test")).collect();
+    let _handlers = cluster.configure_with(&directory, json!(names));
+    let until = Instant::now() + Duration::from_secs(60);
+    while cluster.records.count("acme_storage") < 8 {
+        assert!(Instant::now() < until, "no orders");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let key = KeyPair::generate().expect("a key");
+    let parameters = CertificateParams::new(["other.test".to_owned()]).expect("parameters");
+    let certificate = parameters.self_signed(&key).expect("a certificate");
+    let value = json!({"certificate": certificate.pem(), "key": key.serialize_pem()});
+    let record = json!({"key": "troop:certificate:other.test", "value": value.to_string()});
+    let record = record.as_object().cloned().expect("an object");
+    let inserted = cluster.records.insert("acme_storage", record).await;
+    inserted.expect("a record");
+    let message = json!({"certificate": "other.test"});
+    cluster.nodes[0].receive(Some(&message.to_string().into()));
+    // An order is given up after 30 seconds.
+    let used = tokio::time::timeout(Duration::from_secs(20), cluster.wait_for("other.test"));
+    used.await.expect("a certificate in use");
+}
+
+#[tokio::test]
+async fn a_name_that_the_list_of_certificates_lacks_is_added_again() {
+    let cluster = Cluster::start(1);
+    let authority = TestAuthority::start(&cluster.nodes, "http-01").await;
+    let _handlers = cluster.configure(&authority, json!(["a.test"]));
+    cluster.wait_for_record("troop:names", true).await;
+    // Then the order has ended.
+    cluster.wait_for_record("troop:lock:a.test", false).await;
+    let list = cluster.records.get("acme_storage", "key", "troop:names");
+    let list = list.expect("a list");
+    let id: Uuid = list["id"].as_str().expect("an id").parse().expect("a UUID");
+    let deleted = cluster.records.delete("acme_storage", id).await;
+    assert!(deleted.expect("a store"));
+    cluster.nodes[0].receive(None);
+    cluster.wait_for_record("troop:names", true).await;
+}
+
+#[tokio::test]
+async fn the_reason_of_a_failure_names_a_server_that_is_no_authority() {
+    let cluster = Cluster::start(1);
+    let server = HttpServer::start(|_| response(503, "<html>go away</html>"));
+    let directory = format!("http://{}/directory", server.address());
+    let _handlers = cluster.configure_with(&directory, json!(["a.test"]));
+    let until = Instant::now() + Duration::from_secs(60);
+    let reason = loop {
+        if let Some(reason) = cluster.nodes[0].known.failure("a.test") {
+            break reason;
+        }
+        assert!(Instant::now() < until, "no failure");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    };
+    assert!(reason.contains("/directory: status 503"), "{reason}");
+}
+
+#[test]
+fn only_known_challenges_are_answered() {
+    let config = json!({"api_uri": "http://127.0.0.1:9/", "allow_any_domain": false, "tos_accepted": true});
+    let instance = instance::Instance::configure(config.as_object().expect("an object"));
+    let acme = Acme::default();
+    let handler = handler::Challenges {
+        known: Arc::clone(&acme.known),
+        _instance: Arc::new(instance.expect("an instance")),
+    };
+    let message = json!({"challenge": {"name": "a.test", "token": "t", "authorization": "t.x"}});
+    acme.receive(Some(&message.to_string().into()));
+    for (path, answer) in [
+        ("/.well-known/acme-challenge/t", Some((200, "t.x".to_owned()))),
+        (
+            "/.well-known/acme-challenge/x",
+            Some((404, "Not found\n".to_owned())),
+        ),
+        ("/.well-known/acme-challenge/other", None),
+        ("/", None),
+    ] {
+        assert_eq!(handler.answer(path), answer, "{path}");
+    }
+}
+
+#[test]
+fn the_key_of_an_external_account_is_read_in_both_alphabets() {
+    for text in ["-_-_-w", "-_-_-w==", "+/+/+w", "+/+/+w==\n"] {
+        let key = authority::external_key(text);
+        assert_eq!(key.as_deref(), Some(&[0xfb, 0xff, 0xbf, 0xfb][..]), "{text}");
+    }
+    assert_eq!(authority::external_key("not a key"), None);
+}

@@ -1,0 +1,85 @@
+//! Checks the `User-Agent`: first `allow`, then `deny`, then the list of known bots.
+
+use super::known;
+use regex::RegexSet;
+use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+
+pub(super) struct BotCheck {
+    allow: RegexSet,
+    deny: RegexSet,
+}
+
+impl BotCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let patterns = |field| {
+            let list = config.optional_strings(field)?.unwrap_or_default();
+            RegexSet::new(list).map_err(|_| wrong(field, "not a list of regular expressions"))
+        };
+        Ok(BotCheck {
+            allow: patterns("allow")?,
+            deny: patterns("deny")?,
+        })
+    }
+
+    fn admits(&self, agent: &str) -> bool {
+        self.allow.is_match(agent) || !(self.deny.is_match(agent) || known::is_known(agent))
+    }
+}
+
+impl Handler for BotCheck {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let mut agents = Vec::new();
+        exchange.request.each_header("user-agent", &mut |value| {
+            agents.push(String::from_utf8_lossy(value).trim().to_owned())
+        });
+        match agents.as_slice() {
+            [] => AccessResult::CONTINUE,
+            [agent] if self.admits(agent) => AccessResult::CONTINUE,
+            [_] => AccessResult::Done(Ok(Reply::error(403, "Forbidden").into())),
+            _ => AccessResult::Done(Ok(Reply::error(400, "Only one User-Agent header allowed").into())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::bot_detection::BotDetection;
+    use serde_json::json;
+    use troop_plugins_testing::{TestExchange, configured};
+
+    fn check(agents: &[&'static str], refused: Option<u16>) {
+        let exchange = TestExchange {
+            target: "/x",
+            headers: agents.iter().map(|agent| ("user-agent", *agent)).collect(),
+            ..TestExchange::default()
+        };
+        let config = json!({"allow": ["Googlebot"], "deny": ["evil", "^x\\d+"]});
+        let result = exchange.run(&*configured(&BotDetection, config));
+        assert_eq!(result.refused().map(|(status, _)| status), refused, "{agents:?}");
+    }
+
+    #[test]
+    fn allow_precedes_deny_and_deny_precedes_the_known_bots() {
+        check(&["Googlebot/2.1"], None);
+        check(&["Googlebot evil"], None);
+        check(&["an evil one"], Some(403));
+        check(&["x12"], Some(403));
+        check(&["ax12"], None);
+        check(&["EVIL"], None);
+        check(&["  evil"], Some(403));
+        check(&["bingbot/2.0"], Some(403));
+    }
+
+    #[test]
+    fn a_request_may_have_no_user_agent_but_not_two() {
+        check(&[], None);
+        check(&["a", "b"], Some(400));
+    }
+}

@@ -1,0 +1,112 @@
+//! `cors`: cross-origin resource sharing.
+
+mod handler;
+mod origin;
+
+use regex::Regex;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::flag;
+use troop_schema::{Field, FieldError, PluginSchema};
+
+pub struct Cors;
+
+impl Plugin for Cors {
+    fn name(&self) -> &'static str {
+        "cors"
+    }
+
+    fn priority(&self) -> i32 {
+        2000
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::CorsHandler::configure(setup.config)?))
+    }
+}
+
+/// Kong's methods, in Kong's order.
+const METHODS: [&str; 9] = [
+    "GET", "HEAD", "PUT", "PATCH", "POST", "DELETE", "OPTIONS", "TRACE", "CONNECT",
+];
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "cors",
+        vec![
+            (
+                "origins",
+                Field::array(Field::string().custom(is_origin)).describe(
+                    "Origins whose pages may read responses, or regular expressions for them; null for all.",
+                ),
+            ),
+            (
+                "headers",
+                Field::array(Field::string())
+                    .describe("Request headers that pages may set; null for all that they request."),
+            ),
+            (
+                "exposed_headers",
+                Field::array(Field::string())
+                    .describe("Response headers that pages may read, besides the usual ones."),
+            ),
+            (
+                "methods",
+                Field::array(Field::string().one_of(METHODS))
+                    .default(json!(METHODS))
+                    .describe("Methods that pages may use."),
+            ),
+            (
+                "max_age",
+                Field::number()
+                    .describe("Time for which browsers may cache the response to a preflight, in s."),
+            ),
+            (
+                "credentials",
+                flag(false).describe("Whether browsers may send credentials such as cookies."),
+            ),
+            (
+                "private_network",
+                flag(false)
+                    .describe("Whether pages from public networks may send requests to a private one."),
+            ),
+            (
+                "preflight_continue",
+                flag(false).describe("Whether preflights are forwarded to the service."),
+            ),
+        ],
+    )
+    .without_consumer()
+}
+
+/// Kong: every origin must be a valid regular expression, plain ones too.
+fn is_origin(value: &Value) -> Result<(), FieldError> {
+    let text = value.as_str().unwrap_or_default();
+    if text == "*" || (Regex::new(text).is_ok() && !repeats_a_repetition(text)) {
+        Ok(())
+    } else {
+        Err(format!("'{text}' is not a valid regex").into())
+    }
+}
+
+/// PCRE refuses a `*` after another repetition. In an origin it is a wildcard of the shell, and not what was meant.
+fn repeats_a_repetition(pattern: &str) -> bool {
+    let (mut letters, mut is_in_class, mut is_repeated) = (pattern.chars(), false, false);
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => _ = letters.next(),
+            '[' => is_in_class = true,
+            ']' => is_in_class = false,
+            '*' if is_repeated => return true,
+            _ => {}
+        }
+        is_repeated = !is_in_class && matches!(letter, '*' | '+' | '?');
+    }
+    false
+}

@@ -1,0 +1,173 @@
+//! Responds to preflight requests and adds CORS headers to all other responses.
+//! A preflight request goes to the upstream only if `preflight_continue` is set. The gateway's own error
+//! responses get CORS headers too.
+
+use super::origin::{Entry, Origins, RequestOrigin};
+use http::{HeaderName, HeaderValue, header};
+use troop_plugin_api::{
+    AccessResult, Action, Edits, Exchange, Handler, Head, Misconfigured, Phases, PluginError, Reply,
+    Response, Shared,
+};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+
+const PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-allow-private-network");
+
+static ANY: HeaderValue = HeaderValue::from_static("*");
+static ORIGIN: HeaderValue = HeaderValue::from_static("Origin");
+static TRUE: HeaderValue = HeaderValue::from_static("true");
+
+/// Marks a preflight request. Its response is not changed in `header_filter`.
+const PREFLIGHT: &str = "cors preflight";
+
+pub(super) struct CorsHandler {
+    origins: Origins,
+    credentials: bool,
+    exposed: Option<HeaderValue>,
+    preflight: Preflight,
+}
+
+/// Options for preflight responses.
+struct Preflight {
+    /// `preflight_continue`: the upstream responds.
+    pass_on: bool,
+    headers: Option<HeaderValue>,
+    methods: HeaderValue,
+    max_age: Option<HeaderValue>,
+    private_network: bool,
+}
+
+impl CorsHandler {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        Ok(CorsHandler {
+            origins: Origins::read(config.optional_strings("origins")?)?,
+            credentials: config.flag("credentials")?,
+            exposed: joined(&config, "exposed_headers")?,
+            preflight: Preflight {
+                pass_on: config.flag("preflight_continue")?,
+                headers: joined(&config, "headers")?,
+                methods: joined(&config, "methods")?.unwrap_or(HeaderValue::from_static("")),
+                max_age: config.number("max_age").map(age).transpose()?,
+                private_network: config.flag("private_network")?,
+            },
+        })
+    }
+
+    /// Sets the headers that allow an origin to read the response.
+    fn allow_origin(&self, request: &dyn Head, headers: &mut Edits) -> Result<(), PluginError> {
+        match &self.origins {
+            Origins::Any => {
+                // `*` is not allowed together with credentials, so the origin is named.
+                let named = if self.credentials {
+                    request.first("origin")
+                } else {
+                    None
+                };
+                let Some(origin) = named else {
+                    headers.set(header::ACCESS_CONTROL_ALLOW_ORIGIN, &ANY);
+                    return Ok(());
+                };
+                headers.set(header::ACCESS_CONTROL_ALLOW_ORIGIN, value(origin)?);
+            }
+            Origins::Fixed(origin) => headers.set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin),
+            Origins::Listed(list) => match request.first("origin").and_then(|origin| allowed(list, origin)) {
+                Some(origin) => headers.set(header::ACCESS_CONTROL_ALLOW_ORIGIN, value(origin.as_bytes())?),
+                None => headers.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN),
+            },
+        }
+        headers.add(header::VARY, &ORIGIN);
+        if self.credentials {
+            // Kong: sent even if the origin is not allowed; without the origin it has no effect.
+            headers.set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, &TRUE);
+        }
+        Ok(())
+    }
+
+    fn respond_to_preflight(&self, request: &dyn Head) -> Result<Action, PluginError> {
+        let preflight = &self.preflight;
+        let mut headers = Edits::new();
+        self.allow_origin(request, &mut headers)?;
+        if let Some(allowed) = &preflight.headers {
+            headers.set(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed);
+        } else if let Some(requested) = request.first("access-control-request-headers") {
+            headers.set(header::ACCESS_CONTROL_ALLOW_HEADERS, value(requested)?);
+        }
+        headers.set(header::ACCESS_CONTROL_ALLOW_METHODS, &preflight.methods);
+        if let Some(max_age) = &preflight.max_age {
+            headers.set(header::ACCESS_CONTROL_MAX_AGE, max_age);
+        }
+        let private = request.first("access-control-request-private-network") == Some(b"true");
+        if preflight.private_network && private {
+            headers.set(PRIVATE_NETWORK, &TRUE);
+        }
+        let mut reply = Reply::empty(200);
+        reply.headers = headers.into_headers();
+        Ok(reply.into())
+    }
+}
+
+/// The requested origin, if an entry of the list matches it.
+fn allowed(list: &[Entry], origin: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(origin);
+    let requested = RequestOrigin::read(&text);
+    let allowed = list.iter().any(|entry| entry.matches(&requested));
+    allowed.then(|| requested.origin.to_owned())
+}
+
+fn value(bytes: &[u8]) -> Result<HeaderValue, PluginError> {
+    HeaderValue::from_bytes(bytes)
+        .map_err(|e| PluginError::caused_by("request header cannot be copied to the CORS response", e))
+}
+
+fn joined(config: &Config<'_>, field: &'static str) -> Result<Option<HeaderValue>, Misconfigured> {
+    let list = config.optional_strings(field)?.filter(|list| !list.is_empty());
+    let value = list.map(|list| HeaderValue::try_from(list.join(",")));
+    value
+        .transpose()
+        .map_err(|_| wrong(field, "not a valid header value"))
+}
+
+fn age(seconds: f64) -> Result<HeaderValue, Misconfigured> {
+    HeaderValue::try_from(seconds.to_string()).map_err(|_| wrong("max_age", "not a valid header value"))
+}
+
+fn is_preflight(request: &dyn Head) -> bool {
+    request.method() == "OPTIONS"
+        && request.first("origin").is_some()
+        && request.first("access-control-request-method").is_some()
+}
+
+impl Handler for CorsHandler {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS | Phases::HEADER_FILTER
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let request = exchange.request.edited();
+        if !is_preflight(&request) {
+            return AccessResult::CONTINUE;
+        }
+        exchange.shared.put(PREFLIGHT, ());
+        if self.preflight.pass_on {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::Done(self.respond_to_preflight(&request))
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        if shared.get::<()>(PREFLIGHT).is_some() {
+            return Ok(());
+        }
+        let mut headers = Edits::new();
+        self.allow_origin(&response.edited_request(), &mut headers)?;
+        if let Some(exposed) = &self.exposed {
+            headers.set(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
+        }
+        response.change_headers(headers);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,85 @@
+//! Compares the client's address with the ranges in `deny`, then with those in `allow`.
+
+use ipnet::IpNet;
+use std::net::IpAddr;
+use troop_plugin_api::{
+    AccessResult, Action, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Session,
+};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+
+/// Kong: a client without an address gets this message, whatever is configured.
+const NO_ADDRESS: &str = "Cannot identify the client IP address, unix domain sockets are not supported.";
+
+pub(super) struct AddressCheck {
+    allow: Option<Vec<IpNet>>,
+    deny: Vec<IpNet>,
+    status: u16,
+    message: Option<String>,
+}
+
+impl AddressCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let allow = ranges(&config, "allow")?;
+        let status = match config.number("status") {
+            Some(_) => config.integer("status")?,
+            None => 403,
+        };
+        Ok(AddressCheck {
+            allow: allow.filter(|list| !list.is_empty()),
+            deny: ranges(&config, "deny")?.unwrap_or_default(),
+            status,
+            message: config.text("message").map(str::to_owned),
+        })
+    }
+
+    fn check(&self, client: ClientAddr) -> Action {
+        let ClientAddr::Ip(address) = client else {
+            return Reply::error(403, NO_ADDRESS).into();
+        };
+        let address = address.to_canonical();
+        if self.admits(address) {
+            return Action::Continue;
+        }
+        let message = match &self.message {
+            Some(message) => message.clone(),
+            None => format!("IP address not allowed: {address}"),
+        };
+        Reply::error(self.status, message).into()
+    }
+
+    fn admits(&self, address: IpAddr) -> bool {
+        let within = |list: &[IpNet]| list.iter().any(|range| range.contains(&address));
+        !within(&self.deny) && self.allow.as_deref().is_none_or(within)
+    }
+}
+
+fn ranges(config: &Config<'_>, field: &'static str) -> Result<Option<Vec<IpNet>>, Misconfigured> {
+    let Some(list) = config.optional_strings(field)? else {
+        return Ok(None);
+    };
+    let read = |text: &String| {
+        let net = text.parse::<IpNet>().ok();
+        net.or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+            .ok_or_else(|| wrong(field, "neither an address nor a range"))
+    };
+    list.iter().map(read).collect::<Result<_, _>>().map(Some)
+}
+
+impl Handler for AddressCheck {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS | Phases::PREREAD
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::Done(Ok(self.check(exchange.info.client.address)))
+    }
+
+    fn preread(&self, session: &Session<'_>) -> Result<Action, PluginError> {
+        Ok(self.check(session.client.address))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,154 @@
+//! `request-validator`: refuses requests whose body or parameters do not fit a schema.
+
+mod content_types;
+mod handler;
+mod json_schema;
+mod kong_schema;
+mod parameter;
+mod value_types;
+
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign};
+use troop_schema::{Check, Field, FieldError, FieldErrors, Masking, PluginSchema};
+
+pub struct RequestValidator;
+
+impl Plugin for RequestValidator {
+    fn name(&self) -> &'static str {
+        "request-validator"
+    }
+
+    fn priority(&self) -> i32 {
+        999
+    }
+
+    fn schema(&self) -> PluginSchema {
+        PluginSchema::new(self.name(), fields())
+            .check(Check::AtLeastOneOf(vec![
+                "config.body_schema",
+                "config.parameter_schema",
+            ]))
+            .config_rule(check_schemas)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        Ok(Arc::new(handler::Validation::configure(setup.read(self)?)?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn fields() -> Vec<(&'static str, Field)> {
+    let content_type = Field::string().custom(|text| {
+        match content_types::ContentType::parse(text.as_str().unwrap_or_default()) {
+            Some(_) => Ok(()),
+            None => Err("must be a media type such as application/json".into()),
+        }
+    });
+    vec![
+        (
+            "body_schema",
+            Field::string()
+                .masked(Masking::Never)
+                .describe("Schema of JSON bodies, as a text in the format that `version` names."),
+        ),
+        (
+            "version",
+            Field::string()
+                .required()
+                .default("kong")
+                .one_of(json_schema::VERSIONS)
+                .describe("Format of `body_schema`: Kong's list of fields, or a draft of JSON Schema."),
+        ),
+        (
+            "allowed_content_types",
+            Field::set(content_type)
+                .default(json!(["application/json"]))
+                .describe(
+                    "Types of the bodies that may pass if there is a `body_schema`. Only JSON is validated.",
+                ),
+        ),
+        (
+            "content_type_parameter_validation",
+            flag(true).describe("Whether parameters of the type, such as `charset`, must match too."),
+        ),
+        (
+            "parameter_schema",
+            Field::array(parameter_field())
+                .describe("Query arguments, headers and parts of the path to validate."),
+        ),
+        (
+            "array_length_compat",
+            flag(true)
+                .describe("Whether `minLength` and `maxLength` also limit the number of elements of lists."),
+        ),
+        (
+            "verbose_response",
+            flag(false).describe("Whether the client is told what does not fit."),
+        ),
+    ]
+}
+
+fn parameter_field() -> Field {
+    Field::record(vec![
+        (
+            "in",
+            Field::string()
+                .required()
+                .one_of(["query", "header", "path"])
+                .describe("Where the parameter is."),
+        ),
+        (
+            "name",
+            Field::string()
+                .required()
+                .describe("Name of the argument, of the header, or of a capture group in the route's path."),
+        ),
+        (
+            "required",
+            Field::boolean()
+                .required()
+                .describe("Whether requests must have it."),
+        ),
+        (
+            "schema",
+            Field::string()
+                .masked(Masking::Never)
+                .describe("JSON Schema (draft 4) of its value, as a text; null for any value."),
+        ),
+        (
+            "style",
+            Field::string()
+                .one_of(parameter::STYLES)
+                .describe("How lists and objects are written, as in OpenAPI; null for its default."),
+        ),
+        (
+            "explode",
+            Field::boolean().describe(
+                "Whether elements and members are written one by one, as in OpenAPI; null for its default.",
+            ),
+        ),
+    ])
+}
+
+/// What does not compile is refused when it is written.
+fn check_schemas(config: &Value) -> Result<(), FieldError> {
+    let error = |field, reason: String| FieldError::from(FieldErrors::of(field, reason));
+    if let Some(text) = config["body_schema"].as_str() {
+        let version = config["version"].as_str().unwrap_or_default();
+        let schema = json_schema::parse(text, false);
+        schema
+            .and_then(|schema| json_schema::compile(&schema, version))
+            .map_err(|reason| error("body_schema", reason))?;
+    }
+    for parameter in config["parameter_schema"].as_array().into_iter().flatten() {
+        // Its fields report what else is wrong.
+        if let Ok(parameter) = serde_json::from_value(parameter.clone()) {
+            parameter::Parameter::configure(parameter, false)
+                .map_err(|reason| error("parameter_schema", reason))?;
+        }
+    }
+    Ok(())
+}

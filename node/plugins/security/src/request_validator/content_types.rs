@@ -1,0 +1,87 @@
+//! Compares the `Content-Type` of a request with an allowed one.
+
+use troop_plugins_shared::media_type::essence;
+
+#[derive(Debug)]
+pub(super) struct ContentType {
+    kind: String,
+    subtype: String,
+    /// Sorted. Without `boundary`, which each client chooses anew.
+    parameters: Vec<(String, String)>,
+}
+
+impl ContentType {
+    pub fn parse(text: &str) -> Option<Self> {
+        let essence = essence(text);
+        let (kind, subtype) = essence.split_once('/')?;
+        let is_token = |part: &str| {
+            let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+            !part.is_empty() && part.bytes().all(fits)
+        };
+        let mut parameters = Vec::new();
+        for parameter in text.split(';').skip(1).filter(|part| !part.trim().is_empty()) {
+            let (name, value) = parameter.split_once('=')?;
+            let (name, value) = (name.trim().to_ascii_lowercase(), value.trim().trim_matches('"'));
+            match &*name {
+                "boundary" if kind == "multipart" => {}
+                "charset" => parameters.push((name, value.to_ascii_lowercase())),
+                _ => parameters.push((name, value.to_owned())),
+            }
+        }
+        parameters.sort();
+        (is_token(kind) && is_token(subtype)).then(|| ContentType {
+            kind: kind.to_owned(),
+            subtype: subtype.to_owned(),
+            parameters,
+        })
+    }
+
+    /// `*` stands for any type or subtype, with any parameters.
+    pub fn allows(&self, sent: &ContentType, with_parameters: bool) -> bool {
+        let is_same =
+            self.subtype == sent.subtype && (!with_parameters || self.parameters == sent.parameters);
+        (self.kind == "*" || self.kind == sent.kind) && (self.subtype == "*" || is_same)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_count_only_if_asked_for() {
+        for (allowed, sent, strictly, loosely) in [
+            ("application/json", "Application/JSON", true, true),
+            ("application/json", "application/json; charset=UTF-8", false, true),
+            (
+                "application/json;charset=utf-8",
+                "application/json; Charset=\"UTF-8\"",
+                true,
+                true,
+            ),
+            (
+                "multipart/form-data",
+                "multipart/form-data; boundary=x",
+                true,
+                true,
+            ),
+            ("text/*", "text/plain; a=b", true, true),
+            ("*/*", "a/b", true, true),
+            ("text/*", "*/*", false, false),
+            ("application/json", "application/*", false, false),
+        ] {
+            let (own, other) = (
+                ContentType::parse(allowed).unwrap(),
+                ContentType::parse(sent).unwrap(),
+            );
+            assert_eq!(
+                (own.allows(&other, true), own.allows(&other, false)),
+                (strictly, loosely),
+                "{sent}"
+            );
+        }
+        for text in ["", "json", "text/plain, application/json", "a/b; c"] {
+            assert!(ContentType::parse(text).is_none(), "{text}");
+        }
+    }
+}

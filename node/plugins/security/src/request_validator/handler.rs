@@ -1,0 +1,134 @@
+//! Validates the parameters, then the type of the body, then the body if it is JSON.
+
+use super::{
+    content_types::ContentType,
+    json_schema::{self, Validator},
+    parameter::{self, Parameter},
+};
+use serde::Deserialize;
+use std::sync::Arc;
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugins_shared::{
+    config::wrong,
+    large_bodies,
+    media_type::is_json,
+    stop::{Stop, finish, read_body},
+    unambiguous_json,
+};
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    body_schema: Option<String>,
+    version: String,
+    allowed_content_types: Option<Vec<String>>,
+    content_type_parameter_validation: bool,
+    parameter_schema: Option<Vec<parameter::Config>>,
+    array_length_compat: bool,
+    verbose_response: bool,
+}
+
+pub(super) struct Validation {
+    parameters: Vec<Parameter>,
+    body: Option<Arc<Validator>>,
+    content_types: Vec<ContentType>,
+    compares_type_parameters: bool,
+    explains: bool,
+}
+
+impl Validation {
+    pub fn configure(config: Config) -> Result<Self, Misconfigured> {
+        let parameters = config
+            .parameter_schema
+            .into_iter()
+            .flatten()
+            .map(|parameter| Parameter::configure(parameter, config.array_length_compat));
+        let parameters = parameters.collect::<Result<_, _>>();
+        let body = config.body_schema.map(|text| {
+            json_schema::compile(
+                &json_schema::parse(&text, config.array_length_compat)?,
+                &config.version,
+            )
+        });
+        let content_types = config
+            .allowed_content_types
+            .unwrap_or_else(|| vec!["application/json".to_owned()]);
+        let content_types: Option<_> = content_types
+            .iter()
+            .map(|text| ContentType::parse(text))
+            .collect();
+        Ok(Validation {
+            parameters: parameters.map_err(|reason| wrong("parameter_schema", &reason))?,
+            body: body
+                .transpose()
+                .map_err(|reason| wrong("body_schema", &reason))?
+                .map(Arc::new),
+            content_types: content_types.ok_or_else(|| wrong("allowed_content_types", "not a media type"))?,
+            compares_type_parameters: config.content_type_parameter_validation,
+            explains: config.verbose_response,
+        })
+    }
+
+    fn refusal(&self, message: &'static str, reason: &str) -> Reply {
+        match self.explains {
+            true => Reply::error(400, format!("{message}: {reason}")),
+            false => Reply::error(400, message),
+        }
+    }
+
+    /// The type of the body, if the request names exactly one, and that is allowed.
+    fn allowed_type(&self, exchange: &Exchange<'_>) -> Option<String> {
+        let mut sent = Vec::new();
+        exchange.request.each_header("content-type", &mut |value| {
+            sent.push(String::from_utf8_lossy(value).into_owned());
+        });
+        let text = sent.pop().filter(|_| sent.is_empty())?;
+        let parsed = ContentType::parse(&text)?;
+        let mut allowed = self.content_types.iter();
+        allowed
+            .any(|own| own.allows(&parsed, self.compares_type_parameters))
+            .then_some(text)
+    }
+
+    async fn validate_body(
+        &self,
+        exchange: &mut Exchange<'_>,
+        validator: Arc<Validator>,
+    ) -> Result<Action, Stop> {
+        let (body, explains) = (read_body(exchange).await?, self.explains);
+        let validating = large_bodies::process(body, move |body| {
+            let value = unambiguous_json::parse(body).map_err(|error| format!("not JSON: {error}"))?;
+            json_schema::validate(&validator, &value, explains)
+        });
+        Ok(match validating.await? {
+            Ok(()) => Action::Continue,
+            Err(reason) => self
+                .refusal("request body doesn't conform to schema", &reason)
+                .into(),
+        })
+    }
+}
+
+impl Handler for Validation {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let refused = |reply: Reply| AccessResult::Done(Ok(reply.into()));
+        for parameter in &self.parameters {
+            if let Err(reason) = parameter.validate(exchange, self.explains) {
+                return refused(self.refusal("request param doesn't conform to schema", &reason));
+            }
+        }
+        let Some(validator) = &self.body else {
+            return AccessResult::CONTINUE;
+        };
+        match self.allowed_type(exchange) {
+            None => refused(Reply::error(400, "specified Content-Type is not allowed")),
+            Some(content_type) if is_json(&content_type) => AccessResult::later(async move {
+                finish(self.validate_body(exchange, Arc::clone(validator)).await)
+            }),
+            Some(_) => AccessResult::CONTINUE,
+        }
+    }
+}

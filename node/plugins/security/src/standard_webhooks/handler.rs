@@ -1,0 +1,125 @@
+//! Checks the signature over id, timestamp and body.
+
+use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use base64::Engine as _;
+use subtle::ConstantTimeEq as _;
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugins_shared::{
+    base64_engines::BASE64,
+    config::{Config, wrong},
+    stop::{Stop, finish, read_body},
+};
+use troop_schema::Record;
+use troop_stdx::clock::now_s;
+
+pub(super) struct SignatureCheck {
+    key: Key,
+    tolerance_seconds: u64,
+}
+
+impl SignatureCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let secret = config
+            .secret("secret_v1")?
+            .ok_or_else(|| wrong("secret_v1", "missing"))?;
+        Ok(SignatureCheck {
+            key: Key::new(HMAC_SHA256, secret.as_bytes()),
+            tolerance_seconds: config.integer("tolerance_second")?,
+        })
+    }
+
+    async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        // Kong: the response does not say what is wrong.
+        let refused = || Reply::error(400, "Bad request");
+        let header = |name| exchange.request.header(name).filter(|value| !value.is_empty());
+        let headers = (
+            header("webhook-id"),
+            header("webhook-timestamp"),
+            header("webhook-signature"),
+        );
+        let (Some(id), Some(timestamp), Some(signature)) = headers else {
+            return Err(refused().into());
+        };
+        if !self.is_recent(&timestamp) {
+            return Err(refused().into());
+        }
+        let body = read_body(exchange).await?;
+        let signed = sign(&self.key, &[&*id, &*timestamp, &*body].join(&b'.'));
+        let expected = format!("v1,{}", BASE64.encode(signed));
+        let is_signed: bool = expected.as_bytes().ct_eq(&signature).into();
+        if body.is_empty() || !is_signed {
+            return Err(refused().into());
+        }
+        Ok(Action::Continue)
+    }
+
+    fn is_recent(&self, timestamp: &[u8]) -> bool {
+        let timestamp = std::str::from_utf8(timestamp).ok();
+        let Some(sent_at) = timestamp.and_then(|text| text.parse::<u64>().ok()) else {
+            return false;
+        };
+        now_s().saturating_sub(sent_at) <= self.tolerance_seconds
+    }
+}
+
+impl Handler for SignatureCheck {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.check(exchange).await) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::StandardWebhooks;
+    use super::*;
+    use serde_json::json;
+    use troop_plugins_testing::{TestExchange, configured};
+
+    /// The status of a request that was signed `age` seconds ago.
+    fn check(age: i64, body: &'static str, change: impl Fn(&mut Vec<(&'static str, &'static str)>)) -> u16 {
+        let timestamp = now_s().checked_add_signed(-age).expect("a time").to_string();
+        let key = Key::new(HMAC_SHA256, b"sec");
+        let signature = sign(&key, format!("m.{timestamp}.{body}").as_bytes());
+        let signature = format!("v1,{}", BASE64.encode(signature));
+        let mut headers = vec![
+            ("webhook-id", "m"),
+            ("webhook-timestamp", &*timestamp.leak()),
+            ("webhook-signature", &*signature.leak()),
+        ];
+        change(&mut headers);
+        let exchange = TestExchange {
+            target: "/",
+            headers,
+            body,
+            ..TestExchange::default()
+        };
+        let result = exchange.run(&*configured(&StandardWebhooks, json!({"secret_v1": "sec"})));
+        result.refused().map_or(200, |(status, message)| {
+            assert_eq!(message, "Bad request");
+            status
+        })
+    }
+
+    #[test]
+    fn signed_and_recent_requests_are_admitted() {
+        assert_eq!(check(0, "b", |_| {}), 200);
+        assert_eq!(check(290, "b", |_| {}), 200);
+        assert_eq!(check(310, "b", |_| {}), 400);
+        // The clocks of others may be ahead.
+        assert_eq!(check(-100, "b", |_| {}), 200);
+    }
+
+    #[test]
+    fn other_requests_are_refused() {
+        for at in 0..3 {
+            assert_eq!(check(0, "b", |headers| _ = headers.remove(at)), 400);
+            assert_eq!(check(0, "b", |headers| headers[at].1 = "other"), 400);
+        }
+        assert_eq!(check(0, "", |_| {}), 400, "Kong: an empty body is never valid");
+    }
+}

@@ -1,0 +1,182 @@
+//! `aws-lambda`: calls a function of AWS Lambda and responds with its result.
+
+mod event;
+mod handler;
+mod result;
+
+use super::keepalive;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::ssl_verify;
+use troop_schema::{Check, Field, PluginSchema, typedef};
+
+pub struct AwsLambda;
+
+impl Plugin for AwsLambda {
+    fn name(&self) -> &'static str {
+        "aws-lambda"
+    }
+
+    fn priority(&self) -> i32 {
+        750
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::Function::configure(setup)?))
+    }
+}
+
+fn switch(default: bool, text: &'static str) -> Field {
+    Field::boolean().default(default).describe(text)
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    let secret = |text| Field::string().secret().referenceable().describe(text);
+    let fields = vec![
+        (
+            "timeout",
+            Field::number()
+                .required()
+                .default(60_000)
+                .describe("Longest time for a call, in ms."),
+        ),
+        (
+            "keepalive",
+            Field::number()
+                .required()
+                .default(60_000)
+                .describe(keepalive::ABOUT),
+        ),
+        (
+            "aws_key",
+            secret("Id of the access key. Null: the environment of the node, its container agent or its metadata service has credentials."),
+        ),
+        ("aws_secret", secret("Secret of the access key.")),
+        (
+            "aws_assume_role_arn",
+            secret("Role that calls the function; null for the owner of the credentials."),
+        ),
+        (
+            "aws_role_session_name",
+            Field::string()
+                .default("kong")
+                .describe("Name of the sessions of that role."),
+        ),
+        (
+            "aws_sts_endpoint_url",
+            typedef::url().describe("URL of the security token service (STS); null for that of the region."),
+        ),
+        (
+            "aws_region",
+            typedef::host().describe("Region of the function; null for `AWS_REGION` in the node's environment."),
+        ),
+        (
+            "function_name",
+            Field::string().describe("Name or ARN of the function."),
+        ),
+        (
+            "qualifier",
+            Field::string().describe("Version or alias of the function; null for the latest version."),
+        ),
+        (
+            "invocation_type",
+            Field::string()
+                .required()
+                .default("RequestResponse")
+                .one_of(["RequestResponse", "Event", "DryRun"])
+                .describe("`RequestResponse` waits for the result, `Event` does not, `DryRun` only checks permissions."),
+        ),
+        (
+            "log_type",
+            Field::string()
+                .required()
+                .default("Tail")
+                .one_of(["Tail", "None"])
+                .describe("Whether the response has the end of the function's log in a header."),
+        ),
+        (
+            "host",
+            typedef::host().describe("Host to call instead of AWS, such as `localhost`. Its certificate is verified only with `ssl_verify`."),
+        ),
+        ("port", typedef::port().default(443).describe("Port to call.")),
+        ("disable_https", switch(false, "Whether the function is called without TLS.")),
+        (
+            "unhandled_status",
+            Field::integer()
+                .between(100, 999)
+                .describe("Status of responses when the function failed; null for 200."),
+        ),
+        (
+            "forward_request_method",
+            switch(false, "Whether the function gets the method, as `request_method`."),
+        ),
+        (
+            "forward_request_uri",
+            switch(false, "Whether it gets path and query, as `request_uri` and `request_uri_args`."),
+        ),
+        (
+            "forward_request_headers",
+            switch(false, "Whether it gets the headers, as `request_headers`."),
+        ),
+        (
+            "forward_request_body",
+            switch(false, "Whether it gets the body, as `request_body` and `request_body_args`."),
+        ),
+        (
+            "is_proxy_integration",
+            switch(false, "Whether the function's result has status, headers and body of the response."),
+        ),
+        (
+            "awsgateway_compatible",
+            switch(false, "Whether the function gets an event like those of Amazon API Gateway."),
+        ),
+        ("ssl_verify", ssl_verify()),
+(
+            "proxy_url",
+            typedef::url().describe("HTTP proxy to call the function through."),
+        ),
+        (
+            "skip_large_bodies",
+            switch(true, "Has no effect. Bodies are sent up to the limit of the node; larger ones get a 413."),
+        ),
+        (
+            "base64_encode_body",
+            switch(true, "Whether bodies that are not text are sent in base64."),
+        ),
+        (
+            "aws_imds_protocol_version",
+            Field::string()
+                .required()
+                .default("v1")
+                .one_of(["v1", "v2"])
+                .describe("Version of the machine's metadata service."),
+        ),
+        (
+            "empty_arrays_mode",
+            Field::string()
+                .required()
+                .default("legacy")
+                .one_of(["legacy", "correct"])
+                .describe("`legacy` turns empty lists in the result into empty objects."),
+        ),
+    ];
+    PluginSchema::new("aws-lambda", fields)
+        .check(Check::MutuallyRequired(vec![
+            "config.aws_key",
+            "config.aws_secret",
+        ]))
+        .check(Check::custom(vec!["config.proxy_url"], |record| {
+            let url = record
+                .get("config")
+                .and_then(|config| config["proxy_url"].as_str());
+            match url {
+                Some(url) if !url.starts_with("http://") => Err("proxy_url scheme must be http".to_owned()),
+                _ => Ok(()),
+            }
+        }))
+}

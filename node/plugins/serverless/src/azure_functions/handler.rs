@@ -1,0 +1,217 @@
+//! Calls the function in `access`, with method, headers, query and body of the request.
+
+use crate::keepalive::keeping_idle;
+use http::{HeaderName, HeaderValue, Request, header};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde_json::json;
+use troop_client::{HttpClient, Trust};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
+};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    response_headers::is_about_content,
+    stop::{Stop, finish, read_body},
+};
+use troop_schema::Record;
+
+/// Results are held in memory. Few are larger than some kilobytes.
+const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
+
+/// Clients send these unescaped, and the gateway accepts that. A URL cannot have them.
+const NOT_IN_A_QUERY: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>');
+
+/// The fields with credentials for Azure, and their headers.
+const KEY_HEADERS: [(&str, &str); 2] = [
+    ("apikey", "x-functions-key"),
+    ("clientid", "x-functions-clientid"),
+];
+
+pub(super) struct Function {
+    /// Scheme, host and path.
+    url: String,
+    keys: Vec<(HeaderName, HeaderValue)>,
+    client: HttpClient,
+}
+
+impl Function {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let text = |field| config.text(field).unwrap_or_default().trim_matches('/');
+        let scheme = match config.flag("https").unwrap_or(true) {
+            true => "https",
+            false => "http",
+        };
+        let prefix = match text("routeprefix") {
+            "" => String::new(),
+            prefix => format!("/{prefix}"),
+        };
+        let (app, domain, function) = (text("appname"), text("hostdomain"), text("functionname"));
+        let mut keys = Vec::new();
+        for (field, name) in KEY_HEADERS {
+            if let Some(key) = config.text(field) {
+                let mut value = HeaderValue::from_str(key).map_err(|_| wrong(field, "not a header value"))?;
+                value.set_sensitive(true);
+                keys.push((HeaderName::from_static(name), value));
+            }
+        }
+        let trust = match config.flag("https_verify").unwrap_or(false) {
+            true => Trust::System,
+            false => Trust::Nothing,
+        };
+        let timeout = config.milliseconds("timeout", 600_000.0)?;
+        let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
+        let client = client.map(|client| keeping_idle(client, &config));
+        Ok(Function {
+            url: format!("{scheme}://{app}.{domain}{prefix}/{function}"),
+            keys,
+            client: client.map_err(|reason| wrong("https_verify", reason))?,
+        })
+    }
+
+    async fn call(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let body = read_body(exchange).await?;
+        // Kong: the path of the request has no effect.
+        let mut url = self.url.clone();
+        if !exchange.request.query().is_empty() {
+            url += &format!(
+                "?{}",
+                utf8_percent_encode(exchange.request.query(), NOT_IN_A_QUERY)
+            );
+        }
+        let request = Request::builder().method(exchange.request.method()).uri(url);
+        let request = request.body(body);
+        let mut request =
+            request.map_err(|error| PluginError::caused_by("the call cannot be built", error))?;
+        let headers = request.headers_mut();
+        exchange.request.each(&mut |name, value| {
+            let header = HeaderName::try_from(name)
+                .ok()
+                .zip(HeaderValue::from_bytes(value).ok());
+            let header = header.filter(|(name, _)| {
+                is_about_content(name) && *name != header::HOST && *name != header::EXPECT
+            });
+            if let Some((name, value)) = header {
+                headers.append(name, value);
+            }
+        });
+        // Kong: they are never the client's, also if none are configured.
+        for (_, name) in KEY_HEADERS {
+            headers.remove(name);
+        }
+        for (name, value) in &self.keys {
+            headers.insert(name.clone(), value.clone());
+        }
+        match self.client.send_over_idle(request).await {
+            Ok(response) => {
+                let (head, body) = response.into_parts();
+                // Nothing else tells the length of a body that is not sent.
+                let is_to_head = exchange.request.method() == "HEAD";
+                let is_kept = |name: &HeaderName| {
+                    is_about_content(name) || (is_to_head && *name == header::CONTENT_LENGTH)
+                };
+                let headers = head.headers.iter().filter(|(name, _)| is_kept(name));
+                let reply = Reply {
+                    status: head.status.as_u16(),
+                    headers: headers
+                        .map(|(name, value)| (name.clone(), value.clone()))
+                        .collect(),
+                    body: ReplyBody::Exact {
+                        content_type: None,
+                        bytes: body,
+                    },
+                };
+                Ok(reply.into())
+            }
+            Err(error) => {
+                tracing::error!(%error, plugin = "azure-functions", "the function cannot be called");
+                exchange
+                    .shared
+                    .explain_failure(format!("the function cannot be called: {error}"));
+                Ok(Reply::json(500, &json!({"message": "An unexpected error occurred"})).into())
+            }
+        }
+    }
+}
+
+impl Handler for Function {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move { finish(self.call(exchange).await) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_plugins_testing::TestExchange;
+    use troop_test_kit::http_server::{HttpServer, response};
+
+    fn function(url: String) -> Function {
+        let config = json!({"appname": "a", "functionname": "/f/", "hostdomain": "b.test", "routeprefix": "api", "https": false, "apikey": "k"});
+        let function = Function::configure(config.as_object().expect("an object")).expect("a function");
+        assert_eq!(function.url, "http://a.b.test/api/f");
+        Function { url, ..function }
+    }
+
+    fn exchange() -> TestExchange {
+        TestExchange {
+            method: Some("PUT"),
+            target: "/x?a=1",
+            headers: vec![
+                ("host", "gw.test"),
+                ("x-a", "1"),
+                ("content-length", "4"),
+                ("te", "trailers"),
+            ],
+            body: "body",
+            ..TestExchange::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_function_gets_the_request_and_the_key() {
+        let mut server = HttpServer::start(|_| response(418, "tea"));
+        let function = function(format!("http://{}/api/f", server.address()));
+        let result = exchange().run_waiting(&function).await;
+        assert_eq!(result.refused(), Some((418, "tea".to_owned())));
+        let call = server.next().await;
+        assert_eq!((&*call.method, &*call.target), ("PUT", "/api/f?a=1"));
+        assert_eq!((&*call.body, call.header("x-a")), (&b"body"[..], Some("1")));
+        assert_eq!(
+            (call.header("x-functions-key"), call.header("te")),
+            (Some("k"), None)
+        );
+        assert_eq!(call.header("host"), Some(&*server.address().to_string()));
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_function_is_a_500() {
+        let result = exchange()
+            .run_waiting(&function("http://127.0.0.1:9/f".to_owned()))
+            .await;
+        let expected = r#"{"message":"An unexpected error occurred"}"#;
+        assert_eq!(result.refused(), Some((500, expected.to_owned())));
+    }
+
+    #[tokio::test]
+    async fn the_headers_with_keys_are_never_the_clients() {
+        let mut server = HttpServer::start(|_| response(200, ""));
+        let mut exchange = exchange();
+        exchange.headers = vec![("x-functions-key", "mine"), ("x-functions-clientid", "mine")];
+        exchange
+            .run_waiting(&function(format!("http://{}/", server.address())))
+            .await;
+        let call = server.next().await;
+        assert_eq!(
+            (
+                call.header("x-functions-key"),
+                call.header("x-functions-clientid")
+            ),
+            (Some("k"), None)
+        );
+    }
+}

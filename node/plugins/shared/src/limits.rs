@@ -1,0 +1,354 @@
+//! The common part of the plugins that limit rates: periods and windows, counters, `limit_by`, `policy` and their
+//! schema fields.
+
+pub mod admission;
+pub mod cluster_counters;
+pub mod counters;
+mod dirty_rows;
+mod eviction;
+pub mod identifiers;
+pub mod pending_counts;
+pub mod period;
+pub mod redis_counts;
+mod redis_totals;
+pub mod window;
+pub mod window_counters;
+pub mod window_fields;
+
+use crate::config::{Config, flag, wrong};
+use counters::{Counters, Key};
+use eviction::Tag;
+use http::{HeaderName, HeaderValue};
+use period::Period;
+use serde_json::Value;
+use siphasher::sip::SipHasher13;
+use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
+use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
+use troop_schema::{Field, Record, typedef};
+use uuid::Uuid;
+
+/// What requests are counted by.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LimitBy {
+    Consumer,
+    Credential,
+    Address,
+    Service,
+    Header(HeaderName),
+    Path(String),
+    /// The id of the instance's consumer group.
+    Group(String),
+}
+
+impl LimitBy {
+    /// Reads `limit_by` and the fields that belong to it.
+    pub fn configure(config: &Config<'_>) -> Result<Self, Misconfigured> {
+        LimitBy::named(config.text("limit_by"), config)
+    }
+
+    /// The same with the name from another field.
+    fn named(name: Option<&str>, config: &Config<'_>) -> Result<Self, Misconfigured> {
+        Ok(match name {
+            Some("credential") => LimitBy::Credential,
+            Some("ip") => LimitBy::Address,
+            Some("service") => LimitBy::Service,
+            Some("header") => {
+                let name = config
+                    .text("header_name")
+                    .and_then(|name| HeaderName::try_from(name).ok());
+                LimitBy::Header(name.ok_or_else(|| wrong("header_name", "not a header name"))?)
+            }
+            Some("path") => LimitBy::Path(config.text("path").unwrap_or_default().to_owned()),
+            _ => LimitBy::Consumer,
+        })
+    }
+
+    /// Kong: if the value is unknown, the client's address is used.
+    pub fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>) -> Identifier<'a> {
+        let identity = exchange.identity();
+        let found = match self {
+            LimitBy::Address => None,
+            LimitBy::Consumer => identity.and_then(|known| given(&known.consumer.id_text)),
+            LimitBy::Credential => {
+                let credential = identity.and_then(|known| known.credential.as_deref());
+                credential.and_then(|credential| given(&credential.id_text))
+            }
+            LimitBy::Service => {
+                if let Some(service) = exchange.info.service {
+                    return Identifier::written(service.id.as_hyphenated());
+                }
+                None
+            }
+            LimitBy::Group(id) => Some(id.as_bytes()),
+            LimitBy::Header(name) => exchange.request.first_header(name.as_str()),
+            LimitBy::Path(path) => is_path(exchange.request.raw_path(), path).then_some(path.as_bytes()),
+        };
+        found.map_or_else(
+            || Identifier::written(exchange.info.client.address),
+            Identifier::Borrowed,
+        )
+    }
+}
+
+/// A script may authenticate a client without an id.
+fn given(id: &HeaderValue) -> Option<&[u8]> {
+    (!id.is_empty()).then(|| id.as_bytes())
+}
+
+/// Kong: the normal form of the requested path counts, as for routes. So `//login` does not get around the limit of
+/// `/login`.
+fn is_path(requested: &str, path: &str) -> bool {
+    requested == path || (!is_normal(requested) && typedef::normalize(requested) == path.as_bytes())
+}
+
+/// Whether normalizing would certainly change nothing. It would make a copy, and nearly all paths are sent like this.
+fn is_normal(path: &str) -> bool {
+    path.starts_with('/') && !path.contains('%') && !path.contains("//") && !path.contains("/.")
+}
+
+/// What a request is counted by.
+pub enum Identifier<'a> {
+    Borrowed(&'a [u8]),
+    /// A text and its length.
+    Written([u8; IDENTIFIER_MAX_BYTES], usize),
+}
+
+/// An IPv6 address that ends with an IPv4 address is the longest text.
+const IDENTIFIER_MAX_BYTES: usize = 45;
+
+impl Identifier<'_> {
+    fn written(value: impl fmt::Display) -> Self {
+        let mut text = [0; IDENTIFIER_MAX_BYTES];
+        let mut rest = text.as_mut_slice();
+        write!(rest, "{value}").expect("invariant: an id or an address is short");
+        let length = IDENTIFIER_MAX_BYTES - rest.len();
+        Identifier::Written(text, length)
+    }
+}
+
+impl Deref for Identifier<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Identifier::Borrowed(bytes) => bytes,
+            Identifier::Written(text, length) => &text[..*length],
+        }
+    }
+}
+
+/// The limits of one instance, one per configured period.
+pub struct Quota(Vec<Allowance>);
+
+/// The limit for one period.
+pub struct Allowance {
+    pub period: Period,
+    pub limit: f64,
+    /// The limit as a header value.
+    pub limit_value: HeaderValue,
+    /// Hash state of the counter name. Only the identifier is missing.
+    name: SipHasher13,
+    unit: u8,
+    tag: Tag,
+}
+
+impl Quota {
+    /// Reads the fields named after the periods.
+    pub fn read(config: &Record, counters: &Counters, owner: &Owner<'_>) -> Self {
+        let allowance = |period: Period| {
+            let limit = config.get(period.name())?.as_f64()?;
+            let unit = counters::unit(limit);
+            Some(Allowance {
+                period,
+                limit,
+                limit_value: to_header_value(limit),
+                name: counters.begin_name(|name| owner.write(period, name)),
+                unit,
+                tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
+            })
+        };
+        Quota(Period::ALL.into_iter().filter_map(allowance).collect())
+    }
+
+    /// The counters of an identifier in the current windows.
+    pub fn counts<'a>(&'a self, identifier: &[u8], now_s: u64) -> impl Iterator<Item = Count<'a>> {
+        let count = move |allowance| Count::of(allowance, identifier, now_s);
+        self.0.iter().map(count)
+    }
+
+    /// From the shortest period to the longest.
+    pub fn allowances(&self) -> &[Allowance] {
+        &self.0
+    }
+}
+
+/// What a counter belongs to. Part of its name.
+pub struct Owner<'a> {
+    pub plugin: &'static str,
+    /// Not in the name: an instance that replaces another continues its counts.
+    pub instance: Uuid,
+    /// Kong: of the instance, not of the request.
+    pub scope: Scope,
+    /// The name of the limit, for plugins with several.
+    pub limit: &'a str,
+}
+
+impl Owner<'_> {
+    /// All nodes must compute the same name, whatever their version, so each part is written explicitly.
+    /// Strings end with 0xff, which never occurs in UTF-8.
+    fn write(&self, period: Period, name: &mut SipHasher13) {
+        for id in [self.scope.route, self.scope.service, self.scope.consumer] {
+            name.write(id.unwrap_or(Uuid::nil()).as_bytes());
+        }
+        for text in [self.plugin, self.limit, period.name()] {
+            name.write(text.as_bytes());
+            name.write(&[0xff]);
+        }
+    }
+}
+
+/// A counter and its limit.
+pub struct Count<'a> {
+    pub allowance: &'a Allowance,
+    pub key: Key,
+}
+
+impl<'a> Count<'a> {
+    fn of(allowance: &'a Allowance, identifier: &[u8], now_s: u64) -> Self {
+        let mut name = allowance.name;
+        name.write(identifier);
+        let period = allowance.period;
+        Count {
+            allowance,
+            key: Key {
+                name: Key::named(&name),
+                window: period.start_s(now_s),
+                ends_s: period.end_s(now_s),
+                unit: allowance.unit,
+                tag: allowance.tag,
+            },
+        }
+    }
+
+    /// What remains of the limit after `used`.
+    pub fn left(&self, used: u64) -> f64 {
+        self.allowance.limit - used as f64
+    }
+}
+
+pub const ABOUT_LIMIT_BY: &str =
+    "What requests are counted by. If it is unknown, the client's IP address is used.";
+
+pub const ABOUT_POLICY: &str = "Where requests are counted: on each node (`local`), in the whole cluster (`cluster`) or in a Redis server (`redis`).";
+
+pub fn fault_tolerant() -> Field {
+    flag(true).describe("Whether requests are admitted while the counters of the other nodes, or those in Redis, are unknown.")
+}
+
+pub fn hide_client_headers() -> Field {
+    flag(false).describe("Whether responses have no rate limit headers.")
+}
+
+/// One schema field per period.
+pub fn fields() -> Vec<(&'static str, Field)> {
+    let field = |period: Period| Field::number().gt(0).describe(period.about_limit());
+    Period::ALL
+        .into_iter()
+        .map(|period| (period.name(), field(period)))
+        .collect()
+}
+
+/// Kong: a longer period cannot have a lower limit. `the` is the first word of the message.
+pub fn check_ascending(config: &Value, the: &str) -> Result<(), String> {
+    let limits = Period::ALL
+        .into_iter()
+        .filter_map(|period| Some((period.name(), config.get(period.name())?.as_f64()?)));
+    let limits: Vec<_> = limits.collect();
+    for (at, (longer, limit)) in limits.iter().enumerate() {
+        if let Some((shorter, more)) = limits[..at].iter().find(|(_, shorter)| limit < shorter) {
+            return Err(format!(
+                "{the} limit for {longer}({limit:.1}) cannot be lower than the limit for {shorter}({more:.1})"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A number as a header value. Nearly all limits are integers, which are faster to format than fractions.
+pub fn to_header_value(number: f64) -> HeaderValue {
+    match whole(number) {
+        Some(number) => HeaderValue::from(number),
+        None => HeaderValue::try_from(number.max(0.0).to_string())
+            .expect("invariant: a number is a valid header value"),
+    }
+}
+
+/// Sets a header to the same text. Inlined, because some names are constants.
+#[inline(always)]
+pub fn set_number(edits: &mut Edits, name: impl Borrow<HeaderName>, number: f64) {
+    match whole(number) {
+        Some(number) => edits.set_number(name, number),
+        None => edits.set(name, to_header_value(number)),
+    }
+}
+
+/// The number if it is an integer; negative ones count as 0.
+fn whole(number: f64) -> Option<u64> {
+    let number = number.max(0.0);
+    let integer = number as u64;
+    (number < WHOLE_MAX && integer as f64 == number).then_some(integer)
+}
+
+/// 2^53: below it a floating point number holds every integer exactly.
+const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn limits_are_formatted_without_needless_digits() {
+        for (number, text) in [(5.0, "5"), (-1.0, "0"), (0.5, "0.5"), (1e16, "10000000000000000")] {
+            assert_eq!(to_header_value(number), text);
+        }
+    }
+
+    #[test]
+    fn a_path_in_any_form_counts_for_its_limit() {
+        for (requested, path, counts) in [
+            ("/login", "/login", true),
+            ("//login", "/login", true),
+            ("/x/../login", "/login", true),
+            ("/%6cogin", "/login", true),
+            ("/login/", "/login", false),
+            ("/login/.", "/login/", true),
+            ("/.login", "/.login", true),
+            ("/other", "/login", false),
+        ] {
+            assert_eq!(is_path(requested, path), counts, "{requested} {path}");
+        }
+    }
+
+    #[test]
+    fn a_path_that_needs_no_normalizing_stays_the_same() {
+        for path in [
+            "/", "/a", "/a/", "/a/b.c", "/a..b/c", "/ü", "/a?b", "//a", "/./a", "/a/..", "/%61", "a", "",
+        ] {
+            let is_unchanged = typedef::normalize(path) == path.as_bytes();
+            assert!(is_unchanged || !is_normal(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_longer_period_cannot_have_a_lower_limit() {
+        assert_eq!(
+            check_ascending(&json!({"second": 1, "hour": 1, "day": null}), "The"),
+            Ok(())
+        );
+        assert_eq!(
+            check_ascending(&json!({"second": 5, "minute": 1}), "The"),
+            Err("The limit for minute(1.0) cannot be lower than the limit for second(5.0)".to_owned())
+        );
+    }
+}

@@ -1,0 +1,166 @@
+//! Rate limit counters that the nodes of a cluster share without a database.
+//! Every 100 ms each node sends its changed counters to the others. Decisions never wait for the network.
+//! So the nodes may admit too much: up to the limit plus what all other nodes admit within `S`, and never
+//! more than the limit per node. `S` is the time until a count is known elsewhere: at most two [`ROUND`]s
+//! plus the network latency.
+
+pub mod counter_sender;
+mod counter_update;
+mod remote_counters;
+
+use super::counters::{Counted, Counters};
+use counter_update::{Ack, CounterUpdate};
+use remote_counters::RemoteCounters;
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::sync::Notify;
+use troop_telemetry::{Exposition, metric};
+
+/// How often a node sends its changes. A shorter interval admits fewer requests beyond the limit; a longer
+/// one costs fewer messages: at this interval three busy nodes send each other sixty a second.
+pub const ROUND: Duration = Duration::from_millis(100);
+
+/// The counters of the whole cluster as this node knows them.
+///
+/// Updates hold totals, not differences: a lost update is repaired by the next one, and a duplicate does no
+/// harm. A restarted node gets all totals of the others. It has lost its own earlier counts, while the others
+/// still count them against the limit. The caller transports the updates, see
+/// [`CounterSender`](counter_sender::CounterSender).
+pub struct ClusterCounters {
+    node: u64,
+    /// Random number of this process start. After a restart the node counts from zero.
+    incarnation: u64,
+    secret: u128,
+    counters: OnceLock<Arc<Counters>>,
+    needed: Notify,
+    remote_counters: Mutex<RemoteCounters>,
+    cut_off: AtomicBool,
+    sent_updates: AtomicU64,
+    failed_updates: AtomicU64,
+}
+
+impl Default for ClusterCounters {
+    /// For a node without a cluster.
+    fn default() -> Self {
+        ClusterCounters::new(0, rand::random())
+    }
+}
+
+impl fmt::Debug for ClusterCounters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterCounters")
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}
+
+impl ClusterCounters {
+    /// All nodes of a cluster need the same secret. Clients must not know it.
+    pub fn new(node: u64, secret: u128) -> Self {
+        ClusterCounters {
+            node,
+            incarnation: rand::random(),
+            secret,
+            counters: OnceLock::new(),
+            needed: Notify::new(),
+            remote_counters: Mutex::default(),
+            cut_off: AtomicBool::new(false),
+            sent_updates: AtomicU64::new(0),
+            failed_updates: AtomicU64::new(0),
+        }
+    }
+
+    /// Allocates the counters on the first call. From then on there are updates to send.
+    pub fn counters(&self) -> Arc<Counters> {
+        let make = || Arc::new(Counters::shared(self.secret));
+        let counters = Arc::clone(self.counters.get_or_init(make));
+        self.needed.notify_one();
+        counters
+    }
+
+    /// Resolves when the counters are first used.
+    pub async fn needed(&self) {
+        while self.counters.get().is_none() {
+            self.needed.notified().await;
+        }
+    }
+
+    /// Whether this node cannot reach a majority, so the counts of the others are unknown.
+    pub fn is_cut_off(&self) -> bool {
+        self.cut_off.load(Relaxed)
+    }
+
+    /// Applies an update from another node and returns the acknowledgement; `None` if the update is invalid.
+    pub fn receive(&self, bytes: &[u8], now_s: u64) -> Option<Vec<u8>> {
+        CounterUpdate::read(bytes).map(|update| self.apply_update(&update, now_s))
+    }
+
+    fn apply_update(&self, update: &CounterUpdate, now_s: u64) -> Vec<u8> {
+        let counters = self.counters();
+        let mut remote_counters = self
+            .remote_counters
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        remote_counters.make_room(update.from, now_s, |counted| counters.contains(counted.key()));
+        remote_counters.apply(update, now_s, |total| counters.set_remote(total));
+        Ack {
+            incarnation: self.incarnation,
+        }
+        .to_bytes()
+    }
+
+    /// Like [`ClusterCounters::receive`], from an edge. Nodes send no updates to edges, of which there can be
+    /// hundreds, so the reply has what all others have counted under the same names.
+    pub fn receive_from_edge(&self, bytes: &[u8], now_s: u64) -> Option<Vec<u8>> {
+        let update = CounterUpdate::read(bytes)?;
+        let mut reply = self.apply_update(&update, now_s);
+        let CounterUpdate { from, counts, .. } = update;
+        let counters = self.counters();
+        let remote_counters = self
+            .remote_counters
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let of_others = |counted: Counted| {
+            let own = counters.own(counted.key());
+            let own = u32::try_from(own).unwrap_or(u32::MAX);
+            let remote = remote_counters.sum_without(Some(from), counted.name, counted.ends_s);
+            Counted {
+                count: own.saturating_add(remote),
+                ..counted
+            }
+        };
+        let totals: Vec<Counted> = counts.into_iter().map(of_others).collect();
+        counter_update::write_counts(&totals, &mut reply);
+        Some(reply)
+    }
+
+    /// Writes the metrics and returns the bytes in use, if the counters are allocated.
+    pub fn report(&self, out: &mut Exposition) -> Option<u64> {
+        let used_bytes = self.counters.get()?.report("all", "cluster", out);
+        let ignored = self
+            .remote_counters
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .ignored();
+        out.number(
+            metric::RATE_LIMIT_COUNTS_SENT_TOTAL,
+            self.sent_updates.load(Relaxed),
+        );
+        out.number(
+            metric::RATE_LIMIT_SYNC_FAILURES_TOTAL,
+            self.failed_updates.load(Relaxed),
+        );
+        out.number(metric::RATE_LIMIT_COUNTS_IGNORED_TOTAL, ignored);
+        out.number(metric::RATE_LIMIT_ISOLATED, u64::from(self.is_cut_off()));
+        Some(used_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests;

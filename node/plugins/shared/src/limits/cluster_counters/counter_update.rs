@@ -1,0 +1,168 @@
+//! Encoding of the messages between nodes: a version byte, then fixed-size little-endian numbers.
+//! A message of another version or length is rejected as a whole.
+
+use crate::limits::counters::Counted;
+
+/// Version of the encoding. The golden test below checks the bytes.
+const VERSION: u8 = 1;
+
+/// Counts in one update: 64 KiB. The others follow in the next update.
+pub(super) const COUNTS_MAX: usize = 4_096;
+
+const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
+const COUNT_BYTES: usize = 8 + 4 + 4;
+const ACK_BYTES: usize = 1 + 8;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CounterUpdate {
+    pub from: u64,
+    /// Process start of the sender.
+    pub incarnation: u64,
+    /// Updates of one process start are numbered, so that a late one can be recognized as old.
+    pub number: u64,
+    pub counts: Vec<Counted>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Ack {
+    /// Process start of the node that acknowledges.
+    pub incarnation: u64,
+}
+
+impl CounterUpdate {
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(HEAD_BYTES + self.counts.len() * COUNT_BYTES);
+        out.push(VERSION);
+        for number in [self.from, self.incarnation, self.number] {
+            out.extend_from_slice(&number.to_le_bytes());
+        }
+        write_counts(&self.counts, &mut out);
+        out
+    }
+
+    /// `None` if it is not a valid update of this version.
+    pub fn read(bytes: &[u8]) -> Option<Self> {
+        let (head, counts) = bytes.split_at_checked(HEAD_BYTES)?;
+        let whole = counts.len() % COUNT_BYTES == 0 && counts.len() <= COUNTS_MAX * COUNT_BYTES;
+        if head[0] != VERSION || !whole {
+            return None;
+        }
+        Some(CounterUpdate {
+            from: long(head, 1)?,
+            incarnation: long(head, 9)?,
+            number: long(head, 17)?,
+            counts: counts.chunks_exact(COUNT_BYTES).filter_map(count).collect(),
+        })
+    }
+}
+
+pub(super) fn write_counts(counts: &[Counted], out: &mut Vec<u8>) {
+    for count in counts {
+        out.extend_from_slice(&count.name.to_le_bytes());
+        out.extend_from_slice(&count.ends_s.to_le_bytes());
+        out.extend_from_slice(&count.count.to_le_bytes());
+    }
+}
+
+/// The reply to an edge: the acknowledgement, and what all other nodes have counted. `None` if it is not valid.
+pub(super) fn read_edge_reply(bytes: &[u8]) -> Option<(Ack, Vec<Counted>)> {
+    let (ack, counts) = bytes.split_at_checked(ACK_BYTES)?;
+    let whole = counts.len() % COUNT_BYTES == 0 && counts.len() <= COUNTS_MAX * COUNT_BYTES;
+    let ack = Ack::read(ack).filter(|_| whole)?;
+    Some((ack, counts.chunks_exact(COUNT_BYTES).filter_map(count).collect()))
+}
+
+impl Ack {
+    pub fn to_bytes(self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        out.extend_from_slice(&self.incarnation.to_le_bytes());
+        out
+    }
+
+    /// `None` if it is not a valid acknowledgement of this version.
+    pub fn read(bytes: &[u8]) -> Option<Self> {
+        let known = bytes.first() == Some(&VERSION) && bytes.len() == ACK_BYTES;
+        known
+            .then(|| long(bytes, 1))
+            .flatten()
+            .map(|incarnation| Ack { incarnation })
+    }
+}
+
+fn count(bytes: &[u8]) -> Option<Counted> {
+    Some(Counted {
+        name: long(bytes, 0)?,
+        ends_s: short(bytes, 8)?,
+        count: short(bytes, 12)?,
+    })
+}
+
+fn long(bytes: &[u8], at: usize) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
+}
+
+fn short(bytes: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn update() -> CounterUpdate {
+        CounterUpdate {
+            from: 2,
+            incarnation: 3,
+            number: 4,
+            counts: vec![Counted {
+                name: 0x0102,
+                ends_s: 5,
+                count: 6,
+            }],
+        }
+    }
+
+    #[test]
+    fn the_bytes_are_those_of_version_one() {
+        let golden = [
+            &[1][..],
+            &[2, 0, 0, 0, 0, 0, 0, 0],
+            &[3, 0, 0, 0, 0, 0, 0, 0],
+            &[4, 0, 0, 0, 0, 0, 0, 0],
+            &[2, 1, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 6, 0, 0, 0],
+        ]
+        .concat();
+        assert_eq!(update().to_bytes(), golden);
+        assert_eq!(CounterUpdate::read(&golden), Some(update()));
+        let ack = Ack { incarnation: 7 };
+        assert_eq!(ack.to_bytes(), [1, 7, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(Ack::read(&ack.to_bytes()), Some(ack));
+    }
+
+    #[test]
+    fn the_reply_to_an_edge_is_an_acknowledgement_with_counts() {
+        let ack = Ack { incarnation: 7 };
+        let mut bytes = ack.to_bytes();
+        write_counts(&update().counts, &mut bytes);
+        let golden = [
+            &[1, 7, 0, 0, 0, 0, 0, 0, 0][..],
+            &[2, 1, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 6, 0, 0, 0],
+        ];
+        assert_eq!(bytes, golden.concat());
+        assert_eq!(read_edge_reply(&bytes), Some((ack, update().counts)));
+        assert_eq!(read_edge_reply(&bytes[..bytes.len() - 1]), None);
+        assert_eq!(read_edge_reply(&bytes[..8]), None);
+    }
+
+    #[test]
+    fn truncated_oversized_or_unknown_messages_are_rejected() {
+        let bytes = update().to_bytes();
+        let mut other = bytes.clone();
+        other[0] = 2;
+        let long = [bytes.clone(), vec![0; COUNTS_MAX * COUNT_BYTES]].concat();
+        for wrong in [&[][..], &bytes[..bytes.len() - 1], &bytes[..20], &other, &long] {
+            assert_eq!(CounterUpdate::read(wrong), None);
+        }
+        assert_eq!(Ack::read(&bytes), None);
+    }
+}

@@ -1,0 +1,556 @@
+//! Request counters shared by all workers of a node: lock-free, with a fixed amount of memory.
+//! The hash of a name selects a row of slots, and further rows for when that is full. A new counter takes a slot that
+//! is free or whose window has ended, so expired counters need no cleanup.
+//! Beyond [`CAPACITY`] there may be none. Then [`eviction`] chooses a counter, whose limit starts anew.
+
+use super::{
+    dirty_rows::{DirtyRows, Rows},
+    eviction::{self, Candidate, Tag},
+};
+use siphasher::sip::SipHasher13;
+use std::{
+    hash::Hasher,
+    iter,
+    ops::Range,
+    sync::atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
+};
+use troop_stdx::clock::now_s;
+use troop_telemetry::{Exposition, metric};
+
+/// The counters that the manual promises.
+const CAPACITY: usize = 1 << 18;
+
+/// 32 bytes each. With [`CAPACITY`] counters, a fifth of the rows is full.
+pub(super) const SLOTS: usize = CAPACITY / 2 * 3;
+
+/// Rows that a counter may be in. At [`CAPACITY`], all are full for one new counter in about 10^11.
+const PROBES: usize = 16;
+
+pub const TOTAL_BYTES: u64 = (SLOTS * size_of::<Slot>()) as u64;
+
+/// Slots per row. They are adjacent in memory.
+pub const ROW: usize = 8;
+
+/// Name of an unused slot.
+const FREE: u64 = 0;
+
+/// Name of a slot that a worker is about to reuse.
+const BUSY: u64 = 1;
+
+/// A counter: its hashed name and its window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Key {
+    pub name: u64,
+    /// Start, in seconds since 1970.
+    pub window: u64,
+    /// End, in seconds since 1970.
+    pub ends_s: u64,
+    /// Counts are in units of so many requests, as a power of two. See [`unit()`].
+    pub unit: u8,
+    pub tag: Tag,
+}
+
+/// The unit for a limit. A slot has room for four billion; for larger limits it counts some requests with
+/// more than their share and others not at all, which differs by less than a ten-thousandth where the limit
+/// is reached.
+pub fn unit(limit: f64) -> u8 {
+    const UNITS_MAX: f64 = 2_147_483_648.0;
+    let (mut units, mut unit) = (limit, 0);
+    while unit < 32 && units > UNITS_MAX {
+        units /= 2.0;
+        unit += 1;
+    }
+    unit
+}
+
+impl Key {
+    /// A number of requests in units, at random between the two nearest numbers.
+    fn units(&self, requests: u64) -> u32 {
+        let units = if self.unit == 0 {
+            requests
+        } else {
+            let fraction = rand::random::<u64>() & ((1 << self.unit) - 1);
+            requests.saturating_add(fraction) >> self.unit
+        };
+        u32::try_from(units).unwrap_or(u32::MAX)
+    }
+
+    fn requests(&self, units: u32) -> u64 {
+        u64::from(units) << self.unit
+    }
+
+    /// The hash of a complete name. The values [`FREE`] and [`BUSY`] are reserved.
+    pub fn named(name: &SipHasher13) -> u64 {
+        Key::of_hash(name.finish())
+    }
+
+    pub fn of_hash(hash: u64) -> u64 {
+        hash.max(BUSY + 1)
+    }
+}
+
+pub struct Counters {
+    slots: Box<[Slot]>,
+    /// By row: the last end of a window whose counter found it full. Those of later windows are in no other row.
+    overflow_ends_s: Box<[AtomicU64]>,
+    evicted: AtomicU64,
+    /// Rows changed on this node, if other nodes need to know.
+    changed: Option<DirtyRows>,
+    hasher: SipHasher13,
+}
+
+/// A name and two values, each with the end of the window (upper half) and a count (lower half).
+#[derive(Default)]
+struct Slot {
+    name: AtomicU64,
+    /// Counted on this node, in units.
+    count: AtomicU64,
+    /// Counted on all other nodes.
+    others: AtomicU64,
+    /// See [`Tag`].
+    tag: AtomicU64,
+}
+
+/// A count as it is sent to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Counted {
+    pub name: u64,
+    /// End of the window, in seconds since 1970.
+    pub ends_s: u32,
+    pub count: u32,
+}
+
+impl Counted {
+    pub fn key(&self) -> Key {
+        Key {
+            name: Key::of_hash(self.name),
+            window: 0,
+            ends_s: u64::from(self.ends_s),
+            unit: 0,
+            tag: Tag::REMOTE,
+        }
+    }
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        Counters::with_slots(SLOTS, rand::random())
+    }
+}
+
+fn packed(ends_s: u64, count: u32) -> u64 {
+    (ends_s << 32) | u64::from(count)
+}
+
+fn unpacked(value: u64) -> (u64, u32) {
+    (value >> 32, (value & u64::from(u32::MAX)) as u32)
+}
+
+impl Slot {
+    /// The end of its last window, on any node; 0 if it is free.
+    fn ends_s(&self) -> u64 {
+        self.count.load(Relaxed).max(self.others.load(Relaxed)) >> 32
+    }
+
+    /// Takes the slot if its window has ended by this time.
+    fn take_ended(&self, key: Key, time_s: u64) -> bool {
+        let held = self.name.load(Acquire);
+        self.ends_s() <= time_s && self.replace(held, key)
+    }
+
+    /// Assigns the slot to a key, with a count of zero, unless another worker has taken it from `held`.
+    fn replace(&self, held: u64, key: Key) -> bool {
+        let is_taken = held != BUSY && self.name.compare_exchange(held, BUSY, Acquire, Relaxed).is_ok();
+        if is_taken {
+            self.count.store(packed(key.ends_s, 0), Relaxed);
+            self.others.store(0, Relaxed);
+            self.tag.store(key.tag.0, Relaxed);
+            self.name.store(key.name, Release);
+        }
+        is_taken
+    }
+
+    /// Both counts together, if they belong to the window that ends at `ends_s`.
+    fn total(&self, ends_s: u64) -> u32 {
+        let of = |value: u64| match unpacked(value) {
+            (ends, count) if ends == ends_s => count,
+            _ => 0,
+        };
+        of(self.count.load(Relaxed)).saturating_add(of(self.others.load(Relaxed)))
+    }
+}
+
+impl Counters {
+    /// Counters that track changes and compute the same names as others with the same secret.
+    pub fn shared(secret: u128) -> Self {
+        Counters {
+            changed: Some(DirtyRows::of(SLOTS / ROW)),
+            ..Counters::with_slots(SLOTS, secret)
+        }
+    }
+
+    fn with_slots(slots: usize, secret: u128) -> Self {
+        Counters {
+            slots: (0..slots).map(|_| Slot::default()).collect(),
+            overflow_ends_s: (0..slots / ROW).map(|_| AtomicU64::new(0)).collect(),
+            evicted: AtomicU64::new(0),
+            changed: None,
+            hasher: SipHasher13::new_with_keys(secret as u64, (secret >> 64) as u64),
+        }
+    }
+
+    /// Starts the name of a counter. The hash is keyed, so a client cannot choose a value that shares another
+    /// client's counter.
+    pub fn begin_name(&self, write: impl FnOnce(&mut SipHasher13)) -> SipHasher13 {
+        let mut hasher = self.hasher;
+        write(&mut hasher);
+        hasher
+    }
+
+    /// Writes the metrics of the table, and returns the bytes of its counters whose windows have not ended.
+    pub fn report(&self, plugin: &str, policy: &str, out: &mut Exposition) -> u64 {
+        let (labels, now_s) = ([("plugin", plugin), ("policy", policy)], now_s());
+        let is_used = |slot: &&Slot| slot.name.load(Relaxed) != FREE && slot.ends_s() > now_s;
+        let used = self.slots.iter().filter(is_used).count();
+        out.metric(metric::RATE_LIMIT_COUNTERS);
+        out.sample(&labels, used);
+        out.metric(metric::RATE_LIMIT_COUNTERS_EVICTED_TOTAL);
+        out.sample(&labels, self.evicted.load(Relaxed));
+        (used * size_of::<Slot>()) as u64
+    }
+
+    pub fn rows(&self) -> usize {
+        self.overflow_ends_s.len()
+    }
+
+    /// By the lower half of the name.
+    fn row_of(&self, name: u64) -> usize {
+        ((u64::from(name as u32) * self.rows() as u64) >> 32) as usize
+    }
+
+    /// The positions of all slots that a name may have, beginning with its own row. The highest bit has no effect, so
+    /// the two counters of a sliding window have the same ones.
+    fn positions(&self, name: u64) -> impl Iterator<Item = usize> {
+        /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
+        const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+        let further = iter::successors(Some(name << 1), |hash| Some(hash.wrapping_mul(MIX)));
+        let hashes = iter::once(name).chain(further.map(|hash| hash >> 32));
+        hashes
+            .take(PROBES)
+            .flat_map(move |hash| positions_in(self.row_of(hash)))
+    }
+
+    /// The rows changed on this node since the last call.
+    pub fn take_changed(&self) -> Rows {
+        let none = || Rows::none(self.rows());
+        self.changed.as_ref().map_or_else(none, DirtyRows::take)
+    }
+
+    fn mark_changed(&self, row: usize) {
+        if let Some(changed) = &self.changed {
+            changed.put(row);
+        }
+    }
+
+    /// The local counts in a row whose windows have not ended.
+    pub fn counts_in_row(&self, row: usize, now_s: u64) -> impl Iterator<Item = Counted> {
+        self.slots[row * ROW..][..ROW].iter().filter_map(move |slot| {
+            let (ends_s, count) = unpacked(slot.count.load(Relaxed));
+            let name = slot.name.load(Relaxed);
+            (name > BUSY && ends_s > now_s).then_some(Counted {
+                name,
+                ends_s: ends_s as u32,
+                count,
+            })
+        })
+    }
+
+    /// Sets the requests that all other nodes have counted in Redis.
+    pub fn set_others(&self, key: Key, requests: u64) {
+        let count = u32::try_from(requests >> key.unit).unwrap_or(u32::MAX);
+        if let Some((_, slot)) = self.slot(key, None) {
+            slot.others.store(packed(key.ends_s, count), Relaxed);
+        }
+    }
+
+    /// Sets what all other nodes have counted. Returns whether there is room for it.
+    pub fn set_remote(&self, counted: Counted) -> bool {
+        let key = counted.key();
+        let Some((_, slot)) = self.slot(key, Some(counted.count)) else {
+            return false;
+        };
+        slot.others.store(packed(key.ends_s, counted.count), Relaxed);
+        true
+    }
+
+    /// Like [`Counters::set_remote`], but never lowers the count within a window: several nodes tell it, and some know
+    /// less than others.
+    pub fn raise_remote(&self, counted: Counted) {
+        let (ends_s, count) = (u64::from(counted.ends_s), counted.count);
+        let Some((_, Slot { others, .. })) = self.slot(counted.key(), Some(count)) else {
+            return;
+        };
+        // Refused only when the count is as high already.
+        let _ = others.fetch_update(Relaxed, Relaxed, |held| {
+            let (ends, known) = unpacked(held);
+            (ends != ends_s || known < count).then(|| packed(ends_s, count))
+        });
+    }
+
+    pub fn contains(&self, key: Key) -> bool {
+        self.find(key).is_some()
+    }
+
+    pub fn read(&self, key: Key) -> u64 {
+        self.find(key)
+            .map_or(0, |(_, slot)| key.requests(slot.total(key.ends_s)))
+    }
+
+    /// What this node has counted.
+    pub fn own(&self, key: Key) -> u64 {
+        match self.find(key).map(|(_, slot)| unpacked(slot.count.load(Relaxed))) {
+            Some((ends_s, count)) if ends_s == key.ends_s => key.requests(count),
+            _ => 0,
+        }
+    }
+
+    /// Adds to a counter and returns the new total.
+    pub fn add(&self, key: Key, by: u64) -> u64 {
+        let Some((row, slot)) = self.slot(key, None) else {
+            return by;
+        };
+        let by = key.units(by);
+        // The limit may have changed, or only other nodes have used the counter until now.
+        slot.tag.store(key.tag.0, Relaxed);
+        // The closure always returns a value, so this cannot fail.
+        let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
+            let (ends_s, count) = unpacked(held);
+            let after = if ends_s == key.ends_s {
+                count.saturating_add(by)
+            } else {
+                by
+            };
+            Some(packed(key.ends_s, after))
+        });
+        self.mark_changed(row);
+        key.requests(slot.total(key.ends_s))
+    }
+
+    /// Subtracts what was added in this window.
+    pub fn take_back(&self, key: Key, by: u64) {
+        let by = key.units(by);
+        if let Some((row, slot)) = self.find(key) {
+            // If the slot belongs to another window by now, there is nothing to subtract.
+            let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
+                let (ends_s, count) = unpacked(held);
+                (ends_s == key.ends_s).then(|| packed(ends_s, count.saturating_sub(by)))
+            });
+            self.mark_changed(row);
+        }
+    }
+
+    /// The row and the slot of a counter, which may be new. For `remote_count`, see [`Counters::occupy`].
+    #[inline(always)]
+    fn slot(&self, key: Key, remote_count: Option<u32>) -> Option<(usize, &Slot)> {
+        self.find(key).or_else(|| self.occupy(key, remote_count))
+    }
+
+    #[inline(always)]
+    fn find(&self, key: Key) -> Option<(usize, &Slot)> {
+        let row = self.row_of(key.name);
+        let mut slots = self.slots[positions_in(row)].iter();
+        match slots.find(|slot| slot.name.load(Relaxed) == key.name) {
+            Some(slot) => Some((row, slot)),
+            None if self.overflow_ends_s[row].load(Relaxed) < key.ends_s => None,
+            None => self.find_in_all_rows(key.name),
+        }
+    }
+
+    #[cold]
+    fn find_in_all_rows(&self, name: u64) -> Option<(usize, &Slot)> {
+        let at = self
+            .positions(name)
+            .find(|at| self.slots[*at].name.load(Relaxed) == name)?;
+        Some((at / ROW, &self.slots[at]))
+    }
+
+    /// Assigns a slot to a key. A count of other nodes evicts only a lower one that is not exhausted: they send
+    /// whole rows again and again, and keep their counters themselves.
+    #[inline(never)]
+    fn occupy(&self, key: Key, remote_count: Option<u32>) -> Option<(usize, &Slot)> {
+        // Another worker may be adding the same name.
+        let take =
+            |slot: &Slot, time_s: u64| slot.name.load(Relaxed) == key.name || slot.take_ended(key, time_s);
+        let row = self.row_of(key.name);
+        // The window of the key has begun, which mostly saves reading the clock.
+        if let Some(slot) = self.slots[positions_in(row)]
+            .iter()
+            .find(|slot| take(slot, key.window))
+        {
+            return Some((row, slot));
+        }
+        let now_s = now_s();
+        let vacant = self.positions(key.name).find(|at| take(&self.slots[*at], now_s));
+        let at = vacant.or_else(|| self.evict(key, remote_count))?;
+        if at / ROW != row {
+            self.overflow_ends_s[row].fetch_max(key.ends_s, Relaxed);
+        }
+        Some((at / ROW, &self.slots[at]))
+    }
+
+    /// Gives the slot of another counter to the key, and returns its position.
+    #[cold]
+    fn evict(&self, key: Key, remote_count: Option<u32>) -> Option<usize> {
+        let candidate = |at: usize| {
+            let slot = &self.slots[at];
+            let (name, ends_s) = (slot.name.load(Acquire), slot.ends_s());
+            let (tag, count) = (Tag(slot.tag.load(Relaxed)), slot.total(ends_s));
+            (name != BUSY).then_some(Candidate {
+                at,
+                name,
+                tag,
+                ends_s,
+                count,
+            })
+        };
+        let mut candidates = Vec::with_capacity(PROBES * ROW);
+        candidates.extend(self.positions(key.name).filter_map(candidate));
+        loop {
+            let chosen = eviction::choose(&mut candidates)?;
+            chosen.tag.report_full();
+            if remote_count.is_some_and(|count| count <= chosen.count || chosen.used_share() >= 1.0) {
+                return None;
+            }
+            let slot = &self.slots[chosen.at];
+            if slot.name.load(Relaxed) == key.name {
+                return Some(chosen.at);
+            }
+            if slot.replace(chosen.name, key) {
+                self.evicted.fetch_add(1, Relaxed);
+                return Some(chosen.at);
+            }
+            candidates.retain(|other| other.at != chosen.at);
+        }
+    }
+}
+
+fn positions_in(row: usize) -> Range<usize> {
+    row * ROW..(row + 1) * ROW
+}
+
+#[cfg(test)]
+mod full_table;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    fn key(counters: &Counters, about: &str, window: u64) -> Key {
+        Key {
+            name: Key::named(&counters.begin_name(|name| name.write(about.as_bytes()))),
+            window,
+            ends_s: window + 60,
+            unit: 0,
+            tag: Tag::REMOTE,
+        }
+    }
+
+    #[test]
+    fn counters_are_separate_by_name_and_restart_with_each_window() {
+        let counters = Counters::default();
+        let (a, b) = (key(&counters, "a", 0), key(&counters, "b", 0));
+        assert_eq!(
+            (counters.add(a, 1), counters.add(a, 2), counters.add(b, 1)),
+            (1, 3, 1)
+        );
+        assert_eq!((counters.read(a), counters.read(b)), (3, 1));
+        counters.take_back(a, 1);
+        assert_eq!(counters.read(a), 2);
+        let next = key(&counters, "a", 60);
+        assert_eq!((counters.read(next), counters.add(next, 1)), (0, 1));
+        counters.take_back(a, 1);
+        assert_eq!(counters.read(next), 1);
+    }
+
+    #[test]
+    fn remote_counts_apply_to_the_limit_and_are_not_sent_back() {
+        let counters = Counters::shared(7);
+        let key = key(&counters, "a", 0);
+        let counted = |count| Counted {
+            name: key.name,
+            ends_s: 60,
+            count,
+        };
+        counters.set_remote(counted(5));
+        assert_eq!((counters.read(key), counters.add(key, 2)), (5, 7));
+        counters.set_remote(counted(6));
+        assert_eq!(counters.read(key), 8);
+        let sent = || {
+            let mut rows = counters.take_changed();
+            let mut sent = Vec::new();
+            while let Some(row) = rows.pop_from(0) {
+                sent.extend(counters.counts_in_row(row, 59));
+            }
+            sent
+        };
+        assert_eq!(sent(), [counted(2)]);
+        assert_eq!(sent(), []);
+        let row = counters.row_of(key.name);
+        assert_eq!(counters.counts_in_row(row, 60).count(), 0, "its window is over");
+    }
+
+    #[test]
+    fn a_full_row_reuses_the_slots_of_ended_windows() {
+        let counters = Counters::with_slots(ROW, 1);
+        let long = key(&counters, "long", 4_000_000_000);
+        counters.add(long, 7);
+        for n in 0..10_000 {
+            counters.add(key(&counters, &n.to_string(), n), 1);
+        }
+        assert_eq!(counters.read(long), 7);
+        let last = key(&counters, "9999", 9_999);
+        assert_eq!(counters.read(last), 1);
+    }
+
+    #[test]
+    fn limits_of_many_billions_are_reached() {
+        assert_eq!([1.0, 2e9, 1e10, 1e30].map(unit), [0, 0, 3, 32]);
+        let counters = Counters::default();
+        let key = Key {
+            unit: unit(1e10),
+            ..key(&counters, "a", 0)
+        };
+        let used = (0..100).fold(None, |_, _| Some(counters.add(key, 100_000_001)));
+        assert!(
+            (10_000_000_000..10_000_001_000).contains(&used.expect("a total")),
+            "{used:?}"
+        );
+        let before = counters.read(key);
+        (0..80_000).for_each(|_| _ = counters.add(key, 1));
+        let added = counters.read(key) - before;
+        assert!((75_000..85_000).contains(&added), "{added}");
+    }
+
+    #[test]
+    fn no_count_is_lost_between_threads() {
+        const THREADS: u64 = 4;
+        const EACH: u64 = 20_000;
+        let counters = Arc::new(Counters::default());
+        let key = key(&counters, "a", 0);
+        counters.add(key, 0);
+        let threads: Vec<_> = (0..THREADS)
+            .map(|_| {
+                let counters = Arc::clone(&counters);
+                std::thread::spawn(move || (0..EACH).for_each(|_| _ = counters.add(key, 1)))
+            })
+            .collect();
+        threads
+            .into_iter()
+            .for_each(|thread| thread.join().expect("a thread"));
+        assert_eq!(counters.read(key), THREADS * EACH);
+    }
+}

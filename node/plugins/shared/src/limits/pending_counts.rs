@@ -1,0 +1,367 @@
+//! Counts that wait to be sent to a Redis server, and the task that sends them. Each counter waits once,
+//! however many requests it counts. If the server is down, the counts wait until it is back or their period
+//! is over. The server remembers the last piece of each sender, so that a piece whose reply was lost is
+//! counted once when it is sent again.
+
+use super::{counters::Key, redis_totals::Totals};
+use crate::redis_client::{Cause, Lease, RedisClient, RedisFailure};
+use futures_util::future::{BoxFuture, join_all};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::{sync::mpsc, time::sleep};
+use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::{now_ms, now_s};
+
+/// Beyond this, new counters are not sent. They are counted on this node all the same.
+const PENDING_MAX: usize = 100_000;
+
+/// Memory of all their names: those of clients that are told apart by a long header can have kilobytes. While
+/// counts are being sent, as many can wait again.
+const PENDING_MAX_BYTES: usize = 16 << 20;
+
+/// Counters sent in one piece: some ten kilobytes, for which the server needs less than a millisecond.
+const PIECE: usize = 256;
+
+/// After a failure. The client reports it and connects again by itself.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// How long the server remembers the last piece of a sender. After a longer failure a piece may count twice.
+const SENDER_TTL_S: u64 = 86_400;
+
+/// Counts a piece, unless it has the number of the last one of its sender. Returns the sums. It reads by adding 0,
+/// because Kong needs no right to `GET` or `SET`.
+const COUNT: &str = "\
+local ahead, sums = ARGV[1] - redis.call('INCRBY', KEYS[1], 0), {}
+redis.call('EXPIRE', KEYS[1], ARGV[2])
+redis.call('INCRBY', KEYS[1], ahead)
+for i = 2, #KEYS do
+  local sum = redis.pcall('INCRBY', KEYS[i], ahead == 0 and '0' or ARGV[2 * i - 1])
+  redis.pcall('EXPIRE', KEYS[i], ARGV[2 * i])
+  sums[i - 1] = tonumber(sum) or 0
+end
+return sums";
+
+/// Counts one counter and returns its sum.
+const COUNT_ONE: &str = "\
+local sum = redis.call('INCRBY', KEYS[1], ARGV[1])
+redis.call('EXPIRE', KEYS[1], ARGV[2])
+return sum";
+
+#[derive(Clone, Copy, Debug)]
+pub struct PendingCount {
+    pub key: Key,
+    pub by: u64,
+}
+
+type Named = (Vec<u8>, PendingCount);
+
+#[derive(Default)]
+struct Waiting {
+    counts: HashMap<Vec<u8>, PendingCount>,
+    /// Of the names.
+    bytes: usize,
+}
+
+impl Waiting {
+    fn add(&mut self, (name, count): Named) {
+        if let Some(known) = self.counts.get_mut(&name) {
+            known.by = known.by.saturating_add(count.by);
+        } else if self.counts.len() < PENDING_MAX && self.bytes + name.len() <= PENDING_MAX_BYTES {
+            self.bytes += name.len();
+            self.counts.insert(name, count);
+        } else {
+            tracing::debug!(
+                limit = PENDING_MAX,
+                limit_bytes = PENDING_MAX_BYTES,
+                "too many counts wait for Redis; one is not sent"
+            );
+        }
+    }
+}
+
+type SharedWaiting = Arc<Mutex<Waiting>>;
+
+fn lock(waiting: &SharedWaiting) -> MutexGuard<'_, Waiting> {
+    waiting.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What waits of a counter.
+fn unsent(waiting: &SharedWaiting, name: &[u8]) -> u64 {
+    lock(waiting).counts.get(name).map_or(0, |count| count.by)
+}
+
+/// Counts are sent until this is dropped, and then once more.
+pub struct PendingCounts {
+    waiting: SharedWaiting,
+    wake: mpsc::Sender<()>,
+}
+
+struct CountSender {
+    waiting: SharedWaiting,
+    woken: mpsc::Receiver<()>,
+    client: Arc<RedisClient>,
+    interval: Duration,
+    /// Gets what the other nodes have counted, if this node counts itself.
+    totals: Option<Totals>,
+    /// Where the server keeps the number of the last piece.
+    name: String,
+    number: u64,
+    /// The last piece, if it is unknown whether the server has counted it.
+    unconfirmed: Vec<Named>,
+    /// Until the server forbids one. Kong sends none for `response-ratelimiting`.
+    sends_scripts: bool,
+    _lease: Lease,
+}
+
+impl PendingCounts {
+    /// The names of all counters begin with `prefix`.
+    pub fn start(
+        background_tasks: &Arc<dyn BackgroundTasks>,
+        client: &Arc<RedisClient>,
+        prefix: &str,
+        interval: Duration,
+        totals: Option<Totals>,
+    ) -> Self {
+        let (wake, woken) = mpsc::channel(1);
+        let waiting = SharedWaiting::default();
+        let sender = CountSender {
+            waiting: Arc::clone(&waiting),
+            woken,
+            client: Arc::clone(client),
+            interval,
+            totals,
+            name: format!("{prefix}sender:{:032x}", rand::random::<u128>()),
+            number: 0,
+            unconfirmed: Vec::new(),
+            sends_scripts: true,
+            _lease: client.lease(),
+        };
+        let sending = sender.run(background_tasks.closing());
+        background_tasks.spawn("send counts to Redis", Box::pin(sending));
+        PendingCounts { waiting, wake }
+    }
+
+    pub fn add(&self, name: Vec<u8>, count: PendingCount) {
+        lock(&self.waiting).add((name, count));
+        // If it is full, the task is about to look anyway.
+        _ = self.wake.try_send(());
+    }
+
+    /// Learns a total without waiting for the next exchange.
+    pub async fn read_total(
+        &self,
+        client: &RedisClient,
+        totals: &Totals,
+        name: Vec<u8>,
+        key: Key,
+    ) -> Result<(), RedisFailure> {
+        let asked_ms = now_ms();
+        let sum = add_to(client, &name, 0, seconds_left(key.ends_s, asked_ms / 1_000), true).await?;
+        totals.learn(key, sum, unsent(&self.waiting, &name), asked_ms);
+        Ok(())
+    }
+}
+
+impl CountSender {
+    async fn run(mut self, mut closing: BoxFuture<'static, ()>) {
+        let mut is_sent = true;
+        loop {
+            // Counts that could not be sent must not wait for the next request.
+            let mut ends = is_sent && self.wait_for_counts(&mut closing).await;
+            if !ends {
+                let pause = if is_sent {
+                    self.interval
+                } else {
+                    self.interval.max(RETRY_DELAY)
+                };
+                ends = self.pause(pause, &mut closing).await;
+            }
+            is_sent = self.send_all().await;
+            if ends {
+                let lost = lock(&self.waiting).counts.len() + self.unconfirmed.len();
+                if lost > 0 {
+                    tracing::warn!(
+                        lost,
+                        "rate limit counters were not sent to Redis before their plugin ended"
+                    );
+                }
+                return;
+            }
+        }
+    }
+
+    /// Returns whether there will be no more.
+    async fn wait_for_counts(&mut self, closing: &mut BoxFuture<'static, ()>) -> bool {
+        tokio::select! {
+            woken = self.woken.recv() => woken.is_none(),
+            () = closing => true,
+        }
+    }
+
+    /// Returns whether it ended early, because there will be no more counts.
+    async fn pause(&mut self, pause: Duration, closing: &mut BoxFuture<'static, ()>) -> bool {
+        let last = async { while self.woken.recv().await.is_some() {} };
+        tokio::select! {
+            () = sleep(pause) => false,
+            () = last => true,
+            () = closing => true,
+        }
+    }
+
+    /// Returns whether the server has them.
+    async fn send_all(&mut self) -> bool {
+        if !self.confirm().await {
+            return false;
+        }
+        let mut is_sent = true;
+        let counts = std::mem::take(&mut *lock(&self.waiting)).counts;
+        let mut counts = counts.into_iter();
+        loop {
+            self.unconfirmed = counts.by_ref().take(PIECE).collect();
+            self.number += 1;
+            if self.unconfirmed.is_empty() {
+                return is_sent;
+            }
+            let sent = self.unconfirmed.len();
+            if self.confirm().await {
+                continue;
+            }
+            is_sent = false;
+            // A member of a cluster that is down must not hold back the counts of the others.
+            let has_others = self.unconfirmed.len() < sent;
+            if self.client.keeps_keys_apart() {
+                let failed = std::mem::take(&mut self.unconfirmed);
+                self.put_back(failed);
+            }
+            if !has_others || !self.unconfirmed.is_empty() {
+                self.put_back(counts);
+                return false;
+            }
+        }
+    }
+
+    fn put_back(&self, counts: impl IntoIterator<Item = Named>) {
+        let (mut waiting, now_s) = (lock(&self.waiting), now_s());
+        let current = counts.into_iter().filter(|(_, count)| count.key.ends_s > now_s);
+        current.for_each(|count| waiting.add(count));
+    }
+
+    /// Sends the last piece if the server may not have it. Returns whether it has.
+    async fn confirm(&mut self) -> bool {
+        let now_s = now_s();
+        if self.unconfirmed.iter().any(|(_, count)| count.key.ends_s > now_s)
+            && let Err(error) = self.send(now_s).await
+        {
+            tracing::debug!(%error, "counts stay here for now");
+            return false;
+        }
+        self.unconfirmed.clear();
+        true
+    }
+
+    async fn send(&mut self, now_s: u64) -> Result<(), RedisFailure> {
+        if self.sends_scripts && !self.client.keeps_keys_apart() {
+            match self.send_together(now_s).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => self.sends_scripts = false,
+                Err(error) if error.cause() == Some(&Cause::CrossSlot) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.send_apart(now_s).await
+    }
+
+    /// Returns whether the user may do that.
+    async fn send_together(&self, now_s: u64) -> Result<bool, RedisFailure> {
+        let asked_ms = now_ms();
+        let mut command = redis::cmd("EVAL");
+        command.arg(COUNT).arg(self.unconfirmed.len() + 1).arg(&self.name);
+        for (name, _) in &self.unconfirmed {
+            command.arg(name);
+        }
+        command.arg(self.number).arg(SENDER_TTL_S);
+        for (_, count) in &self.unconfirmed {
+            command.arg(count.by).arg(seconds_left(count.key.ends_s, now_s));
+        }
+        // Other programs may have written what is no count.
+        let Some(sums) = self.client.query_if_allowed::<Vec<i64>>(&command).await? else {
+            return Ok(false);
+        };
+        for ((name, count), sum) in self.unconfirmed.iter().zip(sums) {
+            self.learn(name, count.key, sum, asked_ms);
+        }
+        Ok(true)
+    }
+
+    /// Sends one command per counter. One whose reply is lost may count twice.
+    async fn send_apart(&mut self, now_s: u64) -> Result<(), RedisFailure> {
+        let mut sending = Vec::with_capacity(self.unconfirmed.len());
+        for (name, count) in &self.unconfirmed {
+            sending.push(self.send_one(name, count, now_s));
+        }
+        let mut results = join_all(sending).await.into_iter();
+        let mut failure = Ok(());
+        // The others must not be sent again.
+        self.unconfirmed.retain(|_| match results.next() {
+            Some(Err(error)) => {
+                failure = Err(error);
+                true
+            }
+            _ => false,
+        });
+        failure
+    }
+
+    async fn send_one(&self, name: &[u8], count: &PendingCount, now_s: u64) -> Result<(), RedisFailure> {
+        let (asked_ms, ttl_s) = (now_ms(), seconds_left(count.key.ends_s, now_s));
+        let sum = add_to(&self.client, name, count.by, ttl_s, self.sends_scripts).await?;
+        self.learn(name, count.key, sum, asked_ms);
+        Ok(())
+    }
+
+    fn learn(&self, name: &[u8], key: Key, sum: i64, asked_ms: u64) {
+        if let Some(totals) = &self.totals {
+            totals.learn(key, sum, unsent(&self.waiting, name), asked_ms);
+        }
+    }
+}
+
+/// Adds to one counter and returns its sum. A script makes sure that the counter expires.
+pub(super) async fn add_to(
+    client: &RedisClient,
+    name: &[u8],
+    by: u64,
+    ttl_s: u64,
+    sends_scripts: bool,
+) -> Result<i64, RedisFailure> {
+    let adding = async {
+        let mut script = redis::cmd("EVAL");
+        script.arg(COUNT_ONE).arg(1).arg(name).arg(by).arg(ttl_s);
+        if sends_scripts && let Some(sum) = client.query_if_allowed::<i64>(&script).await? {
+            return Ok(sum);
+        }
+        let (mut add, mut expire) = (redis::cmd("INCRBY"), redis::cmd("EXPIRE"));
+        add.arg(name).arg(by);
+        expire.arg(name).arg(ttl_s);
+        let sum = client.query::<i64>(&add).await?;
+        // The count must not be sent again. The next one sets the time anew.
+        _ = client.query::<i64>(&expire).await;
+        Ok::<i64, RedisFailure>(sum)
+    };
+    match adding.await {
+        // Another program has written there. It would fail each time.
+        Err(error) if error.cause() == Some(&Cause::NoNumber) => Ok(0),
+        sum => sum,
+    }
+}
+
+/// Until a counter is not needed any more. The second more is for clocks that differ.
+pub(super) fn seconds_left(ends_s: u64, now_s: u64) -> u64 {
+    ends_s.saturating_sub(now_s) + 1
+}
+
+#[cfg(test)]
+mod tests;

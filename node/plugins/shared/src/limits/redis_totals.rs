@@ -1,0 +1,151 @@
+//! What a node with `sync_rate` knows of the totals in Redis, and since when.
+//! A count waits for a part of `sync_rate` before it is sent, and a total is used for the rest of it. So each node
+//! knows of all requests that were admitted more than `sync_rate` ago.
+
+use super::counters::{Counters, Key};
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use troop_stdx::clock::now_ms;
+
+/// The part of `sync_rate` for which counts wait. Less than half, so that the reply renews a total before it is too
+/// old, and the requests of a steady client never wait.
+const WAITING_SHARE: f64 = 0.4;
+
+/// As many as there are counters: 2 MiB.
+const SLOTS: usize = 1 << 18;
+
+const ROW: usize = 4;
+
+/// The lower bits of a slot, with milliseconds since 1970. The others tell the counters of a row apart.
+const TIME: u64 = (1 << 44) - 1;
+
+/// When the totals of counters were asked for. One that is forgotten is read again. It takes no memory until it is
+/// used.
+#[derive(Default)]
+pub struct ReadTimes(OnceLock<Box<[AtomicU64]>>);
+
+impl ReadTimes {
+    /// The row of a counter, and the bits that stand for it there.
+    fn row(&self, key: Key) -> (&[AtomicU64], u64) {
+        let slots = self
+            .0
+            .get_or_init(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
+        let at = key.name as usize % (SLOTS / ROW) * ROW;
+        (&slots[at..at + ROW], key.name & !TIME)
+    }
+
+    fn get(&self, key: Key) -> Option<u64> {
+        let (row, own) = self.row(key);
+        let slots = row.iter().map(|slot| slot.load(Relaxed));
+        slots
+            .filter(|slot| slot & !TIME == own)
+            .map(|slot| slot & TIME)
+            .max()
+    }
+
+    fn set(&self, key: Key, at_ms: u64) {
+        let (row, own) = self.row(key);
+        let rank = |slot: u64| (slot & !TIME != own, slot & TIME);
+        if let Some(slot) = row.iter().min_by_key(|slot| rank(slot.load(Relaxed))) {
+            slot.store(own | (at_ms & TIME), Relaxed);
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Totals {
+    counters: Arc<Counters>,
+    read_times: Arc<ReadTimes>,
+    /// How long counts wait before they are sent.
+    pub delay: Duration,
+    age_max_ms: u64,
+}
+
+impl Totals {
+    pub fn new(sync_rate: Duration, counters: &Arc<Counters>, read_times: &Arc<ReadTimes>) -> Self {
+        let delay = sync_rate.mul_f64(WAITING_SHARE);
+        Totals {
+            counters: Arc::clone(counters),
+            read_times: Arc::clone(read_times),
+            delay,
+            age_max_ms: u64::try_from((sync_rate - delay).as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Whether a request can be decided without asking the server. At the start of its window, a total is 0.
+    pub fn is_current(&self, key: Key, now_ms: u64) -> bool {
+        let is_recent = |at_ms: u64| now_ms.abs_diff(at_ms) <= self.age_max_ms;
+        is_recent(key.window * 1_000) || self.read_times.get(key).is_some_and(is_recent)
+    }
+
+    /// Takes the `sum` that the server was asked for at `asked_ms`. It lacks `unsent` requests of this node.
+    pub fn learn(&self, key: Key, sum: i64, unsent: u64, asked_ms: u64) {
+        // The next window has the same place.
+        if key.ends_s * 1_000 <= now_ms() {
+            return;
+        }
+        let sent = self.counters.own(key).saturating_sub(unsent);
+        let others = u64::try_from(sum).unwrap_or_default().saturating_sub(sent);
+        self.counters.set_others(key, others);
+        self.read_times.set(key, asked_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::eviction::Tag;
+
+    fn key(name: u64) -> Key {
+        let window = now_ms() / 1_000 - 100;
+        Key {
+            name,
+            window,
+            ends_s: window + 3_600,
+            unit: 0,
+            tag: Tag::REMOTE,
+        }
+    }
+
+    fn totals() -> Totals {
+        Totals::new(Duration::from_secs(10), &Arc::default(), &Arc::default())
+    }
+
+    #[test]
+    fn the_delay_of_a_count_and_the_age_of_a_total_make_up_the_sync_rate() {
+        let (totals, key, now_ms) = (totals(), key(7 << 50), now_ms());
+        assert_eq!(totals.delay, Duration::from_secs(4));
+        assert!(totals.is_current(key, key.window * 1_000 + 6_000));
+        assert!(!totals.is_current(key, now_ms));
+        totals.learn(key, 1, 0, now_ms);
+        assert!(totals.is_current(key, now_ms + 6_000));
+        assert!(!totals.is_current(key, now_ms + 6_001));
+        let neighbor = Key { name: 8 << 50, ..key };
+        assert!(!totals.is_current(neighbor, now_ms));
+    }
+
+    #[test]
+    fn requests_that_wait_to_be_sent_count_on_top_of_the_total() {
+        let (totals, key) = (totals(), key(7));
+        totals.counters.add(key, 5);
+        totals.learn(key, 12, 3, now_ms());
+        assert_eq!(totals.counters.read(key), 15);
+    }
+
+    #[test]
+    fn a_late_reply_does_not_replace_the_total_of_the_next_window() {
+        let (totals, key) = (totals(), key(7));
+        totals.learn(key, 4, 0, now_ms());
+        let ended = Key {
+            ends_s: key.window,
+            ..key
+        };
+        totals.learn(ended, 9, 0, now_ms());
+        assert_eq!(totals.counters.read(key), 4);
+    }
+}

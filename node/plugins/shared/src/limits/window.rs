@@ -1,0 +1,215 @@
+//! Windows of any length, fixed or sliding. They begin at multiples of their length since 1970.
+//! A sliding window is an estimate: the count of the current window, and the share of the previous one that still
+//! lies within its length. Even and odd windows have a counter each, which lasts for two lengths. So the table of
+//! counters and the messages between nodes need not know of sliding.
+
+use super::{
+    counters::{self, Key},
+    eviction::Tag,
+};
+use siphasher::sip::SipHasher13;
+use std::hash::Hasher;
+
+/// Tells the counter of odd windows from that of even ones. Both are in one row unless that is full, so nodes exchange
+/// them together.
+const ODD: u64 = 1 << 63;
+
+/// A limit and its time.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Rate {
+    pub limit: f64,
+    pub size_s: u64,
+    pub slides: bool,
+}
+
+impl Rate {
+    /// Kong: what headers call the window.
+    pub fn window_name(&self) -> String {
+        match self.size_s {
+            1 => "second".to_owned(),
+            60 => "minute".to_owned(),
+            3_600 => "hour".to_owned(),
+            86_400 => "day".to_owned(),
+            2_592_000 => "month".to_owned(),
+            31_536_000 => "year".to_owned(),
+            seconds => seconds.to_string(),
+        }
+    }
+}
+
+/// Of rates with the same window only the lowest, from the shortest window to the longest. They have one counter, which
+/// would count each request twice.
+pub fn distinct(mut rates: Vec<Rate>) -> Vec<Rate> {
+    rates.sort_by(|a, b| a.size_s.cmp(&b.size_s).then(a.limit.total_cmp(&b.limit)));
+    rates.dedup_by_key(|rate| rate.size_s);
+    rates
+}
+
+/// A rate with the names of its counters.
+pub struct Window {
+    pub rate: Rate,
+    unit: u8,
+    tag: Tag,
+    /// Hash state of the name. Only the identifier is missing.
+    name: SipHasher13,
+    /// The same in Redis, after the prefix of the instance.
+    pub label: String,
+}
+
+impl Window {
+    /// `name` has what the counters belong to. All nodes must compute the same names, whatever their version.
+    pub fn new(rate: Rate, mut name: SipHasher13, subject: &str, tag: Tag) -> Self {
+        let kind = if rate.slides { "sliding" } else { "fixed" };
+        let label = format!("{subject}:{kind}:{}", rate.size_s);
+        let unit = counters::unit(rate.limit);
+        name.write(label.as_bytes());
+        name.write(&[0xff, unit]);
+        Window {
+            rate,
+            unit,
+            tag: tag.with_limit(rate.limit, unit),
+            name,
+            label,
+        }
+    }
+
+    /// The counters of an identifier at this time, not read yet.
+    #[inline]
+    pub fn count(&self, identifier: &[u8], now_ms: u64) -> WindowCount<'_> {
+        let mut name = self.name;
+        name.write(identifier);
+        let (name, Rate { size_s, slides, .. }) = (name.finish(), self.rate);
+        let number = now_ms / 1_000 / size_s;
+        let key = |number: u64| Key {
+            name: Key::of_hash(if slides && number % 2 == 1 {
+                name ^ ODD
+            } else {
+                name
+            }),
+            window: number * size_s,
+            ends_s: (number + 1 + u64::from(slides)) * size_s,
+            unit: self.unit,
+            tag: self.tag,
+        };
+        WindowCount {
+            window: self,
+            current: key(number),
+            previous: (slides && number > 0).then(|| key(number - 1)),
+            passed_s: (now_ms - number * size_s * 1_000) as f64 / 1_000.0,
+            counted: 0,
+            counted_before: 0,
+        }
+    }
+}
+
+/// What an identifier has used of a rate.
+pub struct WindowCount<'a> {
+    pub window: &'a Window,
+    pub current: Key,
+    pub previous: Option<Key>,
+    /// Since the current window began.
+    passed_s: f64,
+    /// In the current window.
+    pub counted: u64,
+    /// In the previous one.
+    pub counted_before: u64,
+}
+
+impl WindowCount<'_> {
+    /// Negative if the limit is exceeded.
+    pub fn left(&self) -> f64 {
+        let Rate { limit, size_s, .. } = self.window.rate;
+        let share = 1.0 - self.passed_s / size_s as f64;
+        limit - self.counted as f64 - self.counted_before as f64 * share
+    }
+
+    /// Until the current window ends, in seconds.
+    pub fn reset_s(&self) -> u64 {
+        self.window.rate.size_s - self.passed_s as u64
+    }
+
+    /// Until `needed` is left if nothing more is counted, in seconds.
+    pub fn wait_s(&self, needed: f64) -> u64 {
+        let Rate {
+            limit,
+            size_s,
+            slides,
+        } = self.window.rate;
+        let (size_s, room) = (size_s as f64, limit - needed);
+        if self.left() >= needed {
+            return 0;
+        }
+        if !slides || room < 0.0 {
+            return self.reset_s();
+        }
+        let (counted, before) = (self.counted as f64, self.counted_before as f64);
+        let at_s = match counted <= room {
+            true => size_s * (1.0 - (room - counted) / before),
+            false => size_s * (2.0 - room / counted),
+        };
+        (at_s - self.passed_s).ceil().max(1.0) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn window(limit: f64, slides: bool) -> Window {
+        let rate = Rate {
+            limit,
+            size_s: 60,
+            slides,
+        };
+        Window::new(rate, SipHasher13::new(), "a", Tag::REMOTE)
+    }
+
+    #[test]
+    fn the_previous_window_counts_less_and_less() {
+        let window = window(10.0, true);
+        for (passed_s, before, counted, left, wait_s) in [
+            (0, 10, 0, 0.0, 6),
+            (30, 10, 0, 5.0, 0),
+            (30, 10, 5, 0.0, 6),
+            (45, 40, 4, -4.0, 8),
+            (15, 0, 10, 0.0, 51),
+            (15, 0, 18, -8.0, 75),
+        ] {
+            let count = WindowCount {
+                counted,
+                counted_before: before,
+                ..window.count(b"x", (600 + passed_s) * 1_000)
+            };
+            let found = (count.left(), count.wait_s(1.0), count.reset_s());
+            assert_eq!(
+                found,
+                (left, wait_s, 60 - passed_s),
+                "{passed_s} {before} {counted}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_sliding_counter_is_the_previous_one_of_the_next_window() {
+        let window = window(10.0, true);
+        let [first, second, third] = [600, 660, 720].map(|now_s| window.count(b"x", now_s * 1_000));
+        assert_eq!(second.previous, Some(first.current));
+        assert_eq!(third.previous, Some(second.current));
+        assert_ne!(first.current.name, second.current.name);
+        assert_eq!(first.current.name, third.current.name);
+        assert_eq!(first.current.ends_s, third.current.window);
+    }
+
+    #[test]
+    fn a_fixed_window_is_free_again_at_its_end() {
+        let window = window(10.0, false);
+        let count = WindowCount {
+            counted: 10,
+            ..window.count(b"x", 615_500)
+        };
+        assert_eq!(
+            (count.previous, count.current.ends_s, count.wait_s(1.0)),
+            (None, 660, 45)
+        );
+    }
+}

@@ -1,0 +1,232 @@
+//! Where the windows of an instance are counted: Kong Enterprise's `strategy`, `sync_rate` and `namespace`.
+//! The node always counts too. While Redis fails, it decides by what it knows, and sends its counts later.
+
+use super::{
+    admission::{CounterSets, Policy},
+    counters::{Counters, Key},
+    eviction::Tag,
+    pending_counts::PendingCount,
+    redis_counts::RedisCounts,
+    window::{Rate, Window, WindowCount},
+};
+use crate::{config::Config, redis_client::RedisFailure};
+use futures_util::future::{join_all, try_join, try_join_all};
+use siphasher::sip::SipHasher13;
+use std::{hash::Hasher, sync::Arc};
+use troop_plugin_api::{Misconfigured, Setup};
+use troop_stdx::clock::now_ms;
+use uuid::Uuid;
+
+pub struct WindowCounters {
+    counters: Arc<Counters>,
+    is_of_cluster: bool,
+    redis: Option<RedisCounts>,
+    /// Hash state of the namespace.
+    name: SipHasher13,
+    tag: Tag,
+}
+
+impl WindowCounters {
+    /// `group` is the consumer group that the instance is limited to.
+    pub fn configure(
+        setup: &Setup<'_>,
+        counter_sets: &CounterSets,
+        plugin: &str,
+        group: Option<Uuid>,
+    ) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let policy = match config.text("strategy") {
+            _ if config.number("sync_rate") == Some(-1.0) => Policy::Local,
+            Some("redis") => Policy::Redis,
+            Some("cluster") => Policy::Cluster,
+            _ => Policy::Local,
+        };
+        let of_scope = || {
+            let ids = [
+                setup.scope.route,
+                setup.scope.service,
+                setup.scope.consumer,
+                group,
+            ];
+            let ids = ids.map(|id| id.map(|id| id.to_string()).unwrap_or_default());
+            ids.join("/")
+        };
+        let namespace = config.text("namespace").map_or_else(of_scope, str::to_owned);
+        let prefix = format!("{plugin}:{namespace}:");
+        let counters = counter_sets.counters(policy);
+        let name = counters.begin_name(|name| {
+            name.write(prefix.as_bytes());
+            name.write(&[0xff]);
+        });
+        let redis = (policy == Policy::Redis).then(|| counter_sets.redis_counts(setup, prefix));
+        Ok(WindowCounters {
+            redis: redis.transpose()?,
+            is_of_cluster: policy == Policy::Cluster,
+            counters,
+            name,
+            tag: Tag::new(plugin, setup.id),
+        })
+    }
+
+    /// `subject` tells apart what one instance counts.
+    pub fn window(&self, subject: &str, rate: Rate) -> Window {
+        Window::new(rate, self.name, subject, self.tag)
+    }
+
+    /// Whether a request cannot be decided without a round trip to Redis.
+    #[inline]
+    pub fn must_ask(&self, counts: &[WindowCount<'_>], now_ms: u64) -> bool {
+        let lacks = |redis: &RedisCounts| keys(counts).any(|(_, key)| !redis.knows(key, now_ms));
+        self.redis.as_ref().is_some_and(lacks)
+    }
+
+    /// Counts a request, unless it is refused and `counts_refused` is not set. Returns whether it is admitted.
+    #[inline]
+    pub fn admit(&self, counts: &mut [WindowCount<'_>], identifier: &[u8], counts_refused: bool) -> bool {
+        for count in counts.iter_mut() {
+            self.add_here(count, 1);
+        }
+        let is_admitted = are_within_limits(counts);
+        for count in counts {
+            if is_admitted || counts_refused {
+                self.send(count, identifier, 1);
+            } else {
+                self.counters.take_back(count.current, 1);
+                count.counted = count.counted.saturating_sub(1);
+            }
+        }
+        is_admitted
+    }
+
+    /// As [`Self::admit`], after a round trip to Redis if that is needed.
+    pub async fn admit_asking(
+        &self,
+        counts: &mut [WindowCount<'_>],
+        identifier: &[u8],
+        counts_refused: bool,
+    ) -> bool {
+        let is_exact = self.ask(counts, identifier, 1).await;
+        let Some(redis) = self.redis.as_ref().filter(|_| is_exact) else {
+            return self.admit(counts, identifier, counts_refused);
+        };
+        let is_admitted = are_within_limits(counts);
+        if is_admitted || counts_refused {
+            for count in counts.iter() {
+                self.counters.add(count.current, 1);
+            }
+        } else {
+            let name = |count: &WindowCount<'_>| redis_name(redis, count.window, count.current, identifier);
+            let taken = join_all(counts.iter().map(|count| redis.take_back(name(count)))).await;
+            for (count, taken) in counts.iter_mut().zip(taken) {
+                count.counted = count.counted.saturating_sub(taken);
+            }
+        }
+        self.remember(counts);
+        is_admitted
+    }
+
+    /// Reads the counts, for what is known only afterwards: see [`Self::add`].
+    pub async fn read(&self, counts: &mut [WindowCount<'_>], identifier: &[u8]) {
+        if self.ask(counts, identifier, 0).await {
+            self.remember(counts);
+        }
+        for count in counts {
+            count.counted = self.counters.read(count.current);
+            count.counted_before = count.previous.map_or(0, |key| self.counters.read(key));
+        }
+    }
+
+    /// Counts an amount, whatever the limit is. It does not wait for Redis.
+    pub fn add(&self, mut count: WindowCount<'_>, identifier: &[u8], amount: u64) {
+        self.add_here(&mut count, amount);
+        self.send(&count, identifier, amount);
+    }
+
+    #[inline]
+    fn add_here(&self, count: &mut WindowCount<'_>, amount: u64) {
+        count.counted = self.counters.add(count.current, amount);
+        count.counted_before = match count.previous {
+            None => 0,
+            // An edge learns only of the counters that it has itself.
+            Some(key) if self.is_of_cluster && count.counted == amount => self.counters.add(key, 0),
+            Some(key) => self.counters.read(key),
+        };
+    }
+
+    #[inline]
+    fn send(&self, count: &WindowCount<'_>, identifier: &[u8], amount: u64) {
+        let Some(redis) = &self.redis else { return };
+        // The reply renews the total of the previous window as well.
+        let previous = count.previous.filter(|_| redis.is_synced()).map(|key| (key, 0));
+        for (key, by) in [(count.current, amount)].into_iter().chain(previous) {
+            redis.send(
+                redis_name(redis, count.window, key, identifier),
+                PendingCount { key, by },
+            );
+        }
+    }
+
+    /// Returns whether Redis has added `amount` and `counts` have its sums. With `sync_rate`, it only renews the totals.
+    async fn ask(&self, counts: &mut [WindowCount<'_>], identifier: &[u8], amount: u64) -> bool {
+        let Some(redis) = &self.redis else {
+            return false;
+        };
+        let asked = if redis.is_synced() {
+            let now_ms = now_ms();
+            let missing = keys(counts).filter(|(_, key)| !redis.knows(*key, now_ms));
+            let read = |(window, key)| redis.read_total(redis_name(redis, window, key, identifier), key);
+            try_join_all(missing.map(read)).await.map(|_| false)
+        } else {
+            let adding = counts
+                .iter_mut()
+                .map(|count| add_in(redis, count, identifier, amount));
+            try_join_all(adding).await.map(|_| true)
+        };
+        asked.unwrap_or_else(|error| {
+            tracing::debug!(%error, "a request is decided by the counters of this node");
+            false
+        })
+    }
+
+    /// Keeps what the other nodes have counted, for the time that Redis fails.
+    fn remember(&self, counts: &[WindowCount<'_>]) {
+        for count in counts {
+            let previous = count.previous.map(|key| (key, count.counted_before));
+            for (key, sum) in [(count.current, count.counted)].into_iter().chain(previous) {
+                let others = sum.saturating_sub(self.counters.own(key));
+                self.counters.set_others(key, others);
+            }
+        }
+    }
+}
+
+fn are_within_limits(counts: &[WindowCount<'_>]) -> bool {
+    counts.iter().all(|count| count.left() >= 0.0)
+}
+
+fn keys<'a>(counts: &'a [WindowCount<'a>]) -> impl Iterator<Item = (&'a Window, Key)> {
+    counts.iter().flat_map(|count| {
+        let keys = [count.current].into_iter().chain(count.previous);
+        keys.map(|key| (count.window, key))
+    })
+}
+
+fn redis_name(redis: &RedisCounts, window: &Window, key: Key, identifier: &[u8]) -> Vec<u8> {
+    let start = format!("{}{}:{}:", redis.prefix(), window.label, key.window);
+    [start.as_bytes(), identifier].concat()
+}
+
+/// One command per counter, so that they may be on different members of a cluster. They share a round trip.
+async fn add_in(
+    redis: &RedisCounts,
+    count: &mut WindowCount<'_>,
+    identifier: &[u8],
+    amount: u64,
+) -> Result<(), RedisFailure> {
+    let name = |key| redis_name(redis, count.window, key, identifier);
+    let adding = redis.add_now(name(count.current), count.current, amount);
+    let previous = count.previous.map(name);
+    let (counted, before) = try_join(adding, redis.read(previous.as_slice())).await?;
+    (count.counted, count.counted_before) = (counted, before.into_iter().sum());
+    Ok(())
+}

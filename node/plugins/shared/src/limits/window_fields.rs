@@ -1,0 +1,188 @@
+//! The schema fields that Kong Enterprise's plugins with windows have in common, and how they are read.
+
+use super::window::Rate;
+use crate::{config::Config, redis_fields};
+use serde_json::Value;
+use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, typedef};
+
+/// Each costs a request a counter and two headers.
+pub const WINDOWS_MAX: usize = 32;
+
+/// Ten years. The end of a window has to fit into 32 bits.
+const SIZE_MAX_S: u32 = 315_360_000;
+
+/// A client can hardly be asked to wait for longer than a day.
+const JITTER_MAX_S: u32 = 86_400;
+
+pub const IDENTIFIERS: [&str; 8] = [
+    "ip",
+    "credential",
+    "consumer",
+    "service",
+    "header",
+    "path",
+    "consumer-group",
+    "route",
+];
+
+pub fn limit() -> Field {
+    Field::number().between(0, 1e15)
+}
+
+pub fn window_size() -> Field {
+    Field::integer().between(1, SIZE_MAX_S)
+}
+
+/// `limit` and `window_size` as lists. A single number stands for a list.
+pub fn lists(about_limit: &'static str) -> [(&'static str, Field); 2] {
+    let list = |elements| Field::array(elements).required().len_min(1).or_single();
+    [
+        ("limit", list(limit()).describe(about_limit)),
+        (
+            "window_size",
+            list(window_size()).describe("Lengths of the windows in s, in the order of `limit`."),
+        ),
+    ]
+}
+
+/// Kong: its message.
+pub fn check_lists(record: &Value) -> Result<(), FieldError> {
+    let [limits, sizes] = ["limit", "window_size"].map(|name| record[name].as_array().map_or(0, Vec::len));
+    if limits != sizes {
+        return Err("You must provide the same number of windows and limits".into());
+    }
+    if limits > WINDOWS_MAX {
+        return Err(format!("at most {WINDOWS_MAX} windows are allowed").into());
+    }
+    Ok(())
+}
+
+/// Pairs the lists by position.
+pub fn rates(limits: &[f64], sizes_s: &[f64], slides: bool) -> Vec<Rate> {
+    let rate = |(limit, size_s): (&f64, &f64)| Rate {
+        limit: *limit,
+        size_s: (*size_s as u64).max(1),
+        slides,
+    };
+    limits.iter().zip(sizes_s).map(rate).collect()
+}
+
+pub fn window_type() -> Field {
+    Field::string()
+        .default("sliding")
+        .one_of(["fixed", "sliding"])
+        .describe("Whether the count starts anew with each window, or includes a falling share of the previous one.")
+}
+
+/// A schema with these fields, and with those that say what is counted, where, and how requests are refused.
+pub fn schema(name: &'static str, shape: Shape) -> PluginSchema {
+    let fields = counting().into_iter().chain(refusing());
+    let shape = fields.fold(shape, |shape, (name, field)| shape.and_field(name, field));
+    // They name nginx's shared memory.
+    let shape = shape
+        .leaving_out("dictionary_name", None)
+        .leaving_out("lock_dictionary_name", None);
+    let with = |by: &'static str, field| {
+        Check::conditional("config.identifier", Match::eq(by), field, Match::required())
+    };
+    PluginSchema::with_config(name, shape)
+        .check(with("header", "config.header_name"))
+        .check(with("path", "config.path"))
+}
+
+fn counting() -> [(&'static str, Field); 8] {
+    let host = typedef::host().default("127.0.0.1");
+    let redis = Shape::new(redis_fields::all_fields())
+        .with_field("host", host.describe("Host name or IP address of the server."));
+    [
+        (
+            "identifier",
+            Field::string()
+                .required()
+                .default("consumer")
+                .one_of(IDENTIFIERS)
+                .describe(super::ABOUT_LIMIT_BY),
+        ),
+        (
+            "header_name",
+            typedef::header_name().describe("Header whose values are counted separately, for the identifier `header`."),
+        ),
+        (
+            "path",
+            typedef::path().describe("Path whose requests are counted together, for the identifier `path`."),
+        ),
+        ("window_type", window_type()),
+        (
+            "strategy",
+            Field::string()
+                .required()
+                .default("local")
+                .one_of(["local", "cluster", "redis"])
+                .describe(super::ABOUT_POLICY),
+        ),
+        (
+            "sync_rate",
+            Field::number().custom(check_sync_rate).describe(
+                "Longest time until a node knows what the others have counted in Redis, in s. With 0 or null each request asks it. With -1 each node counts alone, whatever `strategy` says.",
+            ),
+        ),
+        (
+            "namespace",
+            Field::string().describe("Instances with the same namespace share their counters; null for counters of its own."),
+        ),
+        (
+            "redis",
+            redis_fields::record(redis).describe("Redis server for the strategy `redis`."),
+        ),
+    ]
+}
+
+fn refusing() -> [(&'static str, Field); 3] {
+    [
+        ("hide_client_headers", super::hide_client_headers().nullable()),
+        (
+            "retry_after_jitter_max",
+            Field::number()
+                .default(0)
+                .between(0, JITTER_MAX_S)
+                .describe("Maximum number of seconds that are added to `Retry-After` at random."),
+        ),
+        (
+            "error_code",
+            Field::number()
+                .default(429)
+                .between(400, 599)
+                .describe("Status of the response when a limit is exceeded."),
+        ),
+    ]
+}
+
+fn check_sync_rate(rate: &Value) -> Result<(), FieldError> {
+    match rate.as_f64() {
+        Some(rate) if rate != -1.0 && rate != 0.0 && rate < 0.02 => Err(
+            "sync_rate must be at least 0.02, 0 to ask for each request, or -1 to count on each node".into(),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// How requests are refused.
+pub struct RefusalOptions {
+    pub status: u16,
+    pub hides_headers: bool,
+    jitter_max_s: u64,
+}
+
+impl RefusalOptions {
+    pub fn configure(config: &Config<'_>) -> Self {
+        RefusalOptions {
+            status: config.number("error_code").map_or(429, |status| status as u16),
+            hides_headers: config.flag("hide_client_headers").unwrap_or(false),
+            jitter_max_s: config.number("retry_after_jitter_max").unwrap_or_default() as u64,
+        }
+    }
+
+    pub fn retry_after_s(&self, wait_s: u64) -> u64 {
+        wait_s + rand::random_range(0..=self.jitter_max_s)
+    }
+}

@@ -1,0 +1,93 @@
+//! Where the data is: on one server, on the primary that sentinels name, or on the members of a cluster.
+
+use crate::config::wrong;
+use serde::Deserialize;
+use serde_json::Value;
+use std::fmt;
+use troop_plugin_api::Misconfigured;
+
+/// Kong's default.
+const REDIRECTIONS_MAX: u32 = 5;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct Address {
+    #[serde(alias = "ip")]
+    pub host: String,
+    pub port: u16,
+}
+
+impl Address {
+    /// `host:port`. Redis writes IPv6 addresses without brackets.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (host, port) = text.rsplit_once(':')?;
+        Some(Address {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: port.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Topology {
+    Single(Address),
+    Sentinel {
+        /// The name under which the sentinels know the primary.
+        name: String,
+        sentinels: Vec<Address>,
+    },
+    Cluster {
+        /// They tell of the other members.
+        seeds: Vec<Address>,
+        redirections_max: u32,
+    },
+}
+
+#[derive(Deserialize)]
+struct Fields {
+    host: Option<String>,
+    port: Option<u16>,
+    sentinel_master: Option<String>,
+    sentinel_nodes: Option<Vec<Address>>,
+    sentinel_addresses: Option<Vec<String>>,
+    cluster_nodes: Option<Vec<Address>>,
+    cluster_addresses: Option<Vec<String>>,
+    cluster_max_redirections: Option<u32>,
+}
+
+impl Topology {
+    /// Reads the record `redis`. Kong: `host` counts last, as Enterprise gives it a default.
+    pub fn configure(redis: &Value) -> Result<Self, Misconfigured> {
+        let fields = Fields::deserialize(redis).map_err(|_| wrong("redis", "not an address"))?;
+        let sentinels = addresses(fields.sentinel_nodes, fields.sentinel_addresses);
+        if !sentinels.is_empty() {
+            let name = fields.sentinel_master;
+            let name = name.ok_or_else(|| wrong("redis", "no sentinel_master"))?;
+            return Ok(Topology::Sentinel { name, sentinels });
+        }
+        let seeds = addresses(fields.cluster_nodes, fields.cluster_addresses);
+        if !seeds.is_empty() {
+            return Ok(Topology::Cluster {
+                seeds,
+                redirections_max: fields.cluster_max_redirections.unwrap_or(REDIRECTIONS_MAX),
+            });
+        }
+        let host = fields.host.filter(|host| !host.is_empty());
+        Ok(Topology::Single(Address {
+            host: host.ok_or_else(|| wrong("redis", "no host"))?,
+            port: fields.port.ok_or_else(|| wrong("redis", "no port"))?,
+        }))
+    }
+}
+
+fn addresses(records: Option<Vec<Address>>, texts: Option<Vec<String>>) -> Vec<Address> {
+    records.unwrap_or_else(|| {
+        let texts = texts.iter().flatten();
+        texts.filter_map(|text| Address::parse(text)).collect()
+    })
+}

@@ -1,0 +1,236 @@
+//! Kong's fields for a Redis server, under their current and deprecated names.
+
+use super::redis_client::Address;
+use serde_json::Value;
+use troop_schema::{Check, Field, FieldError, Masking, Match, PluginSchema, Shape, typedef};
+
+pub fn field() -> Field {
+    record(Shape::new(all_fields())).describe("Redis server for the policy `redis`.")
+}
+
+/// A record of [`all_fields`]. Enterprise's sizes of pools are accepted: one connection serves all requests.
+pub fn record(shape: Shape) -> Field {
+    let shape = shape
+        .leaving_out("keepalive_pool_size", None)
+        .leaving_out("keepalive_backlog", None);
+    Field::record_of(shape).custom(fits_together)
+}
+
+/// Those of [`fields`], and those that Kong Enterprise has for Sentinel, Cluster and proxies.
+pub fn all_fields() -> Vec<(&'static str, Field)> {
+    let further = sentinel_fields().into_iter().chain(cluster_fields());
+    let further = further.chain(connection_fields());
+    let further = further.map(|(name, field)| (name, field.unlisted()));
+    fields().into_iter().chain(further).collect()
+}
+
+fn sentinel_fields() -> [(&'static str, Field); 6] {
+    [
+        (
+            "sentinel_master",
+            Field::string().describe("Name under which the sentinels know the primary."),
+        ),
+        (
+            "sentinel_nodes",
+            nodes("host").describe("Sentinels that are asked for the primary, instead of `host`."),
+        ),
+        (
+            "sentinel_addresses",
+            addresses().describe("Former form of `sentinel_nodes`: `host:port`."),
+        ),
+        (
+            "sentinel_role",
+            Field::string()
+                .one_of(["master", "any"])
+                .err("expected one of: master, any; a replica cannot be written to")
+                .describe("Role of the server. The primary is used with both."),
+        ),
+        (
+            "sentinel_username",
+            Field::string()
+                .referenceable()
+                .masked(Masking::Never)
+                .describe("User name at the sentinels."),
+        ),
+        (
+            "sentinel_password",
+            Field::string()
+                .referenceable()
+                .secret()
+                .describe("Password at the sentinels."),
+        ),
+    ]
+}
+
+fn cluster_fields() -> [(&'static str, Field); 3] {
+    [
+        (
+            "cluster_nodes",
+            nodes("ip").describe(
+                "Some members of a Redis Cluster, instead of `host`. The others are discovered through them.",
+            ),
+        ),
+        (
+            "cluster_addresses",
+            addresses().describe("Former form of `cluster_nodes`: `host:port`."),
+        ),
+        (
+            "cluster_max_redirections",
+            Field::integer()
+                .between(0, 100)
+                .describe("Maximum number of redirections that a command follows; null for 5."),
+        ),
+    ]
+}
+
+fn connection_fields() -> [(&'static str, Field); 4] {
+    [
+        (
+            "connect_timeout",
+            typedef::timeout().describe("Longest time for connecting, in ms; null for `timeout`."),
+        ),
+        (
+            "send_timeout",
+            typedef::timeout().describe("As `read_timeout`. The larger one counts."),
+        ),
+        (
+            "read_timeout",
+            typedef::timeout().describe("Longest time for a command, in ms; null for `timeout`."),
+        ),
+        (
+            "connection_is_proxied",
+            Field::boolean()
+                .describe("Whether `host` is a proxy that spreads keys over servers, such as Envoy."),
+        ),
+    ]
+}
+
+/// Kong: `host` is called `ip` in a cluster, and both lists have these defaults.
+fn nodes(host: &'static str) -> Field {
+    let name = typedef::host().required().default("127.0.0.1");
+    let port = typedef::port().required().default(6379);
+    let node = vec![
+        (host, name.describe("Host name or IP address.")),
+        ("port", port.describe("Port.")),
+    ];
+    Field::array(Field::record(node)).instead_of("host")
+}
+
+fn addresses() -> Field {
+    let is_address = |text: &Value| match text.as_str().and_then(Address::parse) {
+        Some(address) if !address.host.is_empty() => Ok(()),
+        _ => Err(FieldError::from("expected host:port")),
+    };
+    Field::array(Field::string().custom(is_address)).instead_of("host")
+}
+
+fn fits_together(redis: &Value) -> Result<(), FieldError> {
+    let has = |field: &str| !redis[field].is_null();
+    let has_sentinels = has("sentinel_nodes") || has("sentinel_addresses");
+    if has_sentinels != has("sentinel_master") {
+        return Err("all or none of these fields must be set: 'sentinel_master', 'sentinel_nodes'".into());
+    }
+    if has_sentinels && (has("cluster_nodes") || has("cluster_addresses")) {
+        return Err("only one of these fields can be set: 'sentinel_nodes', 'cluster_nodes'".into());
+    }
+    Ok(())
+}
+
+/// Kong: the same record is part of other configurations.
+pub fn fields() -> Vec<(&'static str, Field)> {
+    vec![
+        (
+            "host",
+            typedef::host().describe("Host name or IP address of the server."),
+        ),
+        (
+            "port",
+            typedef::port().default(6379).describe("Port of the server."),
+        ),
+        (
+            "timeout",
+            typedef::timeout()
+                .default(2000)
+                .describe("Longest time for the server to respond, in ms."),
+        ),
+        (
+            "username",
+            Field::string()
+                .referenceable()
+                .masked(Masking::Never)
+                .describe("User name at the server; null for none."),
+        ),
+        (
+            "password",
+            Field::string()
+                .referenceable()
+                .secret()
+                .len_min(0)
+                .describe("Password at the server; null for none."),
+        ),
+        (
+            "database",
+            Field::integer()
+                .default(0)
+                .describe("Number of the database on the server."),
+        ),
+        (
+            "ssl",
+            Field::boolean()
+                .default(false)
+                .describe("Whether the connection uses TLS."),
+        ),
+        (
+            "ssl_verify",
+            Field::boolean()
+                .default(false)
+                .describe("Whether the certificate of the server is verified."),
+        ),
+        (
+            "server_name",
+            typedef::sni().describe("SNI of the TLS handshake; null for none."),
+        ),
+    ]
+}
+
+/// Adds the deprecated names and the fields that the policy `redis` requires.
+pub fn with_redis(schema: PluginSchema) -> PluginSchema {
+    let needs = |field| Check::conditional("config.policy", Match::eq("redis"), field, Match::required());
+    schema
+        .check(needs("config.redis.host"))
+        .check(needs("config.redis.port"))
+        .check(needs("config.redis.timeout"))
+        .old_name("redis_host", Field::string(), "redis.host")
+        .old_name("redis_port", Field::integer(), "redis.port")
+        .old_name("redis_password", Field::string().len_min(0), "redis.password")
+        .old_name("redis_username", Field::string(), "redis.username")
+        .old_name("redis_ssl", Field::boolean(), "redis.ssl")
+        .old_name("redis_ssl_verify", Field::boolean(), "redis.ssl_verify")
+        .old_name("redis_server_name", Field::string(), "redis.server_name")
+        .old_name("redis_timeout", Field::integer(), "redis.timeout")
+        .old_name("redis_database", Field::integer(), "redis.database")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_nine_deprecated_names_are_listed_with_their_replacements() {
+        let schema = with_redis(PluginSchema::new("p", vec![("redis", field())]));
+        let document = schema.document();
+        let config = &document["fields"][1]["config"];
+        let redis = config["fields"][0]["redis"]["fields"].as_array().unwrap();
+        let listed = config["shorthand_fields"].as_array().unwrap();
+        assert_eq!(listed.len(), redis.len());
+        for old in listed.iter().flat_map(|one| one.as_object().unwrap()) {
+            let path = &old.1["deprecation"]["replaced_with"][0]["path"];
+            let new = path[1].as_str().unwrap();
+            assert_eq!(
+                (old.0.as_str(), &path[0]),
+                (format!("redis_{new}").as_str(), &Value::from("redis"))
+            );
+            assert!(redis.iter().any(|field| field.get(new).is_some()), "{new}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! A value that expires and is fetched again, such as an access token. Requests that come meanwhile share one
+//! call.
+
+use crate::{
+    secret_cache::{SecretCache, SecretHash},
+    shared_calls::SharedCalls,
+};
+use arc_swap::ArcSwapOption;
+use std::{
+    future::Future,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use troop_plugin_api::BackgroundTasks;
+
+/// Values are replaced so long before they expire that requests with them still arrive in time.
+const MARGIN: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub struct Expiring<T> {
+    pub value: T,
+    /// `None` if it never expires.
+    pub ends: Option<SystemTime>,
+}
+
+pub struct Renewed<T, E> {
+    kept: Arc<ArcSwapOption<Expiring<T>>>,
+    calls: SharedCalls<Result<T, Arc<E>>>,
+    key: SecretHash,
+}
+
+impl<T: Clone + Send + Sync + 'static, E: Send + Sync + 'static> Renewed<T, E> {
+    pub fn new(background_tasks: &Arc<dyn BackgroundTasks>) -> Self {
+        Renewed {
+            kept: Arc::default(),
+            calls: SharedCalls::new(background_tasks),
+            key: SecretCache::<()>::new(1).hash("renewed", &[]),
+        }
+    }
+
+    /// The kept value, or what `fetch` returns. `None` if the node stops.
+    pub async fn get<F>(&self, fetch: impl FnOnce() -> F) -> Option<Result<T, Arc<E>>>
+    where
+        F: Future<Output = Result<Expiring<T>, E>> + Send + 'static,
+    {
+        let lasts = |kept: &&Expiring<T>| kept.ends.is_none_or(|ends| SystemTime::now() + MARGIN < ends);
+        if let Some(kept) = self.kept.load().as_deref().filter(lasts) {
+            return Some(Ok(kept.value.clone()));
+        }
+        let begin = || {
+            let (fetching, kept) = (fetch(), Arc::clone(&self.kept));
+            Some(async move {
+                let found = fetching.await.map_err(Arc::new)?;
+                kept.store(Some(Arc::new(found.clone())));
+                Ok(found.value)
+            })
+        };
+        self.calls
+            .join("get credentials", self.key, begin)?
+            .result()
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+    use troop_plugins_testing::TestTasks;
+
+    #[tokio::test]
+    async fn a_value_is_kept_until_shortly_before_it_expires() {
+        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        for (seconds, calls) in [(3_600, 1), (30, 2)] {
+            let (renewed, count) = (Renewed::<u32, ()>::new(&tasks), Arc::new(AtomicU32::new(0)));
+            for _ in 0..2 {
+                let count = Arc::clone(&count);
+                let fetch = || async move {
+                    Ok(Expiring {
+                        value: count.fetch_add(1, Relaxed),
+                        ends: Some(SystemTime::now() + Duration::from_secs(seconds)),
+                    })
+                };
+                assert!(renewed.get(fetch).await.is_some_and(|found| found.is_ok()));
+            }
+            assert_eq!(count.load(Relaxed), calls);
+        }
+    }
+}

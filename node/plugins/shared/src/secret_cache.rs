@@ -1,0 +1,124 @@
+//! A bounded cache of what is known of secrets, such as the claims of a token. Keys are salted hashes, so the
+//! secrets are not kept. A new entry replaces the one of a few that ends first. Every request with a token
+//! reads it, so it is no `quick_cache`, whose reads take a lock.
+
+use arc_swap::ArcSwapOption;
+use aws_lc_rs::digest::{Context, SHA256};
+use std::sync::Arc;
+use troop_stdx::clock::now_s;
+
+/// An entry has its place in one group of this size.
+const GROUP: usize = 4;
+
+/// The salted hash of a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct SecretHash([u8; 32]);
+
+pub struct SecretCache<T> {
+    salt: [u8; 32],
+    entries: Box<[ArcSwapOption<Entry<T>>]>,
+}
+
+pub struct Entry<T> {
+    key: SecretHash,
+    /// Seconds since 1970.
+    ends_s: u64,
+    pub value: T,
+}
+
+impl<T> SecretCache<T> {
+    /// `max` is rounded down to a power of two.
+    pub fn new(max: usize) -> Self {
+        let groups = (max / GROUP).max(1).ilog2();
+        SecretCache {
+            salt: rand::random(),
+            entries: (0..GROUP << groups).map(|_| ArcSwapOption::empty()).collect(),
+        }
+    }
+
+    /// `kind` says what the parts are, so that equal texts of different meaning have different keys.
+    pub fn hash(&self, kind: &str, parts: &[&str]) -> SecretHash {
+        self.hash_bytes(kind, parts.iter().map(|part| part.as_bytes()))
+    }
+
+    pub fn hash_bytes<'p>(&self, kind: &'p str, parts: impl IntoIterator<Item = &'p [u8]>) -> SecretHash {
+        let mut context = Context::new(&SHA256);
+        context.update(&self.salt);
+        for part in std::iter::once(kind.as_bytes()).chain(parts) {
+            context.update(&(part.len() as u64).to_be_bytes());
+            context.update(part);
+        }
+        let mut hash = [0; 32];
+        hash.copy_from_slice(context.finish().as_ref());
+        SecretHash(hash)
+    }
+
+    pub fn get(&self, key: SecretHash) -> Option<Arc<Entry<T>>> {
+        let found = self.group(key).iter().find_map(|entry| {
+            let entry = entry.load();
+            entry.as_ref().filter(|entry| entry.key == key).cloned()
+        });
+        found.filter(|entry| entry.ends_s > now_s())
+    }
+
+    pub fn put(&self, key: SecretHash, value: T, ends_s: u64) {
+        if ends_s <= now_s() {
+            return;
+        }
+        let group = self.group(key);
+        let rank = |entry: &&ArcSwapOption<Entry<T>>| match &*entry.load() {
+            None => 0,
+            Some(entry) if entry.key == key => 0,
+            Some(entry) => entry.ends_s,
+        };
+        // An older entry of the same key must not stay beside the new one.
+        let same = group.iter().find(|entry| {
+            let entry = entry.load();
+            entry.as_ref().is_some_and(|entry| entry.key == key)
+        });
+        if let Some(place) = same.or_else(|| group.iter().min_by_key(rank)) {
+            place.store(Some(Arc::new(Entry { key, ends_s, value })));
+        }
+    }
+
+    fn group(&self, key: SecretHash) -> &[ArcSwapOption<Entry<T>>] {
+        let groups = self.entries.len() / GROUP;
+        let number = u32::from_be_bytes([key.0[0], key.0[1], key.0[2], key.0[3]]) as usize;
+        let start = number % groups * GROUP;
+        &self.entries[start..start + GROUP]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_found_by_its_secret_until_it_ends() {
+        let cache = SecretCache::new(64);
+        let (key, other) = (cache.hash("token", &["a", "b"]), cache.hash("token", &["ab", ""]));
+        cache.put(key, 1, now_s() + 60);
+        assert_eq!(cache.get(key).map(|entry| entry.value), Some(1));
+        assert!(cache.get(other).is_none());
+        assert!(cache.get(cache.hash("user", &["a", "b"])).is_none());
+        cache.put(key, 2, now_s() + 60);
+        assert_eq!(cache.get(key).map(|entry| entry.value), Some(2));
+        cache.put(other, 3, now_s());
+        assert!(cache.get(other).is_none());
+    }
+
+    #[test]
+    fn the_number_of_entries_is_limited() {
+        let cache = SecretCache::new(64);
+        for number in 0..10_000 {
+            cache.put(cache.hash("token", &[&number.to_string()]), number, now_s() + 60);
+        }
+        let used = cache
+            .entries
+            .iter()
+            .filter(|entry| entry.load().is_some())
+            .count();
+        assert!(used <= 64, "{used}");
+        assert!(cache.get(cache.hash("token", &["9999"])).is_some());
+    }
+}

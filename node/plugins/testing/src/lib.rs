@@ -1,0 +1,492 @@
+//! Runs a handler in tests without sockets, store or gateway.
+
+mod records;
+mod tasks;
+
+pub use records::TestRecords;
+pub use tasks::TestTasks;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::LocalBoxFuture};
+use http::{HeaderName, HeaderValue};
+use serde_json::Value;
+use std::{
+    cell::RefCell,
+    collections::HashMap,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+use troop_plugin_api::{
+    AccessResult, Action, Attempt, BackgroundTasks, BodyError, BodySource, Chunk, Client, ClientTls,
+    Consumer, Credential, Destination, Edit, Edits, Exchange, Groups, Handler, Head, Identity, LogRecord,
+    Lookup, LookupFuture, Matched, Misconfigured, Node, Peer, Phases, Plugin, PluginError, Reply, Request,
+    RequestInfo, Response, Scheme, Scope, Setup, Shared, Source, Timing,
+};
+use troop_schema::Record;
+use troop_telemetry::trace::RequestTrace;
+use uuid::Uuid;
+
+/// The input of a test: the request, the upstream's response and the records in the store.
+#[derive(Default)]
+pub struct TestExchange {
+    pub method: Option<&'static str>,
+    pub target: &'static str,
+    pub headers: Vec<(&'static str, &'static str)>,
+    /// A client that sends `without end` never ends. [`TOO_LARGE`] cannot be read.
+    pub body: &'static str,
+    /// Credentials by schema, each with a `consumer`.
+    pub credentials: Vec<(&'static str, Value)>,
+    /// Groups by consumer.
+    pub groups: HashMap<Uuid, Vec<&'static str>>,
+    /// The client's identity before the handler runs.
+    pub identity: Option<Identity>,
+    /// The client's address; localhost if not set.
+    pub address: Option<IpAddr>,
+    pub tls: Option<ClientTls<'static>>,
+    /// The headers of the upstream's response.
+    pub response: Vec<(&'static str, &'static str)>,
+    pub consumers: Vec<Arc<Consumer>>,
+    pub trace: Option<RequestTrace>,
+    pub attempts: Vec<Attempt>,
+    /// The route and its service.
+    pub matched: Option<(Uuid, Uuid)>,
+    pub records: Vec<(&'static str, Uuid, Value)>,
+    /// Whether the client may report an address and a scheme.
+    pub is_trusted: bool,
+    /// The pieces of the response body.
+    pub pieces: Vec<&'static str>,
+    /// What plugins have written.
+    pub written: TestRecords,
+}
+
+/// A body that is too large to be held in memory.
+pub const TOO_LARGE: &str = "too large";
+
+/// What the handler did.
+#[derive(Debug)]
+pub struct TestResult {
+    pub action: Result<Option<Reply>, PluginError>,
+    /// Header changes for the upstream; `None` for removed ones.
+    pub edits: Vec<(String, Option<String>)>,
+    pub query: Option<String>,
+    pub path: Option<String>,
+    pub method: Option<String>,
+    pub host: Option<String>,
+    pub body: Option<String>,
+    pub consumer: Option<Uuid>,
+    /// The status sent to the client.
+    pub status: u16,
+    /// Headers set in the response to the client, also before there was one.
+    pub response_headers: Vec<(String, String)>,
+    /// The response that a filter sends instead.
+    pub replaced: Option<Reply>,
+    /// The pieces of the response body, as sent to the client.
+    pub pieces: Vec<String>,
+    /// Names of headers and arguments whose values are not logged.
+    pub hidden: Vec<String>,
+    #[allow(dead_code, reason = "only scripts do that, see node/proxy/lua")]
+    pub destination: Option<Destination>,
+}
+
+impl TestResult {
+    /// Status and message of the handler's response.
+    pub fn refused(&self) -> Option<(u16, String)> {
+        let reply = self.action.as_ref().ok()?.as_ref()?;
+        let message = match &reply.body {
+            troop_plugin_api::ReplyBody::Message(text) => text.to_string(),
+            troop_plugin_api::ReplyBody::Exact { bytes, .. } => String::from_utf8_lossy(bytes).into_owned(),
+            troop_plugin_api::ReplyBody::Empty => String::new(),
+        };
+        Some((reply.status, message))
+    }
+
+    /// The last change of a header for the upstream; `None` if it was not changed.
+    pub fn edit(&self, name: &str) -> Option<Option<&str>> {
+        let last = self.edits.iter().rev().find(|w| w.0 == name)?;
+        Some(last.1.as_deref())
+    }
+}
+
+pub fn consumer(id: u128, name: &str) -> Arc<Consumer> {
+    let id = Uuid::from_u128(id);
+    Arc::new(Consumer {
+        id,
+        id_text: HeaderValue::try_from(id.to_string()).expect("a uuid"),
+        username: Some(HeaderValue::try_from(name).expect("a name")),
+        custom_id: None,
+        tags: Vec::new(),
+    })
+}
+
+/// The default of each field in a schema; records have those of their fields.
+fn defaults(schema: &Value) -> Record {
+    let fields = schema["fields"].as_array().expect("fields").iter();
+    let fields = fields.filter_map(Value::as_object).flatten();
+    let value = |spec: &Value| match (&spec["default"], &spec["required"]) {
+        (Value::Null, Value::Bool(true)) if spec["type"] == "record" => defaults(spec).into(),
+        (Value::Object(given), _) if spec["type"] == "record" => {
+            let mut record = defaults(spec);
+            record.extend(given.clone());
+            record.into()
+        }
+        (default, _) => default.clone(),
+    };
+    fields.map(|(name, spec)| (name.clone(), value(spec))).collect()
+}
+
+/// An instance with the schema's defaults and these values.
+pub fn configured(plugin: &dyn Plugin, changes: Value) -> Arc<dyn Handler> {
+    configured_with(plugin, changes, &TestTasks::default())
+}
+
+pub fn configured_with(plugin: &dyn Plugin, changes: Value, tasks: &TestTasks) -> Arc<dyn Handler> {
+    try_configured(plugin, changes, tasks).expect("a configuration")
+}
+
+pub fn try_configured(
+    plugin: &dyn Plugin,
+    changes: Value,
+    tasks: &TestTasks,
+) -> Result<Arc<dyn Handler>, Misconfigured> {
+    let mut config = defaults(&plugin.schema().config_document());
+    config.extend(changes.as_object().cloned().expect("an object"));
+    let setup = Setup {
+        id: Uuid::from_u128(77),
+        scope: Scope::GLOBAL,
+        config: &config,
+        background_tasks: &(Arc::new(tasks.clone()) as Arc<dyn BackgroundTasks>),
+    };
+    plugin.configure(&setup)
+}
+
+impl TestExchange {
+    /// Runs all phases of a handler that waits for nothing.
+    pub fn run(&self, handler: &dyn Handler) -> TestResult {
+        self.run_waiting(handler)
+            .now_or_never()
+            .expect("nothing to wait for")
+    }
+
+    /// Runs all phases, those of the response only if the handler let the request pass.
+    pub async fn run_waiting(&self, handler: &dyn Handler) -> TestResult {
+        let mut body = TestBody {
+            bytes: Bytes::from_static(self.body.as_bytes()),
+            replaced: None,
+            max_bytes: usize::MAX,
+        };
+        let node = Node {
+            id: "n".into(),
+            hostname: "h".into(),
+        };
+        let info = RequestInfo {
+            request_id: "0123456789abcdef0123456789abcdef",
+            client: Client {
+                address: self.address.unwrap_or(Ipv4Addr::LOCALHOST.into()).into(),
+                listener: Some((Ipv4Addr::LOCALHOST, 8000).into()),
+                connection: 7,
+                request: 2,
+            },
+            scheme: Scheme::Http,
+            tls: self.tls,
+            version: http::Version::HTTP_11,
+            host: "gw.test",
+            port: 8000,
+            published_port: 8000,
+            peer: Peer {
+                address: self.address.unwrap_or(Ipv4Addr::LOCALHOST.into()).into(),
+                port: 50_000,
+                is_trusted: self.is_trusted,
+            },
+            started_at_us: 1_700_000_000_012_345,
+            route: self.matched.map(|(route, _)| matched(route)),
+            service: self.matched.map(|(_, service)| matched(service)),
+            captures: &Vec::new,
+            upstream_target: &String::new,
+            stripped_prefix: "",
+            node: &node,
+        };
+        let mut exchange = Exchange::new(Request::new(self, &mut body), info, self);
+        if handler.phases().has(Phases::REWRITE) {
+            let rewritten = match handler.rewrite(&mut exchange) {
+                AccessResult::Done(action) => action,
+                AccessResult::Later(future) => future.await,
+            };
+            assert!(matches!(rewritten, Ok(Action::Continue)), "{rewritten:?}");
+        }
+        if let Some(identity) = &self.identity {
+            exchange.authenticate(identity.clone());
+        }
+        let action = match handler.access(&mut exchange) {
+            AccessResult::Done(action) => action,
+            AccessResult::Later(future) => future.await,
+        };
+        exchange.request.remove_received(handler.identity_headers());
+        let action = match action {
+            Ok(Action::Continue) => handler.after_access(&mut exchange),
+            ended => ended,
+        };
+        if let Some(preparing) = handler.prepare_filters(&exchange) {
+            preparing.await;
+        }
+        let consumer = exchange.identity().map(|i| i.consumer.id);
+        let response_headers = exchange.response_headers.take().into_iter().map(edit);
+        let response_headers = response_headers.filter_map(|(name, value)| Some((name, value?)));
+        let response_headers = response_headers.collect();
+        let (request, mut shared, identity) = exchange.into_parts();
+        let mut request_edits = request.into_edits();
+        let header_edits = request_edits.headers.clone();
+        TestResult {
+            action: action.map(|v| match v {
+                Action::Continue => None,
+                Action::Respond(reply) => Some(*reply),
+            }),
+            edits: request_edits.headers.take().into_iter().map(edit).collect(),
+            query: request_edits.query,
+            path: request_edits.path,
+            method: request_edits.method.map(|method| method.to_string()),
+            host: request_edits
+                .host
+                .map(|host| host.to_str().expect("text").to_owned()),
+            body: body.replaced.map(|b| String::from_utf8_lossy(&b).into_owned()),
+            consumer,
+            status: 0,
+            response_headers,
+            replaced: None,
+            pieces: Vec::new(),
+            hidden: Vec::new(),
+            destination: request_edits.upstream.and_then(|upstream| upstream.destination),
+        }
+        .with_response(self, &header_edits, handler, &mut shared, identity.as_ref())
+        .await
+    }
+}
+
+impl TestResult {
+    /// Runs the phases of the response in which the handler takes part.
+    async fn with_response(
+        mut self,
+        test: &TestExchange,
+        request_edits: &Edits,
+        handler: &dyn Handler,
+        shared: &mut Shared,
+        identity: Option<&Identity>,
+    ) -> TestResult {
+        let head = TestExchange {
+            headers: test.response.clone(),
+            ..TestExchange::default()
+        };
+        let body: Option<Bytes> =
+            (handler.phases().has(Phases::RESPONSE)).then(|| test.pieces.concat().into());
+        let response = Response::new(200, Source::Upstream, &head, test).to(identity);
+        let mut response = response
+            .with_request_edits(request_edits)
+            .with_body(body.as_ref());
+        if handler.phases().has(Phases::RESPONSE) {
+            handler.response(shared, &mut response).await.expect("a response");
+        }
+        if handler.phases().has(Phases::UNFILTERED) {
+            handler.read_unfiltered_head(shared, 200, &head);
+        }
+        if handler.phases().has(Phases::HEADER_FILTER) {
+            handler.header_filter(shared, &mut response).expect("a response");
+        }
+        let mut response_edits = response.into_edits();
+        self.status = response_edits.status;
+        self.replaced = response_edits.reply.map(|reply| *reply);
+        for (at, piece) in test.pieces.iter().enumerate() {
+            let mut chunk = Chunk {
+                data: Bytes::from_static(piece.as_bytes()),
+                last: at + 1 == test.pieces.len(),
+            };
+            if handler.phases().has(Phases::UNFILTERED) {
+                handler.read_unfiltered_body(shared, &chunk);
+            }
+            if handler.phases().has(Phases::BODY_FILTER) {
+                handler.body_filter(shared, &mut chunk).expect("a chunk");
+            }
+            if handler.phases().has(Phases::BODY_READ) {
+                handler.read_body(shared, &chunk);
+            }
+            self.pieces
+                .push(String::from_utf8_lossy(&chunk.data).into_owned());
+            if chunk.last {
+                break;
+            }
+        }
+        let edits = response_edits.headers.take().into_iter().map(edit);
+        self.response_headers
+            .extend(edits.filter_map(|(name, value)| Some((name, value?))));
+        if handler.phases().has(Phases::LOG) {
+            handler.log(&record(test, request_edits, &head, shared, identity, self.status));
+        }
+        self.hidden = shared.hidden().to_vec();
+        self
+    }
+}
+
+fn record<'a>(
+    test: &'a TestExchange,
+    request_edits: &'a Edits,
+    response: &'a TestExchange,
+    shared: &'a Shared,
+    identity: Option<&'a Identity>,
+    status: u16,
+) -> LogRecord<'a> {
+    LogRecord {
+        request_id: "0123456789abcdef0123456789abcdef",
+        request: test,
+        request_edits,
+        scheme: Scheme::Http,
+        tls: test.tls,
+        port: 8000,
+        upstream_target: None,
+        request_body_bytes: test.body.len() as u64,
+        status,
+        response,
+        response_body_bytes: 0,
+        source: Source::Upstream,
+        attempts: &test.attempts,
+        timing: Timing::default(),
+        client: test.address.unwrap_or(Ipv4Addr::LOCALHOST.into()).into(),
+        started_at_ms: 1_700_000_000_012,
+        route: test.matched.map(|(route, _)| matched(route)),
+        service: test.matched.map(|(_, service)| matched(service)),
+        identity,
+        trace: test.trace.as_ref(),
+        shared,
+    }
+}
+
+fn matched<'a>(id: Uuid) -> Matched<'a> {
+    Matched {
+        id,
+        name: None,
+        host: None,
+    }
+}
+
+fn edit(edit: Edit) -> (String, Option<String>) {
+    let text = |v: HeaderValue| String::from_utf8_lossy(v.as_bytes()).into_owned();
+    let name = |n: HeaderName| n.as_str().to_owned();
+    match edit {
+        Edit::Set(n, v) | Edit::Add(n, v) => (name(n), Some(text(v))),
+        Edit::Remove(n) => (name(n), None),
+    }
+}
+
+impl Head for TestExchange {
+    fn method(&self) -> &str {
+        self.method.unwrap_or("GET")
+    }
+
+    fn target(&self) -> &str {
+        self.target
+    }
+
+    fn first(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().find(|h| h.0 == name).map(|h| h.1.as_bytes())
+    }
+
+    fn each_of(&self, name: &str, visit: &mut dyn FnMut(&[u8])) {
+        self.headers
+            .iter()
+            .filter(|h| h.0 == name)
+            .for_each(|h| visit(h.1.as_bytes()));
+    }
+
+    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
+        self.headers.iter().for_each(|h| visit(h.0, h.1.as_bytes()));
+    }
+}
+
+struct TestBody {
+    bytes: Bytes,
+    replaced: Option<Bytes>,
+    max_bytes: usize,
+}
+
+impl BodySource for TestBody {
+    fn read(&mut self) -> LocalBoxFuture<'_, Result<Bytes, BodyError>> {
+        let (body, limit_bytes) = (
+            self.replaced.as_ref().unwrap_or(&self.bytes).clone(),
+            self.max_bytes,
+        );
+        Box::pin(async move {
+            if &body[..] == b"without end" {
+                std::future::pending::<()>().await;
+            }
+            if body.len() > limit_bytes || body == TOO_LARGE {
+                return Err(BodyError::TooLarge { limit_bytes });
+            }
+            Ok(body)
+        })
+    }
+
+    fn limit(&mut self, max_bytes: u64) {
+        self.max_bytes = usize::try_from(max_bytes).expect("a small limit");
+    }
+
+    fn replace(&mut self, body: Bytes) {
+        self.replaced = Some(body);
+    }
+}
+
+pub fn credential(consumer: Uuid, fields: &Value) -> Arc<Credential> {
+    let id = Uuid::from_u128(99);
+    let fields = fields.as_object().cloned().expect("an object");
+    Arc::new(Credential::new(id, consumer, fields))
+}
+
+impl Lookup for TestExchange {
+    fn credential(&self, entity: &'static str, field: &'static str, value: &str) -> LookupFuture<Credential> {
+        let found = self
+            .credentials
+            .iter()
+            .find(|(own, fields)| *own == entity && fields[field] == value);
+        if let Some(record) = self.written.get(entity, field, value) {
+            let id = record["id"].as_str().expect("an id").parse().expect("a uuid");
+            let owner = record
+                .get("consumer")
+                .and_then(|consumer| consumer["id"].as_str());
+            let owner = owner.map_or(Uuid::nil(), |id| id.parse().expect("a uuid"));
+            return LookupFuture::now(Ok(Some(Arc::new(Credential::new(id, owner, record)))));
+        }
+        LookupFuture::now(Ok(found.map(|(_, fields)| {
+            let owner = fields["consumer"].as_str().expect("a consumer");
+            credential(owner.parse().expect("a uuid"), fields)
+        })))
+    }
+
+    fn groups(&self, consumer: Uuid) -> LookupFuture<Groups> {
+        let names = self.groups.get(&consumer).into_iter().flatten();
+        let names = names.map(|name| name.to_string()).collect();
+        LookupFuture::now(Ok(Some(Arc::new(Groups::new(names)))))
+    }
+
+    fn consumer(&self, id: Uuid) -> LookupFuture<Consumer> {
+        LookupFuture::now(Ok(self.consumers.iter().find(|c| c.id == id).cloned()))
+    }
+
+    fn consumer_by_username(&self, username: &str) -> LookupFuture<Consumer> {
+        let found = self
+            .consumers
+            .iter()
+            .find(|c| c.username.as_ref().is_some_and(|n| n == username));
+        LookupFuture::now(Ok(found.cloned()))
+    }
+
+    fn consumer_by_custom_id(&self, custom_id: &str) -> LookupFuture<Consumer> {
+        let has_id =
+            |consumer: &&Arc<Consumer>| consumer.custom_id.as_ref().is_some_and(|id| id == custom_id);
+        LookupFuture::now(Ok(self.consumers.iter().find(has_id).cloned()))
+    }
+
+    fn record(&self, entity: &'static str, id: Uuid) -> LookupFuture<Record> {
+        let found = self
+            .records
+            .iter()
+            .find(|(own, own_id, _)| (*own, *own_id) == (entity, id));
+        let record = found.and_then(|(_, _, record)| record.as_object().cloned());
+        LookupFuture::now(Ok(record.map(Arc::new)))
+    }
+}

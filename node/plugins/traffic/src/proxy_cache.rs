@@ -1,0 +1,202 @@
+//! `proxy-cache`: stores responses in memory and sends them again.
+
+mod cache;
+mod cache_control;
+mod endpoints;
+mod handler;
+mod key;
+mod media_type;
+mod stored_head;
+mod storing;
+
+use bytes::Bytes;
+use cache::{CacheState, PLUGIN, ResponseCache};
+use serde_json::json;
+use std::sync::Arc;
+use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::config::flag;
+use troop_schema::{Check, Field, PluginSchema, Record, typedef};
+use troop_telemetry::{Exposition, metric};
+
+/// The plugin with the responses that all its instances have stored on this node.
+#[derive(Default)]
+pub struct ProxyCache {
+    state: Arc<CacheState>,
+}
+
+impl Plugin for ProxyCache {
+    fn name(&self) -> &'static str {
+        PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        100
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        if let Some(cache) = self.state.cache.get() {
+            out.number(metric::PROXY_CACHE_BYTES, cache.used_bytes());
+        }
+    }
+
+    fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {
+        Some(Arc::new(endpoints::CacheEndpoints {
+            state: Arc::clone(&self.state),
+        }))
+    }
+
+    fn receive(&self, message: Option<&Bytes>) {
+        if let Some(cache) = self.state.cache.get() {
+            match message.and_then(|key| cache::parse_key(key)) {
+                Some(key) => _ = cache.remove(&key),
+                // Also if messages were lost, or if a newer version sends others.
+                None => cache.clear(),
+            }
+        }
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let new_cache = || Arc::new(ResponseCache::within(setup.background_tasks.memory_max_bytes()));
+        let cache = Arc::clone(self.state.cache.get_or_init(new_cache));
+        self.state
+            .records
+            .get_or_init(|| setup.background_tasks.records());
+        let handler = handler::CacheHandler::configure(setup.config, &cache)?;
+        cache.register(setup.id, &handler.instance);
+        Ok(Arc::new(handler))
+    }
+}
+
+/// Kong: the shared dictionaries that its processes always have.
+const DICTIONARIES: [&str; 9] = [
+    "kong",
+    "kong_cluster_events",
+    "kong_core_db_cache",
+    "kong_db_cache",
+    "kong_healthchecks",
+    "kong_locks",
+    "kong_rate_limiting_counters",
+    "kong_secrets",
+    "prometheus_metrics",
+];
+
+fn has_dictionary(record: &Record) -> Result<(), String> {
+    let memory = record.get("config").and_then(|config| config.get("memory"));
+    let name = memory.and_then(|memory| memory.get("dictionary_name")?.as_str());
+    match name.filter(|name| !DICTIONARIES.contains(name)) {
+        None => Ok(()),
+        Some(name) => Err(format!("missing shared dict '{name}'")),
+    }
+}
+
+fn response_header(text: &'static str) -> Field {
+    Field::boolean().default(true).describe(text)
+}
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        PLUGIN,
+        vec![
+            (
+                "response_code",
+                Field::array(Field::integer().between(100, 900))
+                    .required()
+                    .len_min(1)
+                    .default(json!([200, 301, 404]))
+                    .describe("Status codes of responses that are stored."),
+            ),
+            (
+                "request_method",
+                Field::array(Field::string().one_of(["HEAD", "GET", "POST", "PATCH", "PUT"]))
+                    .required()
+                    .default(json!(["GET", "HEAD"]))
+                    .describe("Methods of requests whose responses are stored. The request body is not compared."),
+            ),
+            (
+                "content_type",
+                Field::array(Field::string())
+                    .required()
+                    .default(json!(["text/plain", "application/json"]))
+                    .describe(
+                        "Content types of responses that are stored, with exactly these parameters. `*` stands for any type or subtype.",
+                    ),
+            ),
+            (
+                "cache_ttl",
+                Field::integer()
+                    .default(300)
+                    .gt(0)
+                    .describe("Time for which a stored response is sent, in s."),
+            ),
+            (
+                "strategy",
+                Field::string()
+                    .required()
+                    .one_of(["memory"])
+                    .describe("Where responses are stored: in the memory of each node."),
+            ),
+            (
+                "cache_control",
+                flag(false).describe(
+                    "Whether `Cache-Control` and `Expires` decide what is stored, and for how long, instead of `cache_ttl`.",
+                ),
+            ),
+            (
+                "ignore_uri_case",
+                Field::boolean()
+                    .default(false)
+                    .describe("Whether paths that differ in case only share a stored response."),
+            ),
+            (
+                "storage_ttl",
+                Field::integer().describe(
+                    "Time after which a response is removed, in s. With `cache_control`, clients can ask for responses that are expired but not removed.",
+                ),
+            ),
+            (
+                "memory",
+                Field::record(vec![(
+                    "dictionary_name",
+                    Field::string()
+                        .required()
+                        .default("kong_db_cache")
+                        .describe("Has no effect: it names one of nginx's shared dictionaries. All instances of a node share one cache."),
+                )])
+                .describe("Options of the strategy `memory`."),
+            ),
+            (
+                "vary_query_params",
+                Field::array(Field::string())
+                    .describe("Query arguments that distinguish stored responses; null for all."),
+            ),
+            (
+                "vary_headers",
+                Field::array(Field::string()).describe(
+                    "Request headers that distinguish stored responses, besides those in `Vary` of the response.",
+                ),
+            ),
+            (
+                "response_headers",
+                Field::record(vec![
+                    ("age", response_header("Whether stored responses have the header `age`.")),
+                    (
+                        "X-Cache-Status",
+                        response_header("Whether responses have the header `X-Cache-Status`."),
+                    ),
+                    (
+                        "X-Cache-Key",
+                        response_header("Whether responses have the header `X-Cache-Key`."),
+                    ),
+                ])
+                .describe("Headers that the plugin adds. The request header `Kong-Debug` adds all."),
+            ),
+        ],
+    )
+    .protocols(typedef::PROTOCOLS)
+    .check(Check::custom(vec!["config.memory.dictionary_name"], has_dictionary))
+}

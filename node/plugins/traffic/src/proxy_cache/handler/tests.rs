@@ -1,0 +1,314 @@
+//! Which responses are stored, for whom, for how long, and how they are removed.
+
+use crate::proxy_cache::ProxyCache;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::{HeaderMap, Method, StatusCode};
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+use troop_plugin_api::{AdminRequest, Credential, Handler, Identity, Plugin as _, ReplyBody};
+use troop_plugins_testing::{TestExchange, TestResult, configured, consumer};
+use troop_schema::Record;
+use uuid::Uuid;
+
+type Headers = Vec<(&'static str, &'static str)>;
+
+fn cache(plugin: &ProxyCache, changes: Value) -> Arc<dyn Handler> {
+    let mut config = json!({"strategy": "memory"});
+    let changes = changes.as_object().cloned().expect("an object");
+    config.as_object_mut().expect("an object").extend(changes);
+    configured(plugin, config)
+}
+
+fn exchange(target: &'static str, headers: Headers, response: Headers) -> TestExchange {
+    let mut response = response;
+    response.push(("content-type", "text/plain"));
+    TestExchange {
+        target,
+        headers,
+        response,
+        pieces: vec!["one ", "two"],
+        ..TestExchange::default()
+    }
+}
+
+fn status(result: &TestResult) -> String {
+    let reply = result.action.as_ref().expect("no failure");
+    let in_reply = reply.iter().flat_map(|reply| &reply.headers);
+    let in_reply = in_reply.map(|(name, value)| (name.as_str(), value.to_str().expect("text")));
+    let in_response = result
+        .response_headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
+    let mut all = in_reply.chain(in_response);
+    let found = all.find(|(name, _)| *name == "x-cache-status");
+    found.map(|(_, value)| value.to_owned()).unwrap_or_default()
+}
+
+#[track_caller]
+fn check(cache: &Arc<dyn Handler>, exchange: &TestExchange, expected: &str) {
+    let result = exchange.run(&**cache);
+    assert_eq!(status(&result), expected, "{result:?}");
+}
+
+#[test]
+fn a_stored_response_is_sent_again_with_its_headers() {
+    let cache = cache(&ProxyCache::default(), json!({}));
+    let first = exchange(
+        "/x?b=2&a=1",
+        vec![],
+        vec![("x-a", "1"), ("x-ratelimit-remaining-day", "7")],
+    );
+    check(&cache, &first, "Miss");
+    let result = exchange("/x?a=1&b=2", vec![], vec![]).run(&*cache);
+    let reply = result.action.expect("no failure").expect("a reply");
+    let ReplyBody::Exact { content_type, bytes } = reply.body else {
+        panic!("{:?}", reply.body);
+    };
+    assert_eq!((reply.status, &bytes[..]), (200, &b"one two"[..]));
+    assert_eq!(content_type.expect("a type"), "text/plain");
+    let mut names: Vec<_> = reply.headers.iter().map(|(name, _)| name.as_str()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["age", "x-a", "x-cache-key", "x-cache-status"]);
+    check(&cache, &exchange("/x?a=1&b=3", vec![], vec![]), "Miss");
+    check(&cache, &exchange("/x?a=%E8", vec![], vec![]), "Miss");
+    check(&cache, &exchange("/x?a=%E9", vec![], vec![]), "Miss");
+    check(&cache, &exchange("/y", vec![], vec![]), "Miss");
+}
+
+#[test]
+fn a_stored_response_to_head_has_the_length_of_the_body() {
+    let cache = cache(&ProxyCache::default(), json!({}));
+    let head = TestExchange {
+        method: Some("HEAD"),
+        ..exchange("/x", vec![], vec![("content-length", "7")])
+    };
+    check(&cache, &head, "Miss");
+    let reply = head.run(&*cache).action.expect("no failure").expect("a reply");
+    let length = reply.headers.iter().find(|(name, _)| name == "content-length");
+    assert_eq!(length.expect("a length").1, "7");
+}
+
+#[test]
+fn each_client_has_its_own_responses() {
+    let cache = cache(&ProxyCache::default(), json!({}));
+    let known = |id| TestExchange {
+        identity: Some(Identity {
+            consumer: consumer(id, "c"),
+            credential: None,
+        }),
+        ..exchange("/x", vec![], vec![])
+    };
+    check(&cache, &known(1), "Miss");
+    check(&cache, &known(1), "Hit");
+    check(&cache, &known(2), "Miss");
+    let without_consumer = |id| TestExchange {
+        identity: Some(Identity {
+            consumer: consumer(0, "none"),
+            credential: Some(Arc::new(Credential::new(
+                Uuid::from_u128(id),
+                Uuid::nil(),
+                Record::new(),
+            ))),
+        }),
+        ..exchange("/x", vec![], vec![])
+    };
+    check(&cache, &without_consumer(8), "Miss");
+    check(&cache, &without_consumer(9), "Miss");
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+}
+
+#[test]
+fn what_a_trusted_proxy_reports_of_the_address_distinguishes_requests() {
+    for name in ["x-forwarded-host", "x-forwarded-port", "x-forwarded-prefix"] {
+        for (is_trusted, second) in [(true, "Miss"), (false, "Hit")] {
+            let cache = cache(&ProxyCache::default(), json!({}));
+            let reported = |value| TestExchange {
+                is_trusted,
+                ..exchange("/x", vec![(name, value)], vec![])
+            };
+            check(&cache, &reported("1"), "Miss");
+            check(&cache, &reported("2"), second);
+        }
+    }
+}
+
+#[test]
+fn the_case_of_a_reported_path_can_be_ignored() {
+    let cache = cache(&ProxyCache::default(), json!({"ignore_uri_case": true}));
+    let reported = |path| TestExchange {
+        is_trusted: true,
+        ..exchange("/x", vec![("x-forwarded-path", path)], vec![])
+    };
+    check(&cache, &reported("/Shop"), "Miss");
+    check(&cache, &reported("/shop"), "Hit");
+}
+
+#[test]
+fn configured_headers_and_those_of_vary_distinguish_requests() {
+    let cache = cache(
+        &ProxyCache::default(),
+        json!({"vary_headers": ["X-V"], "vary_query_params": ["q"], "ignore_uri_case": true}),
+    );
+    let vary = || vec![("vary", "Accept-Language")];
+    check(
+        &cache,
+        &exchange("/x?q=1&z=1", vec![("x-v", "1")], vary()),
+        "Miss",
+    );
+    check(&cache, &exchange("/X?q=1&z=2", vec![("x-v", "1")], vary()), "Hit");
+    check(&cache, &exchange("/x?q=1", vec![("x-v", "2")], vary()), "Miss");
+    check(&cache, &exchange("/x?q=2", vec![("x-v", "1")], vary()), "Miss");
+    let german = || vec![("x-v", "1"), ("accept-language", "de")];
+    check(&cache, &exchange("/x?q=1", german(), vary()), "Miss");
+    check(&cache, &exchange("/x?q=1", german(), vary()), "Hit");
+    check(&cache, &exchange("/x?q=1", vec![("x-v", "1")], vary()), "Hit");
+}
+
+#[test]
+fn responses_that_others_must_not_get_are_not_stored() {
+    let cache = cache(&ProxyCache::default(), json!({"content_type": ["*/*"]}));
+    for response in [vec![("set-cookie", "a=1")], vec![("vary", "*")]] {
+        for _ in 0..2 {
+            check(&cache, &exchange("/x", vec![], response.clone()), "Bypass");
+        }
+    }
+    let post = TestExchange {
+        method: Some("POST"),
+        ..exchange("/x", vec![], vec![])
+    };
+    check(&cache, &post, "Bypass");
+    let mut json = exchange("/x", vec![], vec![]);
+    json.response = vec![("content-type", "application/json; charset=utf-8")];
+    check(&cache, &json, "Bypass");
+}
+
+#[test]
+fn cache_control_decides_if_that_is_configured() {
+    let cache = cache(
+        &ProxyCache::default(),
+        json!({"cache_control": true, "storage_ttl": 100}),
+    );
+    for response in ["no-store", "private, max-age=9", "max-age=0", "public"] {
+        check(
+            &cache,
+            &exchange("/x", vec![], vec![("cache-control", response)]),
+            "Bypass",
+        );
+    }
+    let fresh = || vec![("cache-control", "max-age=50")];
+    let ask = |directives| vec![("cache-control", directives)];
+    let credentials = || vec![("authorization", "Basic YTpi")];
+    check(&cache, &exchange("/x", credentials(), fresh()), "Bypass");
+    check(&cache, &exchange("/x", vec![], fresh()), "Miss");
+    check(&cache, &exchange("/x", vec![], fresh()), "Hit");
+    check(&cache, &exchange("/x", ask("no-cache"), fresh()), "Bypass");
+    check(&cache, &exchange("/x", ask("min-fresh=60"), fresh()), "Refresh");
+    check(&cache, &exchange("/x", ask("min-fresh=40"), fresh()), "Hit");
+    let refused = exchange("/none", ask("only-if-cached"), fresh())
+        .run(&*cache)
+        .refused();
+    assert_eq!(refused, Some((504, String::new())));
+}
+
+#[test]
+fn a_response_expires() {
+    let cache = cache(&ProxyCache::default(), json!({"cache_ttl": 1}));
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+    // On a busy machine, it can expire before the next request, which stores it again.
+    let is_hit = |_| status(&exchange("/x", vec![], vec![]).run(&*cache)) == "Hit";
+    assert!((0..10).any(is_hit));
+    // The cache reads the clock of the system, which may go a little slower while it is corrected.
+    std::thread::sleep(Duration::from_millis(1_100));
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+}
+
+#[test]
+fn headers_can_be_hidden_unless_the_client_debugs() {
+    let hidden = json!({"response_headers": {"age": false, "X-Cache-Status": false, "X-Cache-Key": false}});
+    let cache = cache(&ProxyCache::default(), hidden);
+    check(&cache, &exchange("/x", vec![], vec![]), "");
+    check(&cache, &exchange("/x", vec![], vec![]), "");
+    check(&cache, &exchange("/x", vec![("kong-debug", "1")], vec![]), "Hit");
+}
+
+fn ask(plugin: &ProxyCache, method: Method, target: &str) -> (StatusCode, Value) {
+    let endpoints = plugin.admin_endpoints().expect("endpoints");
+    assert!(
+        endpoints.methods(target).expect("a known path").contains(&method),
+        "{target}"
+    );
+    let request = AdminRequest {
+        method,
+        target: target.to_owned(),
+        headers: HeaderMap::new(),
+        body: Bytes::new(),
+        fields: serde_json::Map::new(),
+        is_form: false,
+        client: None,
+    };
+    let response = endpoints
+        .respond(request)
+        .now_or_never()
+        .expect("nothing to wait for");
+    (
+        response.status(),
+        serde_json::from_slice(response.body()).unwrap_or_default(),
+    )
+}
+
+#[test]
+fn a_stored_response_is_shown_by_its_key() {
+    let plugin = ProxyCache::default();
+    let cache = cache(&plugin, json!({}));
+    let result = exchange("/x", vec![], vec![("x-a", "1"), ("x-a", "2")]).run(&*cache);
+    let key = result
+        .response_headers
+        .iter()
+        .find(|(name, _)| name == "x-cache-key");
+    let key = &key.expect("a key").1;
+    let (status, shown) = ask(&plugin, Method::GET, &format!("/proxy-cache/{key}"));
+    assert_eq!((status, &shown["body"]), (StatusCode::OK, &json!("one two")));
+    assert_eq!(
+        shown["headers"],
+        json!({"X-Cache-Key": key, "content-type": "text/plain", "x-a": ["1", "2"]})
+    );
+    // The id of the instance that tests configure.
+    let (own, other) = (Uuid::from_u128(77), Uuid::from_u128(78));
+    for (path, expected) in [
+        (format!("/proxy-cache/{own}/caches/{key}"), StatusCode::OK),
+        (
+            format!("/proxy-cache/{other}/caches/{key}"),
+            StatusCode::NOT_FOUND,
+        ),
+        ("/proxy-cache/none".to_owned(), StatusCode::NOT_FOUND),
+    ] {
+        assert_eq!(ask(&plugin, Method::GET, &path).0, expected, "{path}");
+    }
+    let endpoints = plugin.admin_endpoints().expect("endpoints");
+    for path in ["/proxy-cache/a/b", "/proxy-caches", "/plugins"] {
+        assert_eq!(endpoints.methods(path), None, "{path}");
+    }
+}
+
+#[test]
+fn a_message_removes_one_response_or_all() {
+    let plugin = ProxyCache::default();
+    let cache = cache(&plugin, json!({}));
+    let store = |target| {
+        let result = exchange(target, vec![], vec![]).run(&*cache);
+        let key = result
+            .response_headers
+            .iter()
+            .find(|(name, _)| name == "x-cache-key");
+        Bytes::from(key.expect("a key").1.clone())
+    };
+    let (first, _) = (store("/x"), store("/y"));
+    plugin.receive(Some(&first));
+    check(&cache, &exchange("/y", vec![], vec![]), "Hit");
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+    plugin.receive(Some(&Bytes::new()));
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+    plugin.receive(None);
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+}

@@ -1,0 +1,174 @@
+//! `rate-limiting`: limits the number of requests per period.
+
+mod handler;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::{
+    limits::{self, admission::CounterSets, cluster_counters::ClusterCounters},
+    redis_client::RedisClients,
+    redis_fields,
+};
+use troop_schema::{Check, Field, FieldError, Match, PluginSchema, typedef};
+use troop_telemetry::{Exposition, Kind};
+use uuid::Uuid;
+
+/// The plugin with the counters of all its instances. They survive a change of the configuration.
+#[derive(Default)]
+pub struct RateLimiting {
+    counter_sets: CounterSets,
+}
+
+impl RateLimiting {
+    /// Uses these counters for the policy `cluster`, and these clients for `redis`.
+    pub fn with(cluster_counters: &Arc<ClusterCounters>, redis_clients: &RedisClients) -> Self {
+        RateLimiting {
+            counter_sets: CounterSets::with(cluster_counters, redis_clients),
+        }
+    }
+}
+
+impl Plugin for RateLimiting {
+    fn name(&self) -> &'static str {
+        handler::PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        910
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    /// Kong: counters are in a shared dictionary of a fixed size, and so are ours.
+    fn report(&self, node: &Node, out: &mut Exposition) {
+        let labels = [
+            ("node_id", node.id.as_str()),
+            ("shared_dict", "kong_rate_limiting_counters"),
+            ("kong_subsystem", "http"),
+        ];
+        let mut tables = self.counter_sets.report(handler::PLUGIN, out);
+        tables.extend(self.counter_sets.cluster_counters().report(out));
+        let used: u64 = tables.iter().sum();
+        let total = tables.len().max(1) as u64 * limits::counters::TOTAL_BYTES;
+        for (name, help, bytes) in [
+            (
+                "kong_memory_lua_shared_dict_bytes",
+                "Memory used by rate limit counters",
+                used,
+            ),
+            (
+                "kong_memory_lua_shared_dict_total_bytes",
+                "Memory reserved for rate limit counters",
+                total,
+            ),
+        ] {
+            out.family(name, Kind::Gauge, help);
+            out.sample(&labels, bytes);
+        }
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::Limiter::configure(
+            setup,
+            None,
+            &self.counter_sets,
+        )?))
+    }
+
+    fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::Limiter::configure(
+            setup,
+            Some(group),
+            &self.counter_sets,
+        )?))
+    }
+}
+
+const PERIODS: [&str; 6] = [
+    "config.second",
+    "config.minute",
+    "config.hour",
+    "config.day",
+    "config.month",
+    "config.year",
+];
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    let mut fields = limits::fields();
+    fields.extend([
+        (
+            "limit_by",
+            Field::string()
+                .default("consumer")
+                .one_of(["consumer", "credential", "ip", "service", "header", "path"])
+                .or_unlisted([handler::BY_GROUP])
+                .describe(limits::ABOUT_LIMIT_BY),
+        ),
+        (
+            "header_name",
+            typedef::header_name()
+                .describe("Header whose values are counted separately if `limit_by` is `header`."),
+        ),
+        (
+            "path",
+            typedef::path().describe("Path whose requests are counted together if `limit_by` is `path`."),
+        ),
+        (
+            "policy",
+            Field::string()
+                .default("local")
+                .len_min(0)
+                .one_of(["local", "cluster", "redis"])
+                .describe(limits::ABOUT_POLICY),
+        ),
+        ("fault_tolerant", limits::fault_tolerant()),
+        ("redis", redis_fields::field()),
+        ("hide_client_headers", limits::hide_client_headers()),
+        (
+            "error_code",
+            Field::number()
+                .default(429)
+                .gt(0)
+                .describe("Status of the response when a limit is exceeded."),
+        ),
+        (
+            "error_message",
+            Field::string()
+                .default("API rate limit exceeded")
+                .describe("Message of the response when a limit is exceeded."),
+        ),
+        (
+            "sync_rate",
+            Field::number().required().default(-1).describe(
+                "Longest time until a node knows what the others have counted in Redis, in s. With -1 each request asks it.",
+            ),
+        ),
+    ]);
+    let with = |by: &'static str, field| {
+        Check::conditional("config.limit_by", Match::eq(by), field, Match::required())
+    };
+    let schema = PluginSchema::new("rate-limiting", fields)
+        .config_rule(fits_together)
+        .check(Check::AtLeastOneOf(PERIODS.to_vec()));
+    redis_fields::with_redis(schema)
+        .check(with("header", "config.header_name"))
+        .check(with("path", "config.path"))
+        .check(with(handler::BY_GROUP, "consumer_group"))
+}
+
+fn fits_together(config: &Value) -> Result<(), FieldError> {
+    limits::check_ascending(config, "The")?;
+    let rate = config.get("sync_rate").and_then(Value::as_f64).unwrap_or(-1.0);
+    let redis = config.get("policy").and_then(Value::as_str) == Some("redis");
+    if rate != -1.0 && !redis {
+        return Err("sync_rate can only be used with the redis policy".into());
+    }
+    if rate != -1.0 && rate < 0.02 {
+        return Err("sync_rate must be greater than 0.02, or -1 to disable".into());
+    }
+    Ok(())
+}

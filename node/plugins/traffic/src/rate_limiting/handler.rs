@@ -1,0 +1,234 @@
+//! Counts a request or refuses it.
+//! Kong reads the counters, admits the request and counts it afterwards, so a burst exceeds the limit. Here
+//! counting and checking are one step: the request is counted in all periods, and if one of them is over its
+//! limit, all are decremented again. As in Kong, refused requests are not counted.
+
+use http::{HeaderName, HeaderValue};
+use troop_plugin_api::{
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Scope, Setup,
+};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    limits::{
+        Allowance, LimitBy, Owner, Quota,
+        admission::{Admission, CounterSets},
+        period::Period,
+        redis_counts::RedisCounts,
+        set_number,
+    },
+};
+use troop_stdx::clock::{now_ms, now_s};
+use uuid::Uuid;
+
+pub(super) const PLUGIN: &str = "rate-limiting";
+
+/// The value of `limit_by` with which all members of the instance's group share the limit.
+pub(super) const BY_GROUP: &str = "consumer-group";
+
+const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
+const REMAINING: HeaderName = HeaderName::from_static("ratelimit-remaining");
+const RESET: HeaderName = HeaderName::from_static("ratelimit-reset");
+
+pub(super) struct Limiter {
+    admission: Admission,
+    quota: Quota,
+    by: LimitBy,
+    hides: bool,
+    status: u16,
+    message: String,
+}
+
+impl Limiter {
+    pub fn configure(
+        setup: &Setup<'_>,
+        group: Option<Uuid>,
+        counter_sets: &CounterSets,
+    ) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let status = config.number("error_code").unwrap_or(429.0);
+        let admission = Admission::configure(setup, counter_sets, "ratelimit")?;
+        let owner = Owner {
+            plugin: PLUGIN,
+            instance: setup.id,
+            // An instance has a consumer or a group, never both.
+            scope: Scope {
+                consumer: setup.scope.consumer.or(group),
+                ..setup.scope
+            },
+            limit: "",
+        };
+        Ok(Limiter {
+            quota: Quota::read(setup.config, &admission.counters, &owner),
+            admission,
+            by: match group.filter(|_| config.text("limit_by") == Some(BY_GROUP)) {
+                Some(group) => LimitBy::Group(group.to_string()),
+                None => LimitBy::configure(&config)?,
+            },
+            hides: config.flag("hide_client_headers")?,
+            // Kong takes any number; a value that is not an error status cannot be sent.
+            status: if (400.0..600.0).contains(&status) {
+                status as u16
+            } else {
+                429
+            },
+            message: config
+                .text("error_message")
+                .ok_or_else(|| wrong("error_message", "missing"))?
+                .to_owned(),
+        })
+    }
+
+    #[inline(always)]
+    fn count(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        self.admission.check()?;
+        let now_s = now_s();
+        let mut left = [0.0; Period::ALL.len()];
+        let identifier = self.by.identifier(exchange);
+        let is_admitted = self.add(&identifier, now_s, &mut left);
+        if let Some(redis) = &self.admission.redis
+            && is_admitted
+        {
+            redis.send_request(&identifier, self.quota.counts(&identifier, now_s));
+        }
+        Ok(self.decide(exchange, is_admitted, &left, now_s))
+    }
+
+    /// Not inlined: requests of the other policies do not pay for it.
+    #[inline(never)]
+    fn must_ask(&self, redis: &RedisCounts, exchange: &Exchange<'_>) -> bool {
+        if !redis.is_synced() {
+            return true;
+        }
+        let (identifier, now_ms) = (self.by.identifier(exchange), now_ms());
+        !redis.is_current(self.quota.counts(&identifier, now_ms / 1_000), now_ms)
+    }
+
+    /// As [`Self::count`], after a round trip to the server.
+    async fn count_in(
+        &self,
+        redis: &RedisCounts,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<Action, PluginError> {
+        let now_s = now_s();
+        let identifier = self.by.identifier(exchange).to_vec();
+        let counts: Vec<_> = self.quota.counts(&identifier, now_s).collect();
+        if redis.is_synced() {
+            if let Err(error) = redis.read_totals(&identifier, &counts).await {
+                self.admission.tolerate(error)?;
+            }
+            return self.count(exchange);
+        }
+        match redis.count(&identifier, &counts, now_s).await {
+            Ok((left, full)) => Ok(self.decide(exchange, full.is_none(), &left, now_s)),
+            Err(error) => self.admission.tolerate(error).map(|()| Action::Continue),
+        }
+    }
+
+    /// `left` is what remains in each period.
+    fn decide(&self, exchange: &mut Exchange<'_>, is_admitted: bool, left: &[f64], now_s: u64) -> Action {
+        let mut headers = if self.hides {
+            Edits::new()
+        } else {
+            self.headers(left, now_s)
+        };
+        if is_admitted {
+            exchange.response_headers.append(headers);
+            return Action::Continue;
+        }
+        let reset = headers
+            .iter()
+            .find(|line| line.name() == RESET.as_str().as_bytes());
+        let reset = reset.and_then(|line| HeaderValue::from_bytes(line.value()).ok());
+        if let Some(reset) = reset {
+            headers.set(http::header::RETRY_AFTER, reset);
+        }
+        let mut reply = Reply::error(self.status, self.message.clone());
+        reply.headers = headers.into_headers();
+        reply.into()
+    }
+
+    /// Counts the request and writes what is left in each period. Returns `false` if one of them is over its
+    /// limit; then nothing was counted.
+    #[inline(always)]
+    fn add(&self, identifier: &[u8], now_s: u64, left: &mut [f64]) -> bool {
+        let counters = &self.admission.counters;
+        let counts = || self.quota.counts(identifier, now_s);
+        for (at, count) in counts().enumerate() {
+            left[at] = count.left(counters.add(count.key, 1));
+            if left[at] < 0.0 {
+                for counted in counts().take(at + 1) {
+                    counters.take_back(counted.key, 1);
+                }
+                for (left, count) in left.iter_mut().zip(counts()) {
+                    *left = count.left(counters.read(count.key));
+                }
+                left[at] = 0.0;
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Kong: `RateLimit-*` describe the period with the least remaining; of equal ones, the longest.
+    fn headers(&self, left: &[f64], now_s: u64) -> Edits {
+        let mut headers = Edits::new();
+        let mut tightest: Option<(&Allowance, f64)> = None;
+        for (allowance, left) in self.quota.allowances().iter().zip(left) {
+            let period = allowance.period as usize;
+            headers.set(&LIMITS[period], &allowance.limit_value);
+            set_number(&mut headers, &REMAININGS[period], *left);
+            // Periods are sorted from the shortest to the longest, so `<=` selects the longer one.
+            if tightest.is_none_or(|(_, least)| *left <= least) {
+                tightest = Some((allowance, *left));
+            }
+        }
+        if let Some((allowance, left)) = tightest {
+            let passed = now_s - allowance.period.start_s(now_s);
+            let reset = allowance.period.length_s().saturating_sub(passed).max(1);
+            headers.set(LIMIT, &allowance.limit_value);
+            set_number(&mut headers, REMAINING, left);
+            headers.set_number(RESET, reset);
+        }
+        headers
+    }
+}
+
+/// By period.
+static LIMITS: [HeaderName; Period::ALL.len()] = [
+    HeaderName::from_static("x-ratelimit-limit-second"),
+    HeaderName::from_static("x-ratelimit-limit-minute"),
+    HeaderName::from_static("x-ratelimit-limit-hour"),
+    HeaderName::from_static("x-ratelimit-limit-day"),
+    HeaderName::from_static("x-ratelimit-limit-month"),
+    HeaderName::from_static("x-ratelimit-limit-year"),
+];
+
+/// By period.
+static REMAININGS: [HeaderName; Period::ALL.len()] = [
+    HeaderName::from_static("x-ratelimit-remaining-second"),
+    HeaderName::from_static("x-ratelimit-remaining-minute"),
+    HeaderName::from_static("x-ratelimit-remaining-hour"),
+    HeaderName::from_static("x-ratelimit-remaining-day"),
+    HeaderName::from_static("x-ratelimit-remaining-month"),
+    HeaderName::from_static("x-ratelimit-remaining-year"),
+];
+
+impl Handler for Limiter {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        match &self.admission.redis {
+            Some(redis) if self.must_ask(redis, exchange) => {
+                AccessResult::later(self.count_in(redis, exchange))
+            }
+            _ => AccessResult::Done(self.count(exchange)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod round_trips;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,116 @@
+//! `rate-limiting-advanced`: limits the number of requests in windows of any length, sliding or fixed.
+
+mod handler;
+mod throttling;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::{
+    config::refuse_foreign,
+    limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
+    redis_client::RedisClients,
+};
+use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_telemetry::Exposition;
+use uuid::Uuid;
+
+/// The plugin with the counters of all its instances. They survive a change of the configuration.
+#[derive(Default)]
+pub struct RateLimitingAdvanced {
+    counter_sets: CounterSets,
+}
+
+impl RateLimitingAdvanced {
+    /// Uses these counters for the strategy `cluster`, and these clients for `redis`.
+    pub fn with(cluster_counters: &Arc<ClusterCounters>, redis_clients: &RedisClients) -> Self {
+        RateLimitingAdvanced {
+            counter_sets: CounterSets::with(cluster_counters, redis_clients),
+        }
+    }
+
+    fn limiter(&self, setup: &Setup<'_>, group: Option<Uuid>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let limiter = handler::Limiter::configure(setup, &setup.read(self)?, &self.counter_sets, group)?;
+        Ok(Arc::new(limiter))
+    }
+}
+
+impl Plugin for RateLimitingAdvanced {
+    fn name(&self) -> &'static str {
+        handler::PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        910
+    }
+
+    /// Kong Enterprise's fields and defaults.
+    fn schema(&self) -> PluginSchema {
+        let lists = window_fields::lists("Maximum number of requests in each window.");
+        let shape = Shape::new(lists.into_iter().chain(fields()).collect());
+        window_fields::schema(handler::PLUGIN, shape).config_rule(fits_together)
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        self.limiter(setup, None)
+    }
+
+    fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
+        self.limiter(setup, Some(group))
+    }
+}
+
+fn fields() -> [(&'static str, Field); 7] {
+    [
+        (
+            "compound_identifier",
+            Field::array(Field::string().one_of(window_fields::IDENTIFIERS))
+                .describe("Identifiers of which each combination is counted separately, instead of `identifier`."),
+        ),
+        (
+            "counter_key",
+            Field::string()
+                .one_of(["consumer.id", "consumer.username", "consumer.custom_id"])
+                .describe("What stands for a consumer in the names of counters; null for its id."),
+        ),
+        (
+            "disable_penalty",
+            Field::boolean()
+                .default(false)
+                .describe("Whether refused requests do not count in sliding windows. In fixed ones they never do."),
+        ),
+        ("throttling", throttling::field()),
+        (
+            "error_message",
+            Field::string()
+                .default(handler::MESSAGE)
+                .describe("Message of the response when a limit is exceeded."),
+        ),
+        (
+            "enforce_consumer_groups",
+            Field::boolean().default(false).describe(
+                "Has no effect: an instance of the plugin on a consumer group applies to its members in any case.",
+            ),
+        ),
+        (
+            "consumer_groups",
+            Field::array(Field::string()).describe("Has no effect, as `enforce_consumer_groups`."),
+        ),
+    ]
+}
+
+fn fits_together(config: &Value) -> Result<(), FieldError> {
+    window_fields::check_lists(config)?;
+    let parts = config["compound_identifier"].as_array();
+    for (part, field) in [("header", "header_name"), ("path", "path")] {
+        if parts.is_some_and(|parts| parts.iter().any(|own| own == part)) && config[field].is_null() {
+            return Err(format!("'{field}' is required when compound_identifier has '{part}'").into());
+        }
+    }
+    Ok(())
+}

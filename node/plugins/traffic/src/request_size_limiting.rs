@@ -1,0 +1,55 @@
+//! `request-size-limiting`: refuses requests with a large body.
+
+mod handler;
+
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::flag;
+use troop_schema::{Field, PluginSchema};
+
+pub struct RequestSizeLimiting;
+
+impl Plugin for RequestSizeLimiting {
+    fn name(&self) -> &'static str {
+        "request-size-limiting"
+    }
+
+    fn priority(&self) -> i32 {
+        951
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::SizeCheck::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "request-size-limiting",
+        vec![
+            (
+                "allowed_payload_size",
+                Field::integer()
+                    .default(128)
+                    .describe("Largest size of a request body, in `size_unit`."),
+            ),
+            (
+                "size_unit",
+                Field::string()
+                    .required()
+                    .default("megabytes")
+                    .one_of(["megabytes", "kilobytes", "bytes"])
+                    .describe("Unit of `allowed_payload_size`; a kilobyte has 1024 bytes."),
+            ),
+            (
+                "require_content_length",
+                flag(false).describe("Whether requests need a `Content-Length`, unless they are chunked."),
+            ),
+        ],
+    )
+}

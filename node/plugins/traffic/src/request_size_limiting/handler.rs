@@ -1,0 +1,89 @@
+//! Checks the size of the request body: by `Content-Length`, or while the body is received.
+//! Kong buffers a body without `Content-Length` before it checks the size. Here only small bodies are read
+//! for this; the gateway refuses larger ones while they arrive, as soon as they exceed the limit.
+
+use troop_plugin_api::{
+    AccessResult, Action, BodyError, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+};
+use troop_plugins_shared::config::{Config, wrong};
+use troop_schema::Record;
+
+/// A body without `Content-Length` is buffered only if the limit is not larger than this.
+const BUFFERED_MAX_BYTES: u64 = 1024 * 1024;
+
+pub(super) struct SizeCheck {
+    allowed_bytes: u64,
+    needs_length: bool,
+}
+
+impl SizeCheck {
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let unit: i64 = match config.text("size_unit") {
+            Some("megabytes") => 1024 * 1024,
+            Some("kilobytes") => 1024,
+            Some("bytes") => 1,
+            _ => return Err(wrong("size_unit", "not one of megabytes, kilobytes, bytes")),
+        };
+        let allowed: i64 = config.integer("allowed_payload_size")?;
+        Ok(SizeCheck {
+            // A negative limit is like zero: any body is refused.
+            allowed_bytes: u64::try_from(allowed.saturating_mul(unit)).unwrap_or(0),
+            needs_length: config.flag("require_content_length")?,
+        })
+    }
+
+    async fn check_body(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let body = exchange.request.body();
+        body.limit(self.allowed_bytes);
+        if self.allowed_bytes > BUFFERED_MAX_BYTES {
+            return Ok(Action::Continue);
+        }
+        match body.read().await {
+            Ok(_) => Ok(Action::Continue),
+            Err(BodyError::TooLarge { .. }) => Ok(too_large(exchange)),
+            Err(error) => Err(PluginError::caused_by(
+                "request body cannot be read to check its size",
+                error,
+            )),
+        }
+    }
+}
+
+/// Kong: a client that sent `Expect: 100-continue` gets a 417.
+fn too_large(exchange: &Exchange<'_>) -> Action {
+    let expects = exchange.request.header("expect");
+    let waits = expects.is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
+    Reply::error(if waits { 417 } else { 413 }, "Request size limit exceeded").into()
+}
+
+fn content_length(exchange: &Exchange<'_>) -> Option<u64> {
+    let value = exchange.request.header("content-length")?;
+    std::str::from_utf8(&value).ok()?.trim().parse().ok()
+}
+
+fn is_chunked(exchange: &Exchange<'_>) -> bool {
+    let coding = exchange.request.header("transfer-encoding");
+    coding.is_some_and(|value| value.eq_ignore_ascii_case(b"chunked"))
+}
+
+impl Handler for SizeCheck {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        match content_length(exchange) {
+            Some(bytes) if bytes > self.allowed_bytes => AccessResult::Done(Ok(too_large(exchange))),
+            Some(_) => AccessResult::CONTINUE,
+            None if self.needs_length && !is_chunked(exchange) => {
+                let reply = Reply::error(411, "A valid Content-Length header is required");
+                AccessResult::Done(Ok(reply.into()))
+            }
+            None => AccessResult::later(self.check_body(exchange)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

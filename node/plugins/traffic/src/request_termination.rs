@@ -1,0 +1,93 @@
+//! `request-termination`: responds without sending the request to the upstream.
+
+mod handler;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::header_name;
+use troop_schema::{Field, FieldError, PluginSchema};
+
+pub struct RequestTermination;
+
+impl Plugin for RequestTermination {
+    fn name(&self) -> &'static str {
+        "request-termination"
+    }
+
+    fn priority(&self) -> i32 {
+        2
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::TerminationHandler::configure(setup.config)?))
+    }
+}
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    PluginSchema::new(
+        "request-termination",
+        vec![
+            (
+                "status_code",
+                Field::integer()
+                    .required()
+                    .default(503)
+                    .between(100, 599)
+                    .describe("Status of the response."),
+            ),
+            (
+                "message",
+                Field::string()
+                    .describe("Message in the response, a JSON object; null for the default of the status."),
+            ),
+            (
+                "content_type",
+                Field::string().describe("Value of the header `Content-Type` for `body`; null for none."),
+            ),
+            (
+                "body",
+                Field::string().describe("Whole body of the response, instead of `message`."),
+            ),
+            (
+                "echo",
+                Field::boolean()
+                    .required()
+                    .default(false)
+                    .describe("Whether the response describes the request, its route and its service."),
+            ),
+            (
+                "trigger",
+                Field::string().custom(is_header_name).describe(
+                    "Header or query argument that a request must have to be terminated; null for none.",
+                ),
+            ),
+        ],
+    )
+    .config_rule(fits_together)
+}
+
+fn is_header_name(value: &Value) -> Result<(), FieldError> {
+    Ok(header_name(value.as_str().unwrap_or_default())?)
+}
+
+fn fits_together(config: &Value) -> Result<(), FieldError> {
+    let given = |field: &str| config.get(field).is_some_and(Value::is_string);
+    let echo = config.get("echo").and_then(Value::as_bool).unwrap_or(false);
+    let (typed, body) = (given("content_type"), given("body"));
+    if given("message") && (typed || body) {
+        return Err("message cannot be used with content_type or body".into());
+    }
+    if typed && !body {
+        return Err("content_type requires a body".into());
+    }
+    if echo && (typed || body) {
+        return Err("echo cannot be used with content_type and body".into());
+    }
+    Ok(())
+}

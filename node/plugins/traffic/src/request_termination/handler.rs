@@ -1,0 +1,200 @@
+//! Sends the configured response, or an echo: the request as the gateway saw it, in JSON.
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue};
+use serde_json::{Map, Value, json};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Matched, Misconfigured, Phases, PluginError, Reply, ReplyBody,
+    UriCapture,
+};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    form::{FormBody, query_object},
+    header_names::hyphenated,
+    headers_json,
+};
+use troop_schema::Record;
+
+pub(super) struct TerminationHandler {
+    status: u16,
+    content: Content,
+    trigger: Option<Trigger>,
+}
+
+enum Content {
+    Fixed {
+        content_type: Option<HeaderValue>,
+        bytes: Bytes,
+    },
+    Empty,
+    /// A description of the request, with this message.
+    Echo(Option<String>),
+}
+
+/// The header or query argument that a request must have to be answered.
+struct Trigger {
+    header: String,
+    hyphenated: Option<HeaderName>,
+    argument: String,
+}
+
+impl TerminationHandler {
+    /// Parses a configuration and renders the response once.
+    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        let config = Config(config);
+        let status = config.integer("status_code")?;
+        let message = config.text("message").or(default_message(status));
+        let content = if config.flag("echo")? {
+            Content::Echo(message.map(str::to_owned))
+        } else if let Some(body) = config.text("body") {
+            Content::Fixed {
+                // Kong: a body has no `Content-Type` unless one is configured.
+                content_type: config.text("content_type").map(content_type).transpose()?,
+                bytes: Bytes::copy_from_slice(body.as_bytes()),
+            }
+        } else if let Some(message) = message {
+            Content::Fixed {
+                content_type: Some(HeaderValue::from_static("application/json; charset=utf-8")),
+                bytes: json!({ "message": message }).to_string().into(),
+            }
+        } else {
+            Content::Empty
+        };
+        let trigger = config.text("trigger").map(|name| Trigger {
+            header: name.to_ascii_lowercase(),
+            hyphenated: hyphenated(name),
+            argument: name.to_owned(),
+        });
+        Ok(TerminationHandler {
+            status,
+            content,
+            trigger,
+        })
+    }
+
+    fn reply(&self, body: ReplyBody) -> Action {
+        Action::from(Reply {
+            status: self.status,
+            headers: Vec::new(),
+            body,
+        })
+    }
+
+    async fn echo(&self, exchange: &mut Exchange<'_>, message: Option<&str>) -> Result<Action, PluginError> {
+        let document = json!({
+            "kong": {
+                "node_id": exchange.info.node.id,
+                "worker_pid": std::process::id(),
+                "hostname": exchange.info.node.hostname,
+            },
+            "request": request_json(exchange).await,
+            "matched_route": entity(exchange, "routes", exchange.info.route).await?,
+            "matched_service": entity(exchange, "services", exchange.info.service).await?,
+        });
+        let mut document = document;
+        if let (Some(message), Some(object)) = (message, document.as_object_mut()) {
+            object.insert("message".to_owned(), message.into());
+        }
+        let Reply { body, .. } = Reply::json(self.status, &document);
+        Ok(self.reply(body))
+    }
+}
+
+impl Trigger {
+    fn matches(&self, exchange: &Exchange<'_>) -> bool {
+        exchange.request.has_header(&self.header)
+            || self
+                .hyphenated
+                .as_ref()
+                .is_some_and(|name| exchange.request.has_header(name.as_str()))
+            || query_object(exchange.request.query()).contains_key(&self.argument)
+    }
+}
+
+fn content_type(text: &str) -> Result<HeaderValue, Misconfigured> {
+    HeaderValue::from_str(text).map_err(|_| wrong("content_type", "not a valid header value"))
+}
+
+/// Kong: six statuses have a default message. The others have none, and the gateway may send its error page
+/// instead.
+fn default_message(status: u16) -> Option<&'static str> {
+    Some(match status {
+        401 => "Unauthorized",
+        404 => "Not found",
+        405 => "Method not allowed",
+        500 => "An unexpected error occurred",
+        502 => "Bad Gateway",
+        503 => "Service unavailable",
+        _ => return None,
+    })
+}
+
+/// The request as the gateway saw it.
+async fn request_json(exchange: &mut Exchange<'_>) -> Value {
+    let raw = exchange.request.body().read().await.unwrap_or_default();
+    let content_type = exchange.request.header("content-type").unwrap_or_default();
+    let form = FormBody::read(&String::from_utf8_lossy(&content_type), &raw);
+    let mut request = json!({
+        "scheme": exchange.info.scheme.as_str(),
+        "host": exchange.info.host,
+        "port": exchange.info.port,
+        "headers": headers_json::of(exchange),
+        "query": query_object(exchange.request.query()),
+        "raw_body": String::from_utf8_lossy(&raw),
+        "method": exchange.request.method(),
+        "path": exchange.request.raw_path(),
+        "uri_captures": captures((exchange.info.captures)()),
+    });
+    if let Some(form) = form {
+        request["body"] = form.to_json().into();
+    }
+    request
+}
+
+fn captures(groups: Vec<UriCapture>) -> Value {
+    let named: Map<String, Value> = groups
+        .iter()
+        .filter_map(|g| Some((g.name.clone()?, g.value.as_str().into())))
+        .collect();
+    let unnamed: Vec<&str> = groups
+        .iter()
+        .filter(|g| g.index > 0)
+        .map(|g| g.value.as_str())
+        .collect();
+    json!({ "named": named, "unnamed": unnamed })
+}
+
+async fn entity(
+    exchange: &Exchange<'_>,
+    schema: &'static str,
+    of: Option<Matched<'_>>,
+) -> Result<Value, PluginError> {
+    let Some(matched) = of else { return Ok(Value::Null) };
+    let found = exchange.lookup().record(schema, matched.id).await;
+    let found =
+        found.map_err(|e| PluginError::caused_by("lookup of the matched route or service failed", e))?;
+    Ok(found.map_or(Value::Null, |record| Value::Object((*record).clone())))
+}
+
+impl Handler for TerminationHandler {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if self.trigger.as_ref().is_some_and(|t| !t.matches(exchange)) {
+            return AccessResult::CONTINUE;
+        }
+        match &self.content {
+            Content::Empty => AccessResult::Done(Ok(self.reply(ReplyBody::Empty))),
+            Content::Fixed { content_type, bytes } => AccessResult::Done(Ok(self.reply(ReplyBody::Exact {
+                content_type: content_type.clone(),
+                bytes: bytes.clone(),
+            }))),
+            Content::Echo(message) => AccessResult::later(self.echo(exchange, message.as_deref())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! `response-ratelimiting`: limits usage by costs that the upstream reports in a response header.
+
+mod handler;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::{
+    config::flag,
+    limits::{self, admission::CounterSets, cluster_counters::ClusterCounters},
+    redis_client::RedisClients,
+    redis_fields,
+};
+use troop_schema::{Check, Field, FieldError, PluginSchema, Shape, typedef};
+use troop_telemetry::Exposition;
+
+/// The plugin with the counters of all its instances. They survive a change of the configuration.
+#[derive(Default)]
+pub struct ResponseRateLimiting {
+    counter_sets: CounterSets,
+}
+
+impl ResponseRateLimiting {
+    /// Uses these counters for the policy `cluster`, and these clients for `redis`.
+    pub fn with(cluster_counters: &Arc<ClusterCounters>, redis_clients: &RedisClients) -> Self {
+        ResponseRateLimiting {
+            counter_sets: CounterSets::with(cluster_counters, redis_clients),
+        }
+    }
+}
+
+impl Plugin for ResponseRateLimiting {
+    fn name(&self) -> &'static str {
+        handler::PLUGIN
+    }
+
+    fn priority(&self) -> i32 {
+        900
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema()
+    }
+
+    fn report(&self, _node: &Node, out: &mut Exposition) {
+        self.counter_sets.report(self.name(), out);
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(handler::Limiter::configure(setup, &self.counter_sets)?))
+    }
+}
+
+const PERIODS: [&str; 6] = ["second", "minute", "hour", "day", "month", "year"];
+
+/// Kong's fields, defaults and rules.
+fn schema() -> PluginSchema {
+    let schema = PluginSchema::new(
+        "response-ratelimiting",
+        vec![
+            (
+                "header_name",
+                typedef::header_name().default("x-kong-limit").describe(
+                    "Response header in which the service says what a request costs, such as `sms=1`.",
+                ),
+            ),
+            (
+                "limit_by",
+                Field::string()
+                    .default("consumer")
+                    .one_of(["consumer", "credential", "ip"])
+                    .describe(limits::ABOUT_LIMIT_BY),
+            ),
+            (
+                "policy",
+                Field::string()
+                    .default("local")
+                    .one_of(["local", "cluster", "redis"])
+                    .describe(limits::ABOUT_POLICY),
+            ),
+            ("fault_tolerant", limits::fault_tolerant()),
+            ("redis", redis_fields::field()),
+            (
+                "block_on_first_violation",
+                flag(false).describe(
+                    "Whether requests are refused before they reach the service once a limit is used up.",
+                ),
+            ),
+            ("hide_client_headers", limits::hide_client_headers()),
+            (
+                "limits",
+                Field::map(Field::string(), limit())
+                    .required()
+                    .len_min(1)
+                    .describe("What is limited, by the names that `header_name` uses."),
+            ),
+        ],
+    );
+    redis_fields::with_redis(schema)
+}
+
+fn limit() -> Field {
+    let shape = Shape::new(limits::fields()).check(Check::AtLeastOneOf(PERIODS.to_vec()));
+    Field::record_of(shape).custom(is_ascending)
+}
+
+fn is_ascending(limit: &Value) -> Result<(), FieldError> {
+    Ok(limits::check_ascending(limit, "the")?)
+}

@@ -1,0 +1,281 @@
+//! Checks the counters before a request goes to the upstream, and adds the costs from the response when the
+//! request has ended.
+//! The upstream reports the costs in a header such as `sms=1, video=2`. They are unknown until it responds,
+//! so concurrent requests can exceed the limit.
+
+use http::HeaderName;
+use serde_json::Value;
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reply, Response,
+    Setup, Shared,
+};
+use troop_plugins_shared::{
+    config::{Config, wrong},
+    limits::{
+        Count, LimitBy, Owner, Quota,
+        admission::{Admission, CounterSets},
+        counters::{Counters, Key},
+        pending_counts::PendingCount,
+        redis_counts::RedisCounts,
+        to_header_value,
+    },
+};
+use troop_schema::Record;
+use troop_stdx::clock::now_s;
+
+pub(super) const PLUGIN: &str = "response-ratelimiting";
+
+/// Names of the shared values: counters at the start of the request, and costs from the response.
+const USAGE: &str = PLUGIN;
+const COSTS: &str = "response-ratelimiting costs";
+
+pub(super) struct Limiter {
+    admission: Admission,
+    header: HeaderName,
+    limits: Vec<Limit>,
+    by: LimitBy,
+    blocks: bool,
+    hides: bool,
+}
+
+/// A named limit.
+struct Limit {
+    name: String,
+    quota: Quota,
+    remaining: HeaderName,
+}
+
+/// The counters of one limit when the request arrived.
+#[derive(Clone)]
+struct Usage {
+    at: usize,
+    periods: Vec<Used>,
+}
+
+#[derive(Clone)]
+struct Used {
+    key: Key,
+    /// The name of the counter, if it is in Redis.
+    name: Option<Vec<u8>>,
+    limit: f64,
+    left: f64,
+    limit_field: HeaderName,
+    left_field: HeaderName,
+}
+
+/// What a response adds to a counter.
+#[derive(Clone)]
+struct Cost {
+    key: Key,
+    /// As in [`Used`].
+    name: Option<Vec<u8>>,
+    by: u64,
+}
+
+impl Limiter {
+    pub fn configure(setup: &Setup<'_>, counter_sets: &CounterSets) -> Result<Self, Misconfigured> {
+        let config = Config(setup.config);
+        let header = config.text("header_name").unwrap_or("x-kong-limit");
+        let limits = Config(setup.config)
+            .get("limits")
+            .and_then(|limits| limits.as_object());
+        let limits = limits.ok_or_else(|| wrong("limits", "missing"))?;
+        let admission = Admission::configure(setup, counter_sets, "response-ratelimit")?;
+        let limit = |(name, quota): (&String, &Value)| {
+            let owner = Owner {
+                plugin: PLUGIN,
+                instance: setup.id,
+                scope: setup.scope,
+                limit: name,
+            };
+            Limit::configure(quota.as_object(), &admission.counters, &owner)
+        };
+        Ok(Limiter {
+            limits: limits.iter().map(limit).collect::<Result<_, _>>()?,
+            admission,
+            header: HeaderName::try_from(header).map_err(|_| wrong("header_name", "not a header name"))?,
+            by: LimitBy::configure(&config)?,
+            blocks: config.flag("block_on_first_violation")?,
+            hides: config.flag("hide_client_headers")?,
+        })
+    }
+
+    fn check_limits(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        self.admission.check()?;
+        let read = |count: &Count<'_>| (self.admission.counters.read(count.key), None);
+        let usage = self.usage(&self.by.identifier(exchange), now_s(), read)?;
+        Ok(self.decide(exchange, usage))
+    }
+
+    /// As [`Self::check_limits`], with counters that only the server has.
+    async fn check_limits_in(
+        &self,
+        redis: &RedisCounts,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<Action, PluginError> {
+        let (identifier, now_s) = (self.by.identifier(exchange).to_vec(), now_s());
+        let names = self.limits.iter().flat_map(|limit| {
+            let counts = limit.quota.counts(&identifier, now_s);
+            redis.names(&identifier, &limit.name, counts)
+        });
+        let names: Vec<_> = names.collect();
+        let used = match redis.read(&names).await {
+            Ok(used) => used,
+            Err(error) => return self.admission.tolerate(error).map(|()| Action::Continue),
+        };
+        let mut read = used.into_iter().zip(names.into_iter().map(Some));
+        let usage = self.usage(&identifier, now_s, |_| read.next().unwrap_or_default())?;
+        Ok(self.decide(exchange, usage))
+    }
+
+    /// `read` returns the value of a counter, and its name if it is in Redis. It is called for all counters in
+    /// their order.
+    fn usage(
+        &self,
+        identifier: &[u8],
+        now_s: u64,
+        mut read: impl FnMut(&Count<'_>) -> (u64, Option<Vec<u8>>),
+    ) -> Result<Vec<Usage>, PluginError> {
+        let usage = self.limits.iter().enumerate().map(|(at, limit)| {
+            let periods = limit.quota.counts(identifier, now_s).map(|count| {
+                let (used, name) = read(&count);
+                limit.used(&count, used, name)
+            });
+            let periods = periods.collect::<Result<_, _>>()?;
+            Ok(Usage { at, periods })
+        });
+        usage.collect()
+    }
+
+    fn decide(&self, exchange: &mut Exchange<'_>, usage: Vec<Usage>) -> Action {
+        let is_used_up = |usage: &&Usage| usage.periods.iter().any(|used| used.left <= 0.0);
+        if self.blocks
+            && let Some(used_up) = usage.iter().find(is_used_up)
+        {
+            let name = &self.limits[used_up.at].name;
+            return Reply::error(429, format!("API rate limit exceeded for '{name}'")).into();
+        }
+        exchange.shared.put(USAGE, usage);
+        Action::Continue
+    }
+
+    fn costs(&self, response: &Response<'_>) -> Vec<u64> {
+        let mut costs = vec![0; self.limits.len()];
+        response.each_header(self.header.as_str(), &mut |value| {
+            for (name, cost) in read_costs(&String::from_utf8_lossy(value)) {
+                if let Some(at) = self.limits.iter().position(|limit| limit.name == name) {
+                    costs[at] = cost;
+                }
+            }
+        });
+        costs
+    }
+}
+
+impl Limit {
+    fn configure(
+        quota: Option<&Record>,
+        counters: &Counters,
+        owner: &Owner<'_>,
+    ) -> Result<Self, Misconfigured> {
+        let remaining = HeaderName::try_from(format!("x-ratelimit-remaining-{}", owner.limit));
+        let quota = quota.ok_or_else(|| wrong("limits", "not a record"))?;
+        Ok(Limit {
+            name: owner.limit.to_owned(),
+            quota: Quota::read(quota, counters, owner),
+            remaining: remaining.map_err(|_| wrong("limits", "a name is not valid in a header name"))?,
+        })
+    }
+
+    fn used(&self, count: &Count<'_>, used: u64, name: Option<Vec<u8>>) -> Result<Used, PluginError> {
+        let field = |kind| {
+            let name = format!(
+                "x-ratelimit-{kind}-{}-{}",
+                self.name,
+                count.allowance.period.name()
+            );
+            HeaderName::try_from(name)
+                .map_err(|e| PluginError::caused_by("limit name is not a valid header name", e))
+        };
+        Ok(Used {
+            key: count.key,
+            name,
+            limit: count.allowance.limit,
+            left: count.left(used).max(0.0),
+            limit_field: field("limit")?,
+            left_field: field("remaining")?,
+        })
+    }
+}
+
+/// `a=1, b=2`. Kong: a value that is not a number is ignored.
+fn read_costs(text: &str) -> impl Iterator<Item = (&str, u64)> {
+    text.split(',').filter_map(|piece| {
+        let (name, cost) = piece.split_once('=')?;
+        Some((name.trim(), cost.trim().parse().ok()?))
+    })
+}
+
+impl Handler for Limiter {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS | Phases::HEADER_FILTER | Phases::LOG
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        match &self.admission.redis {
+            Some(redis) => AccessResult::later(self.check_limits_in(redis, exchange)),
+            None => AccessResult::Done(self.check_limits(exchange)),
+        }
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        let Some(usage) = shared.take::<Vec<Usage>>(USAGE) else {
+            return Ok(());
+        };
+        let mut costs = self.costs(response);
+        if shared.get::<()>(Shared::REPLAYED).is_some() {
+            // Kong: a response from the cache costs nothing.
+            costs.fill(0);
+        }
+        let mut exceeded = false;
+        for Usage { at, periods } in &usage {
+            let cost = costs[*at] as f64;
+            // Kong: this header is sent even if `hide_client_headers` is set.
+            let least = periods.iter().map(|used| used.left).fold(f64::INFINITY, f64::min);
+            response.set_header(self.limits[*at].remaining.clone(), to_header_value(least));
+            for used in periods {
+                if !self.hides {
+                    response.set_header(used.limit_field.clone(), to_header_value(used.limit));
+                    response.set_header(used.left_field.clone(), to_header_value(used.left - cost));
+                }
+                exceeded |= cost > 0.0 && used.left <= 0.0;
+            }
+        }
+        response.remove_header(self.header.clone());
+        if exceeded {
+            response.replace_with(429);
+        } else {
+            let due = usage.into_iter().flat_map(|Usage { at, periods }| {
+                let by = costs[at];
+                periods
+                    .into_iter()
+                    .map(move |Used { key, name, .. }| Cost { key, name, by })
+            });
+            let due = due.filter(|cost| cost.by > 0);
+            shared.put(COSTS, due.collect::<Vec<Cost>>());
+        }
+        Ok(())
+    }
+
+    fn log(&self, record: &LogRecord<'_>) {
+        for Cost { key, name, by } in record.shared.get::<Vec<Cost>>(COSTS).into_iter().flatten() {
+            match (&self.admission.redis, name) {
+                (Some(redis), Some(name)) => redis.send(name.clone(), PendingCount { key: *key, by: *by }),
+                _ => _ = self.admission.counters.add(*key, *by),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,49 @@
+//! `route-by-header`: sends requests with certain headers to another upstream than that of the service.
+
+mod handler;
+
+use serde_json::json;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{is_header_name, refuse_foreign};
+use troop_schema::{Field, PluginSchema};
+
+pub struct RouteByHeader;
+
+impl Plugin for RouteByHeader {
+    fn name(&self) -> &'static str {
+        "route-by-header"
+    }
+
+    fn priority(&self) -> i32 {
+        850
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let name = Field::string().custom(|name| is_header_name(name.as_str().unwrap_or_default()));
+        let rule = Field::record(vec![
+            (
+                "upstream_name",
+                Field::string()
+                    .required()
+                    .describe("Name of the upstream that gets the request."),
+            ),
+            (
+                "condition",
+                Field::map(name, Field::string())
+                    .required()
+                    .len_min(1)
+                    .describe("Names of headers, and the values that all of them must have."),
+            ),
+        ]);
+        let rules = Field::array(rule)
+            .default(json!([]))
+            .describe("The first rule that matches counts. Without one, the request goes to the service.");
+        PluginSchema::new(self.name(), vec![("rules", rules)])
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        Ok(Arc::new(handler::Rules::new(setup.read(self)?)))
+    }
+}

@@ -1,0 +1,142 @@
+//! Names in the advanced transformers that lead into a JSON document: `a.b`, `a[*].b`, `a[1]`.
+
+use serde_json::Value;
+use troop_plugins_shared::{config::flag, edits::split};
+use troop_schema::Field;
+
+/// Each step reads a part of the document once more, and is a level of recursion.
+const STEPS_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step<'a> {
+    Member(&'a str),
+    /// From 0.
+    Element(usize),
+    EachElement,
+}
+
+/// How names are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    /// As those of members of the outermost object.
+    Literal,
+    Paths,
+}
+
+/// The field `dots_in_keys`.
+pub(super) fn field() -> Field {
+    flag(true).describe(
+        "Whether dots are part of the names of JSON members. If not, names are paths such as `items[*].price`.",
+    )
+}
+
+/// Refuses names in the lists called `kind` that are to be paths and are none.
+pub(super) fn check(config: &Value, kind: &str) -> Result<(), String> {
+    let naming = Naming::of(config.get("dots_in_keys"));
+    for action in [
+        "remove",
+        "rename",
+        "replace",
+        "add",
+        "append",
+        "allow",
+        "transform",
+    ] {
+        let entries = config[action][kind].as_array().into_iter().flatten();
+        let entries = entries.filter_map(Value::as_str);
+        for entry in entries.filter(|entry| !entry.starts_with("{vault://")) {
+            let (name, new) = match action {
+                "allow" | "transform" => (entry, None),
+                _ => split(entry),
+            };
+            if naming.steps(name).is_none() {
+                return Err(format!(
+                    "{action}.{kind}: '{name}' is not a path such as a.b, a[*].b or a[1], of at most {STEPS_MAX} steps"
+                ));
+            }
+            if let Some(new) = new.filter(|new| action == "rename" && naming.moved(name, new).is_none()) {
+                return Err(format!(
+                    "{action}.{kind}: '{name}' cannot become '{new}': where they differ, both must consist of names of members"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A renamed member: the steps that both names share, and the others of the old and the new name.
+pub(super) struct Move<'a> {
+    pub shared: Vec<Step<'a>>,
+    pub from: Vec<Step<'a>>,
+    pub to: Vec<Step<'a>>,
+}
+
+impl Naming {
+    pub fn of(dots_in_keys: Option<&Value>) -> Self {
+        match dots_in_keys.and_then(Value::as_bool) {
+            Some(false) => Naming::Paths,
+            _ => Naming::Literal,
+        }
+    }
+
+    /// At least one; `None` if the name is malformed.
+    pub fn steps(self, name: &str) -> Option<Vec<Step<'_>>> {
+        if self == Naming::Literal {
+            return Some(vec![Step::Member(name)]);
+        }
+        let mut steps = Vec::new();
+        for part in name.split('.') {
+            let (member, mut indexes) = part.split_at(part.find('[').unwrap_or(part.len()));
+            if !member.is_empty() {
+                steps.push(Step::Member(member));
+            } else if indexes.is_empty() {
+                return None;
+            }
+            while !indexes.is_empty() {
+                let (index, rest) = indexes.strip_prefix('[')?.split_once(']')?;
+                steps.push(match index {
+                    "*" => Step::EachElement,
+                    _ => Step::Element(index.parse::<usize>().ok()?.checked_sub(1)?),
+                });
+                indexes = rest;
+            }
+        }
+        (steps.len() <= STEPS_MAX).then_some(steps)
+    }
+
+    /// A new name of one step stays in the object of the old one. `None` if it is unclear what goes where.
+    pub fn moved<'a>(self, old: &'a str, new: &'a str) -> Option<Move<'a>> {
+        let (mut shared, mut to) = (self.steps(old)?, self.steps(new)?);
+        let mut length = shared.len() - 1;
+        if to.len() > 1 {
+            let same = shared.iter().zip(&to).take_while(|(old, new)| old == new);
+            length = same.count().min(length).min(to.len() - 1);
+            to.drain(..length);
+        }
+        let from = shared.split_off(length);
+        let is_clear = from.iter().chain(&to).all(|step| matches!(step, Step::Member(_)));
+        is_clear.then_some(Move { shared, from, to })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Step::*, *};
+
+    #[test]
+    fn a_path_has_members_and_elements() {
+        for (name, steps) in [
+            ("a", vec![Member("a")]),
+            ("a.b", vec![Member("a"), Member("b")]),
+            ("a[*].b", vec![Member("a"), EachElement, Member("b")]),
+            ("[1][2]", vec![Element(0), Element(1)]),
+        ] {
+            assert_eq!(Naming::Paths.steps(name), Some(steps), "{name}");
+            assert_eq!(Naming::Literal.steps(name), Some(vec![Member(name)]));
+        }
+        let long = ["a"; STEPS_MAX + 1].join(".");
+        for name in ["", "a.", ".a", "a[0]", "a[", "a[x]", "a[1]b", &long] {
+            assert_eq!(Naming::Paths.steps(name), None, "{name}");
+        }
+    }
+}

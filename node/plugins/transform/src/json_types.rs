@@ -1,0 +1,63 @@
+//! `json_types`: which type a configured text has in a JSON body.
+
+use serde_json::{Number, Value, json};
+use troop_plugin_api::Misconfigured;
+use troop_plugins_shared::{config::wrong, edits::split};
+use troop_schema::{Field, Record};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JsonType {
+    String,
+    Number,
+    Boolean,
+}
+
+pub(super) fn field() -> Field {
+    let kind = Field::string().one_of(["boolean", "number", "string"]);
+    Field::array(kind).required().default(json!([]))
+}
+
+/// Refuses a value in the lists called `kind` that is to be a number and is none. Templates and references to vaults
+/// are known only later.
+pub(super) fn check_numbers(config: &Value, kind: &str) -> Result<(), String> {
+    for action in ["replace", "add", "append"] {
+        let entries = config[action][kind].as_array().into_iter().flatten();
+        for (at, entry) in entries.filter_map(Value::as_str).enumerate() {
+            let (name, text) = split(entry);
+            let text = text.unwrap_or_default();
+            let is_known = !text.contains("$(") && !entry.starts_with("{vault://");
+            let is_number = config[action]["json_types"][at] == "number";
+            if is_known && is_number && JsonType::Number.value(text).is_none() {
+                return Err(format!("{action}.{kind}: the value of '{name}' is not a number"));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl JsonType {
+    /// Kong: `json_types` lists the types in the order of the values; values beyond the end of that list are
+    /// strings.
+    pub fn of(config: &Record, action: &str, at: usize) -> Result<Self, Misconfigured> {
+        let listed = config.get(action).and_then(|of| of.get("json_types")?.get(at));
+        match listed.and_then(Value::as_str) {
+            None | Some("string") => Ok(JsonType::String),
+            Some("number") => Ok(JsonType::Number),
+            Some("boolean") => Ok(JsonType::Boolean),
+            Some(_) => Err(wrong("json_types", "not one of boolean, number, string")),
+        }
+    }
+
+    /// Converts a text; `None` if it is not a value of this type.
+    pub fn value(self, text: &str) -> Option<Value> {
+        match self {
+            JsonType::String => Some(text.into()),
+            // Kong: everything but `true` is false.
+            JsonType::Boolean => Some((text == "true").into()),
+            JsonType::Number => match text.parse::<i64>() {
+                Ok(whole) => Some(whole.into()),
+                Err(_) => Number::from_f64(text.parse().ok()?).map(Value::Number),
+            },
+        }
+    }
+}

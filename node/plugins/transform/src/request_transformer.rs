@@ -1,0 +1,212 @@
+//! `request-transformer`: changes the request that is sent to the upstream.
+
+mod advanced_body;
+mod body;
+mod fields;
+pub(super) mod handler;
+pub(super) mod template;
+
+use crate::json_types;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
+use troop_plugins_shared::{config::is_header_name, edits::split};
+use troop_schema::{Field, FieldError, Masking, PluginSchema, typedef};
+
+pub struct RequestTransformer {
+    /// Runs expressions in templates.
+    pub scripts: Arc<dyn Scripts>,
+}
+
+#[cfg(test)]
+impl RequestTransformer {
+    /// Templates can only read values.
+    pub fn without_lua() -> Self {
+        RequestTransformer {
+            scripts: Arc::new(troop_plugin_api::NoScripts),
+        }
+    }
+}
+
+impl Plugin for RequestTransformer {
+    fn name(&self) -> &'static str {
+        "request-transformer"
+    }
+
+    fn priority(&self) -> i32 {
+        801
+    }
+
+    fn schema(&self) -> PluginSchema {
+        schema(&self.scripts)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let handler = handler::Transformer::configure(self.name(), setup, &*self.scripts)?;
+        Ok(Arc::new(handler))
+    }
+}
+
+/// Kong: a name, a colon, a value.
+const NAMED: &str = r"^[^:]+:.*$";
+
+/// Kong's fields and rules.
+fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
+    PluginSchema::new("request-transformer", config_fields(scripts, Edition::Basic))
+        .protocols(typedef::PROTOCOLS)
+}
+
+/// Which of the two plugins a schema is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Edition {
+    Basic,
+    /// Values have types, and entries may come from a vault.
+    Advanced,
+}
+
+pub(super) fn config_fields(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, Field)> {
+    vec![
+        (
+            "http_method",
+            Field::string()
+                .matches(r"^[A-Z]+$")
+                .describe("Method of the request to the service; null for the original one."),
+        ),
+        ("remove", removed()),
+        ("rename", renamed(scripts, edition)),
+        ("replace", replaced(scripts, edition)),
+        (
+            "add",
+            Field::record(members(scripts, edition)).describe("What to add, unless the request has it."),
+        ),
+        (
+            "append",
+            Field::record(members(scripts, edition)).describe("What to add, even if the request has it."),
+        ),
+    ]
+}
+
+fn list(elements: Field) -> Field {
+    Field::array(elements).required().default(json!([]))
+}
+
+/// What may come from a vault is masked as a whole, unless `masking` says otherwise.
+fn entries(entry: Field, edition: Edition, masking: Masking) -> Field {
+    match edition {
+        Edition::Basic => list(entry),
+        Edition::Advanced => list(entry.referenceable().masked(masking)),
+    }
+}
+
+fn removed() -> Field {
+    Field::record(vec![
+        ("body", list(Field::string()).describe("Names of body fields.")),
+        ("headers", list(removed_header()).describe("Names of headers.")),
+        (
+            "querystring",
+            list(Field::string()).describe("Names of query arguments."),
+        ),
+    ])
+    .describe("What to remove from the request.")
+}
+
+fn renamed(scripts: &Arc<dyn Scripts>, edition: Edition) -> Field {
+    Field::record(vec![
+        (
+            "body",
+            entries(value(scripts), edition, Masking::Never).describe("Body fields, as `old:new`."),
+        ),
+        (
+            "headers",
+            entries(renamed_header(), edition, Masking::Never)
+                .masked(Masking::Never)
+                .describe("Headers, as `old:new`."),
+        ),
+        (
+            "querystring",
+            entries(value(scripts), edition, Masking::Never).describe("Query arguments, as `old:new`."),
+        ),
+    ])
+    .describe("What to rename.")
+}
+
+fn replaced(scripts: &Arc<dyn Scripts>, edition: Edition) -> Field {
+    let mut members = members(scripts, edition);
+    let checker = Arc::clone(scripts);
+    let uri = Field::string().custom(move |value| check_template(text(value), &*checker));
+    members.push((
+        "uri",
+        uri.describe("Path of the request to the service; null for the default."),
+    ));
+    Field::record(members).describe("What to replace, if the request has it.")
+}
+
+fn members(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, Field)> {
+    let mut members = vec![
+        (
+            "body",
+            entries(value(scripts), edition, Masking::AfterNameInBody)
+                .masked(Masking::AfterNameInBody)
+                .describe("Body fields, as `name:value`."),
+        ),
+        (
+            "headers",
+            entries(header(scripts), edition, Masking::AfterName).describe("Headers, as `name:value`."),
+        ),
+        (
+            "querystring",
+            entries(value(scripts), edition, Masking::AfterName)
+                .masked(Masking::AfterName)
+                .describe("Query arguments, as `name:value`."),
+        ),
+    ];
+    if edition == Edition::Advanced {
+        let about = "Types of the values in `body` in JSON, in the same order; a missing one is `string`.";
+        members.push(("json_types", json_types::field().describe(about)));
+    }
+    members
+}
+
+fn value(scripts: &Arc<dyn Scripts>) -> Field {
+    let scripts = Arc::clone(scripts);
+    Field::string().custom(move |value| match split(text(value)) {
+        (name, None | Some("")) => Err(format!("key '{name}' has no value").into()),
+        _ => has_template(value, &*scripts),
+    })
+}
+
+fn header(scripts: &Arc<dyn Scripts>) -> Field {
+    let scripts = Arc::clone(scripts);
+    Field::string().matches(NAMED).custom(move |value| {
+        is_header_name(split(text(value)).0)?;
+        has_template(value, &*scripts)
+    })
+}
+
+fn renamed_header() -> Field {
+    Field::string().matches(NAMED).custom(is_renamed_header)
+}
+
+fn removed_header() -> Field {
+    Field::string().custom(|value| is_header_name(split(text(value)).0))
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn is_renamed_header(value: &Value) -> Result<(), FieldError> {
+    let (old, new) = split(text(value));
+    is_header_name(old)?;
+    is_header_name(new.unwrap_or_default())
+}
+
+fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> {
+    let template = split(text(value)).1;
+    template.map_or(Ok(()), |template| check_template(template, scripts))
+}
+
+pub(super) fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
+    template::check(text, scripts)
+        .map_err(|why| format!("value '{text}' is not in supported format, error:{why}").into())
+}

@@ -1,0 +1,117 @@
+//! Changes request headers: names in any case, several values per name.
+//! Only headers that change are copied; the result becomes header edits. `Host` can only be replaced.
+
+use http::{HeaderName, HeaderValue, header::HOST};
+use troop_plugin_api::{Edits, PluginError};
+use troop_plugins_shared::edits::Target;
+
+/// Calls a function with each value of a header of the request.
+type ReadHeader<'a> = dyn Fn(&str, &mut dyn FnMut(&[u8])) + 'a;
+
+/// The headers of a request that is being changed.
+pub(super) struct HeaderChanges<'a> {
+    /// Includes earlier edits.
+    read: &'a ReadHeader<'a>,
+    /// All names that may be changed.
+    names: &'a [HeaderName],
+    /// The new values of what changed.
+    changed: Vec<(&'a HeaderName, Vec<Vec<u8>>)>,
+    host: Option<Vec<u8>>,
+}
+
+impl<'a> HeaderChanges<'a> {
+    pub fn of(read: &'a ReadHeader<'a>, names: &'a [HeaderName]) -> Self {
+        HeaderChanges {
+            read,
+            names,
+            changed: Vec::new(),
+            host: None,
+        }
+    }
+
+    /// The changes as header edits, and the new `Host`.
+    pub fn finish(self) -> Result<(Edits, Option<HeaderValue>), PluginError> {
+        let value = |bytes: Vec<u8>| {
+            HeaderValue::try_from(bytes)
+                .map_err(|e| PluginError::caused_by("changed header has an invalid value", e))
+        };
+        let mut edits = Edits::new();
+        for (name, values) in self.changed {
+            edits.remove(name);
+            for new in values {
+                edits.add(name, value(new)?);
+            }
+        }
+        Ok((edits, self.host.map(value).transpose()?))
+    }
+
+    fn name(&self, name: &str) -> &'a HeaderName {
+        let found = self
+            .names
+            .iter()
+            .find(|own| own.as_str().eq_ignore_ascii_case(name));
+        found.expect("invariant: the names of all configured changes are known")
+    }
+
+    /// The values to change; `None` for `Host`.
+    fn values(&mut self, name: &str) -> Option<&mut Vec<Vec<u8>>> {
+        let name = self.name(name);
+        if *name == HOST {
+            return None;
+        }
+        let found = self.changed.iter().position(|(own, _)| *own == name);
+        let at = found.unwrap_or_else(|| {
+            let mut values = Vec::new();
+            (self.read)(name.as_str(), &mut |value| values.push(value.to_vec()));
+            self.changed.push((name, values));
+            self.changed.len() - 1
+        });
+        Some(&mut self.changed[at].1)
+    }
+}
+
+impl Target<Vec<u8>> for HeaderChanges<'_> {
+    fn has(&self, name: &str) -> bool {
+        let name = self.name(name);
+        match self.changed.iter().find(|(own, _)| *own == name) {
+            Some((_, values)) => !values.is_empty(),
+            None => {
+                let mut found = false;
+                (self.read)(name.as_str(), &mut |_| found = true);
+                found
+            }
+        }
+    }
+
+    fn remove(&mut self, name: &str) {
+        if self.has(name)
+            && let Some(values) = self.values(name)
+        {
+            values.clear();
+        }
+    }
+
+    fn rename(&mut self, old: &str, new: &str) {
+        let is_host = |name: &str| name.eq_ignore_ascii_case(HOST.as_str());
+        if is_host(old) || is_host(new) {
+            return;
+        }
+        let moved = self.values(old).map(std::mem::take).unwrap_or_default();
+        if let Some(values) = self.values(new) {
+            *values = moved;
+        }
+    }
+
+    fn set(&mut self, name: &str, value: Vec<u8>) {
+        match self.values(name) {
+            Some(values) => *values = vec![value],
+            None => self.host = Some(value),
+        }
+    }
+
+    fn append(&mut self, name: &str, value: Vec<u8>) {
+        if let Some(values) = self.values(name) {
+            values.push(value);
+        }
+    }
+}

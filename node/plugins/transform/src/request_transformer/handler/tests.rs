@@ -1,0 +1,183 @@
+//! The request that the upstream receives.
+
+use crate::request_transformer::RequestTransformer;
+use serde_json::{Value, json};
+use troop_plugins_testing::{TestExchange, TestResult, configured};
+
+fn run(config: Value, exchange: &TestExchange) -> TestResult {
+    let mut full = json!({});
+    for action in ["remove", "rename", "replace", "add", "append"] {
+        full[action] = config.get(action).cloned().unwrap_or_else(|| json!({}));
+    }
+    full["http_method"] = config.get("http_method").cloned().unwrap_or(Value::Null);
+    exchange.run(&*configured(&RequestTransformer::without_lua(), full))
+}
+
+/// The values of a header after the edits.
+fn values<'a>(result: &'a TestResult, name: &str) -> Vec<&'a str> {
+    let edits = result.edits.iter().filter(|(own, _)| own == name);
+    edits.filter_map(|(_, value)| value.as_deref()).collect()
+}
+
+#[test]
+fn headers_are_removed_renamed_replaced_added_and_appended() {
+    let config = json!({
+        "remove": {"headers": ["X-Rm"]},
+        "rename": {"headers": ["x-old:x-new"]},
+        "replace": {"headers": ["x-rep:new", "x-none:zzz", "Host:other.test"]},
+        "add": {"headers": ["x-add:1", "x-has:no", "host:ignored.test"]},
+        "append": {"headers": ["x-app:two"]},
+    });
+    let exchange = TestExchange {
+        target: "/x",
+        headers: vec![
+            ("host", "gw.test"),
+            ("x-rm", "1"),
+            ("x-old", "o"),
+            ("x-rep", "old"),
+            ("x-has", "yes"),
+            ("x-app", "one"),
+        ],
+        ..TestExchange::default()
+    };
+    let result = run(config, &exchange);
+    for (name, expected) in [
+        ("x-rm", vec![]),
+        ("x-old", vec![]),
+        ("x-new", vec!["o"]),
+        ("x-rep", vec!["new"]),
+        ("x-none", vec![]),
+        ("x-add", vec!["1"]),
+        ("x-has", vec![]),
+        ("x-app", vec!["one", "two"]),
+    ] {
+        assert_eq!(values(&result, name), expected, "{name}");
+    }
+    assert_eq!(result.edit("x-has"), None);
+    assert_eq!(result.edit("x-rm"), Some(None));
+    assert_eq!(result.host.as_deref(), Some("other.test"));
+}
+
+#[test]
+fn templates_work_in_path_query_and_headers() {
+    let config = json!({
+        "replace": {"uri": "/users/$(headers.x_in) x"},
+        "add": {"headers": ["x-q:$(query_params.q)", "x-e:$(query_params.none)"], "querystring": ["r:$(headers['x-in'])"]},
+    });
+    let exchange = TestExchange {
+        target: "/x?q=7",
+        headers: vec![("x-in", "in")],
+        ..TestExchange::default()
+    };
+    let result = run(config, &exchange);
+    assert_eq!(result.path.as_deref(), Some("/users/in%20x"));
+    assert_eq!(result.query.as_deref(), Some("q=7&r=in"));
+    assert_eq!(
+        (values(&result, "x-q"), values(&result, "x-e")),
+        (vec!["7"], vec![""])
+    );
+}
+
+#[test]
+fn a_path_can_bring_arguments() {
+    let config = json!({
+        "replace": {"uri": "/new/$(query_params.q)?from=$(headers.x_in) x"},
+        "remove": {"querystring": ["q"]},
+    });
+    for (target, query) in [("/x?q=a?b&r=1", "from=in%20x&r=1"), ("/x", "from=in%20x")] {
+        let exchange = TestExchange {
+            target,
+            headers: vec![("x-in", "in")],
+            ..TestExchange::default()
+        };
+        let result = run(config.clone(), &exchange);
+        assert_eq!(result.query.as_deref(), Some(query));
+        let path = result.path.expect("a path");
+        assert!(["/new/a%3Fb", "/new/"].contains(&&*path), "{path}");
+    }
+}
+
+#[test]
+fn an_upstream_path_without_a_slash_is_an_error() {
+    let exchange = TestExchange {
+        target: "/x",
+        ..TestExchange::default()
+    };
+    assert!(
+        run(json!({"replace": {"uri": "$(headers.none)"}}), &exchange)
+            .action
+            .is_err()
+    );
+}
+
+#[test]
+fn a_form_goes_into_the_query_when_the_method_has_no_body() {
+    let form = TestExchange {
+        target: "/x?a=0&z=1",
+        headers: vec![("content-type", "application/x-www-form-urlencoded")],
+        body: "a=1&b=2",
+        ..TestExchange::default()
+    };
+    let result = run(json!({"http_method": "GET"}), &form);
+    assert_eq!(result.method.as_deref(), Some("GET"));
+    assert_eq!(result.query.as_deref(), Some("z=1&a=1&b=2"));
+    let result = run(json!({"http_method": "PUT"}), &form);
+    assert_eq!((result.method.as_deref(), result.query), (Some("PUT"), None));
+}
+
+#[test]
+fn a_body_is_changed_by_name() {
+    let exchange = TestExchange {
+        target: "/x",
+        headers: vec![("content-type", "application/json")],
+        body: r#"{"rm":1,"has":4}"#,
+        ..TestExchange::default()
+    };
+    let config = json!({"remove": {"body": ["rm"]}, "add": {"body": ["add:1", "has:no"]}});
+    assert_eq!(
+        run(config, &exchange).body.as_deref(),
+        Some(r#"{"has":4,"add":"1"}"#)
+    );
+}
+
+#[test]
+fn data_that_is_not_changed_keeps_its_bytes() {
+    let form = |target: &'static str, kind, body| TestExchange {
+        target,
+        headers: vec![("content-type", kind)],
+        body,
+        ..TestExchange::default()
+    };
+    let web = "application/x-www-form-urlencoded";
+    let add = |place: &str| json!({"add": {place: ["a:1"]}, "remove": {place: ["b"]}});
+    let result = run(add("querystring"), &form("/x?v=caf%E9&b=2&w=%c3%bc+", web, ""));
+    assert_eq!(result.query.as_deref(), Some("v=caf%E9&w=%c3%bc+&a=1"));
+    for (kind, body, changed) in [
+        (web, "v=caf%E9&b=2&w=x+y", "v=caf%E9&w=x+y&a=1"),
+        (
+            "application/json",
+            r#"{"id": 12345678901234567890123, "b": 2, "price": 1.10}"#,
+            r#"{"id": 12345678901234567890123, "price": 1.10,"a":"1"}"#,
+        ),
+    ] {
+        let result = run(add("body"), &form("/x", kind, body));
+        assert_eq!(result.body.as_deref(), Some(changed));
+    }
+    let moved = run(json!({"http_method": "GET"}), &form("/x", web, "v=caf%E9"));
+    assert_eq!(moved.query.as_deref(), Some("v=caf%E9"));
+}
+
+#[test]
+fn a_value_that_is_copied_keeps_its_bytes() {
+    let exchange = TestExchange {
+        target: "/x?v=caf%E9",
+        ..TestExchange::default()
+    };
+    let config = json!({
+        "replace": {"uri": "/p/$(query_params.v)\\"},
+        "add": {"querystring": ["w:$(query_params.v)"]},
+    });
+    let result = run(config, &exchange);
+    assert_eq!(result.path.as_deref(), Some("/p/caf%E9%5C"));
+    assert_eq!(result.query.as_deref(), Some("v=caf%E9&w=caf%E9"));
+}

@@ -1,0 +1,94 @@
+//! `response-transformer-advanced`: `response-transformer` with conditions on the status, paths into JSON, a list of
+//! allowed members, a new body, and functions in Lua.
+
+mod handler;
+mod statuses;
+
+use super::{
+    json_path, json_types,
+    response_transformer::{list, operations},
+};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
+use troop_plugins_shared::config::refuse_foreign;
+use troop_schema::{Field, Masking, PluginSchema};
+
+pub struct ResponseTransformerAdvanced {
+    /// Runs `transform.functions`.
+    scripts: Arc<dyn Scripts>,
+}
+
+impl ResponseTransformerAdvanced {
+    pub fn with(scripts: &Arc<dyn Scripts>) -> Self {
+        let scripts = Arc::clone(scripts);
+        ResponseTransformerAdvanced { scripts }
+    }
+
+    fn transform_field(&self) -> Field {
+        let scripts = Arc::clone(&self.scripts);
+        let function = Field::string().custom(move |script| {
+            let error = scripts.syntax_error(script.as_str().unwrap_or_default());
+            error.map_or(Ok(()), |error| {
+                Err(format!("Error parsing function: {error}").into())
+            })
+        });
+        Field::record(vec![
+            (
+                "functions",
+                list(function.masked(Masking::Whole)).describe(
+                    "Lua scripts. Each returns a function that gets a JSON value and returns another.",
+                ),
+            ),
+            (
+                "json",
+                list(Field::string()).describe(
+                    "Names of the members whose values the functions get; empty for the whole body.",
+                ),
+            ),
+            ("if_status", statuses::field()),
+        ])
+        .describe("Functions that change a JSON body, after all other changes.")
+    }
+}
+
+impl Plugin for ResponseTransformerAdvanced {
+    fn name(&self) -> &'static str {
+        "response-transformer-advanced"
+    }
+
+    fn priority(&self) -> i32 {
+        800
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let mut fields = Vec::new();
+        for (name, mut members, about) in operations() {
+            if name == "replace" {
+                let body = Field::string().describe("Text that takes the place of the whole body.");
+                members.push(("body", body));
+            }
+            members.push(("if_status", statuses::field()));
+            fields.push((name, Field::record(members).describe(about)));
+        }
+        let allowed =
+            Field::set(Field::string()).describe("Names of the only JSON members to keep; null for all.");
+        fields.extend([
+            (
+                "allow",
+                Field::record(vec![("json", allowed)]).describe("What the client may see."),
+            ),
+            ("transform", self.transform_field()),
+            ("dots_in_keys", json_path::field()),
+        ]);
+        PluginSchema::new(self.name(), fields).config_rule(|config| {
+            json_path::check(config, "json")?;
+            Ok(json_types::check_numbers(config, "json")?)
+        })
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let compile = |script: &str| self.scripts.json(self.name(), setup.id, script);
+        Ok(Arc::new(handler::Transformer::configure(setup.config, compile)?))
+    }
+}

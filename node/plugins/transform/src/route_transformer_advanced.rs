@@ -1,0 +1,94 @@
+//! `route-transformer-advanced`: replaces the host, port or path to which a request is sent, with the templates of
+//! `request-transformer`.
+
+mod handler;
+
+use super::request_transformer::{
+    check_template,
+    template::{Owner, split_query},
+};
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign};
+use troop_schema::{Check, Field, PluginSchema};
+
+pub struct RouteTransformerAdvanced {
+    /// Runs expressions in templates.
+    scripts: Arc<dyn Scripts>,
+}
+
+impl RouteTransformerAdvanced {
+    pub fn with(scripts: &Arc<dyn Scripts>) -> Self {
+        let scripts = Arc::clone(scripts);
+        RouteTransformerAdvanced { scripts }
+    }
+
+    /// A field whose text, if it has no placeholder, must be valid as it is.
+    fn template(&self, is_valid: fn(&[u8]) -> bool, expected: &'static str) -> Field {
+        let scripts = Arc::clone(&self.scripts);
+        Field::string().custom(move |value| {
+            let text = value.as_str().unwrap_or_default();
+            let is_fixed = !text.contains("$(");
+            if split_query(text).1.is_some() || (is_fixed && !is_valid(text.as_bytes())) {
+                return Err(format!("expected {expected}").into());
+            }
+            check_template(text, &*scripts)
+        })
+    }
+}
+
+impl Plugin for RouteTransformerAdvanced {
+    fn name(&self) -> &'static str {
+        "route-transformer-advanced"
+    }
+
+    fn priority(&self) -> i32 {
+        780
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let host = self.template(|text| handler::host(text).is_some(), "a host without a port");
+        let port = self.template(|text| handler::port(text).is_some(), "a port from 1 to 65535");
+        let path = self.template(
+            |text| handler::path(text, false).is_some(),
+            "a path that begins with a slash, without '..' or a query",
+        );
+        let fields = vec![
+            (
+                "host",
+                host.describe(
+                    "Template for the host, or the name of an upstream; null for that of the service.",
+                ),
+            ),
+            (
+                "port",
+                port.describe("Template for the port; null for that of the service."),
+            ),
+            (
+                "path",
+                path.describe("Template for the whole path; null leaves it as it is."),
+            ),
+            (
+                "escape_path",
+                flag(false).describe("Whether a stray `%` is escaped. Other invalid characters always are."),
+            ),
+        ];
+        PluginSchema::new(self.name(), fields)
+            .without_consumer_group()
+            .check(Check::AtLeastOneOf(vec![
+                "config.host",
+                "config.port",
+                "config.path",
+            ]))
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let owner = Owner {
+            scripts: &*self.scripts,
+            plugin: self.name(),
+            instance: setup.id,
+        };
+        Ok(Arc::new(handler::Templates::new(setup.read(self)?, owner)))
+    }
+}
