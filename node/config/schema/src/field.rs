@@ -414,6 +414,10 @@ impl Field {
         matches!(self.kind, Kind::String)
     }
 
+    pub fn declared_default(&self) -> Option<&Value> {
+        self.default.as_ref()
+    }
+
     pub fn is_required(&self) -> bool {
         self.required
     }

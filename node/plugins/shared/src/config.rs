@@ -4,12 +4,46 @@
 //! the field's name.
 
 use http::HeaderName;
+use serde::Deserialize;
 use serde_json::Value;
-use std::time::Duration;
+use std::time::{Duration, TryFromFloatSecsError};
 use troop_plugin_api::Misconfigured;
 use troop_schema::{Field, FieldError, Record};
 
-pub use troop_plugin_api::plugin::refuse_foreign;
+pub use troop_plugin_api::plugin::{read_part, refuse_foreign};
+
+/// A duration that is configured in milliseconds.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "f64")]
+pub struct Milliseconds(pub Duration);
+
+impl TryFrom<f64> for Milliseconds {
+    type Error = TryFromFloatSecsError;
+
+    fn try_from(milliseconds: f64) -> Result<Self, Self::Error> {
+        Duration::try_from_secs_f64(milliseconds / 1_000.0).map(Milliseconds)
+    }
+}
+
+impl Milliseconds {
+    /// For a field that may be null.
+    pub fn or(configured: Option<Self>, default_ms: u64) -> Duration {
+        configured.map_or(Duration::from_millis(default_ms), |configured| configured.0)
+    }
+}
+
+/// An optional secret of which a key is made. Everybody could make that of a blank one.
+pub fn secret<'a>(field: &'static str, secret: Option<&'a str>) -> Result<Option<&'a str>, Misconfigured> {
+    match secret {
+        Some(secret) if secret.trim().is_empty() => Err(wrong(field, "is blank")),
+        secret => Ok(secret),
+    }
+}
+
+/// The header that a field names.
+pub fn named_header(field: &'static str, name: &str) -> Result<HeaderName, Misconfigured> {
+    HeaderName::try_from(name).map_err(|_| wrong(field, "not a header name"))
+}
 
 pub struct Config<'a>(pub &'a Record);
 

@@ -15,7 +15,7 @@ pub mod window;
 pub mod window_counters;
 pub mod window_fields;
 
-use crate::config::{Config, flag, wrong};
+use crate::config::{Config, flag, named_header};
 use counters::{Counters, Key};
 use eviction::Tag;
 use http::{HeaderName, HeaderValue};
@@ -48,17 +48,21 @@ impl LimitBy {
 
     /// The same with the name from another field.
     fn named(name: Option<&str>, config: &Config<'_>) -> Result<Self, Misconfigured> {
+        LimitBy::new(name, config.text("header_name"), config.text("path"))
+    }
+
+    /// `name` is the value of `limit_by` or `identifier`.
+    pub fn new(
+        name: Option<&str>,
+        header_name: Option<&str>,
+        path: Option<&str>,
+    ) -> Result<Self, Misconfigured> {
         Ok(match name {
             Some("credential") => LimitBy::Credential,
             Some("ip") => LimitBy::Address,
             Some("service") => LimitBy::Service,
-            Some("header") => {
-                let name = config
-                    .text("header_name")
-                    .and_then(|name| HeaderName::try_from(name).ok());
-                LimitBy::Header(name.ok_or_else(|| wrong("header_name", "not a header name"))?)
-            }
-            Some("path") => LimitBy::Path(config.text("path").unwrap_or_default().to_owned()),
+            Some("header") => LimitBy::Header(named_header("header_name", header_name.unwrap_or_default())?),
+            Some("path") => LimitBy::Path(path.unwrap_or_default().to_owned()),
             _ => LimitBy::Consumer,
         })
     }

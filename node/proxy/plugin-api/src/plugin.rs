@@ -34,15 +34,31 @@ pub struct Setup<'a> {
 
 impl Setup<'_> {
     /// The configuration as a struct whose fields have the names of the schema's. It need not have all of them.
-    /// A field that the plugin got after the instance was stored has its default.
+    ///
+    /// At any depth, a field that is not stored has its default, and a number without a fraction reads as an
+    /// integer. Null reads as `None`, as `false`, as an empty list or map, or as a record of defaults; a text, number
+    /// or enum that may be null needs an `Option`. Instead of `#[serde(flatten)]`, read several structs.
     ///
     /// # Errors
     /// The struct has a field that the plugin's schema lacks, or one of another type.
     pub fn read<T: DeserializeOwned>(&self, plugin: &dyn Plugin) -> Result<T, Misconfigured> {
-        typed_config::read(self.config, &|| plugin.schema()).map_err(|error| Misconfigured {
-            field: error.field,
-            reason: error.reason.to_owned(),
-        })
+        typed_config::read(self.config, &|| plugin.schema()).map_err(misconfigured)
+    }
+}
+
+/// As [`Setup::read`], for code that serves plugins with different schemas. No defaults are known, so a field that
+/// may be absent needs an `Option` or `#[serde(default)]`.
+///
+/// # Errors
+/// A field is missing or has another type.
+pub fn read_part<T: DeserializeOwned>(config: &Record) -> Result<T, Misconfigured> {
+    typed_config::read_without_schema(config).map_err(misconfigured)
+}
+
+fn misconfigured(error: typed_config::FieldError) -> Misconfigured {
+    Misconfigured {
+        field: error.field,
+        reason: error.reason.to_owned(),
     }
 }
 

@@ -1,12 +1,16 @@
 //! Reads a stored configuration into a struct. Errors name the field, and never a value, which may be a secret.
 
 use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer as _, MapAccess, Visitor,
+    self, DeserializeOwned, DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, Visitor,
+    value::{MapDeserializer, SeqDeserializer},
 };
 use serde_json::Value;
-use std::{fmt::Display, slice};
+use std::{cell::OnceCell, fmt::Display, slice};
 use thiserror::Error;
-use troop_schema::{PluginSchema, Record};
+use troop_schema::{Field, Kind, PluginSchema, Record, tidy};
+
+const MISSING: &str = "missing";
+const MISTYPED: &str = "has another type or range than the plugin reads";
 
 #[derive(Debug, Error)]
 #[error("{field}: {reason}")]
@@ -22,36 +26,79 @@ impl de::Error for FieldError {
             reason: "cannot be read into a struct",
         }
     }
+
+    fn missing_field(field: &'static str) -> Self {
+        let reason = MISSING;
+        FieldError { field, reason }
+    }
 }
 
-/// `schema` is only called if the record lacks a field, as one does that was stored before the field existed.
+/// `schema` is only called if a record lacks a field: an unlisted one, or one that is newer than the record.
 pub(crate) fn read<T: DeserializeOwned>(
     record: &Record,
     schema: &dyn Fn() -> PluginSchema,
 ) -> Result<T, FieldError> {
-    T::deserialize(Fields {
-        record,
-        schema,
-        names: [].iter(),
-        current: "config",
-    })
+    let built = OnceCell::new();
+    T::deserialize(Fields::new(record, Place::Config(&built, schema)))
+}
+
+pub(crate) fn read_without_schema<T: DeserializeOwned>(record: &Record) -> Result<T, FieldError> {
+    T::deserialize(Fields::new(record, Place::Unknown))
+}
+
+/// Where a value is in the schema.
+#[derive(Clone, Copy)]
+enum Place<'a> {
+    Unknown,
+    Config(&'a OnceCell<PluginSchema>, &'a dyn Fn() -> PluginSchema),
+    Member(&'a Place<'a>, &'static str),
+    /// In a list or a map.
+    Element(&'a Place<'a>),
+}
+
+impl<'a> Place<'a> {
+    fn field(self) -> Option<&'a Field> {
+        match self {
+            Place::Unknown | Place::Config(..) => None,
+            Place::Member(record, name) => record.member(name),
+            Place::Element(collection) => match collection.field()?.kind() {
+                Kind::Array(element) | Kind::Set(element) | Kind::Map(_, element) => Some(element.as_ref()),
+                _ => None,
+            },
+        }
+    }
+
+    fn member(self, name: &str) -> Option<&'a Field> {
+        let shape = match self {
+            Place::Config(built, build) => built.get_or_init(build).config(),
+            _ => match self.field()?.kind() {
+                Kind::Record(shape) => shape.as_ref(),
+                _ => return None,
+            },
+        };
+        shape
+            .fields()
+            .find(|(own, _)| *own == name)
+            .map(|(_, field)| field)
+    }
 }
 
 /// Hands out the fields that the struct asks for.
 struct Fields<'a> {
     record: &'a Record,
-    schema: &'a dyn Fn() -> PluginSchema,
+    place: Place<'a>,
     names: slice::Iter<'static, &'static str>,
-    current: &'static str,
+    current: (&'static str, &'a Value),
 }
 
-impl Fields<'_> {
-    fn value(&self) -> Option<Value> {
-        self.record.get(self.current).cloned().or_else(|| {
-            let document = (self.schema)().config_document();
-            let mut fields = document["fields"].as_array()?.iter();
-            Some(fields.find_map(|field| field.get(self.current))?["default"].clone())
-        })
+impl<'a> Fields<'a> {
+    fn new(record: &'a Record, place: Place<'a>) -> Self {
+        Fields {
+            record,
+            place,
+            names: [].iter(),
+            current: ("config", &Value::Null),
+        }
     }
 }
 
@@ -82,24 +129,140 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     type Error = FieldError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, FieldError> {
-        let Some(&name) = self.names.next() else {
-            return Ok(None);
-        };
-        self.current = name;
-        seed.deserialize(name.into_deserializer()).map(Some)
+        let (record, place) = (self.record, self.place);
+        for &field in &mut self.names {
+            let default = || Some(place.member(field)?.declared_default().unwrap_or(&Value::Null));
+            if let Some(value) = record.get(field).or_else(default) {
+                self.current = (field, value);
+                return seed.deserialize(field.into_deserializer()).map(Some);
+            }
+            // Further down the struct decides: the name may be an alias, or the value may be free JSON.
+            if matches!(place, Place::Config(..)) {
+                let reason = "is not in the plugin's schema";
+                return Err(FieldError { field, reason });
+            }
+        }
+        Ok(None)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, FieldError> {
-        let field = self.current;
-        let error = |reason| FieldError { field, reason };
-        let value = self
-            .value()
-            .ok_or_else(|| error("is not in the plugin's schema"))?;
-        let reason = match value {
-            Value::Null => "missing",
-            _ => "has another type or range than the plugin reads",
-        };
-        seed.deserialize(value).map_err(|_| error(reason))
+        let (field, value) = self.current;
+        let reason = if value.is_null() { MISSING } else { MISTYPED };
+        seed.deserialize(Lenient(value, Place::Member(&self.place, field)))
+            .map_err(|_| FieldError { field, reason })
+    }
+}
+
+/// Reads null as false or empty, and a number without a fraction as an integer.
+struct Lenient<'a>(&'a Value, Place<'a>);
+
+impl IntoDeserializer<'_, FieldError> for Lenient<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+macro_rules! integers {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+            // The keys of maps are texts.
+            match self.0.as_str().and_then(|text| text.parse().ok()) {
+                Some(integer) => visitor.visit_i64(integer),
+                None => self.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Lenient<'_> {
+    type Error = FieldError;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        let mut value = self.0.clone();
+        if value.is_number() {
+            tidy(&mut value);
+        }
+        value.deserialize_any(visitor).map_err(de::Error::custom)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        match self.0 {
+            Value::Null => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        match self.0 {
+            Value::Null => visitor.visit_bool(false),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        if !self.0.is_null() && !self.0.is_array() {
+            return self.deserialize_any(visitor);
+        }
+        let place = Place::Element(&self.1);
+        let elements = self.0.as_array().into_iter().flatten();
+        visitor.visit_seq(SeqDeserializer::new(elements.map(|value| Lenient(value, place))))
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        if !self.0.is_null() && !self.0.is_object() {
+            return self.deserialize_any(visitor);
+        }
+        let place = Place::Element(&self.1);
+        let entries = self.0.as_object().into_iter().flatten();
+        let entries: Vec<_> = entries
+            .map(|(key, value)| (Value::from(key.as_str()), value))
+            .collect();
+        let lenient = entries
+            .iter()
+            .map(|(key, value)| (Lenient(key, Place::Unknown), Lenient(value, place)));
+        visitor.visit_map(MapDeserializer::new(lenient))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, FieldError> {
+        match self.0 {
+            Value::Null => Fields::new(&Record::new(), self.1).deserialize_struct(name, fields, visitor),
+            Value::Object(record) => Fields::new(record, self.1).deserialize_struct(name, fields, visitor),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, FieldError> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, FieldError> {
+        let value = self.0.clone();
+        value
+            .deserialize_enum(name, variants, visitor)
+            .map_err(de::Error::custom)
+    }
+
+    integers! { deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 }
+    integers! { deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 }
+
+    serde::forward_to_deserialize_any! {
+        i128 u128 f32 f64 char str string bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
     }
 }
 
@@ -108,7 +271,7 @@ mod tests {
     use super::*;
     use serde::Deserialize;
     use serde_json::json;
-    use troop_schema::Field;
+    use std::collections::BTreeMap;
 
     #[derive(Debug, Deserialize, PartialEq)]
     struct Options {
@@ -118,7 +281,15 @@ mod tests {
 
     fn check<T: DeserializeOwned>(stored: Value) -> Result<T, String> {
         let schema = || {
-            let fields = vec![("port", Field::integer().default(80)), ("realm", Field::string())];
+            let mut fields = vec![("port", Field::integer().default(80)), ("realm", Field::string())];
+            let rule = Field::record(vec![
+                ("server", Field::record(fields.clone())),
+                ("is_on", Field::boolean()),
+                ("names", Field::array(Field::string())),
+                ("statuses", Field::map(Field::string(), Field::number())),
+                ("weight", Field::integer().default(7).unlisted()),
+            ]);
+            fields.push(("rules", Field::array(rule)));
             PluginSchema::new("example", fields)
         };
         read(stored.as_object().expect("an object"), &schema).map_err(|error| error.to_string())
@@ -135,6 +306,31 @@ mod tests {
             options(1, Some("r"))
         );
         assert_eq!(check(json!({})), options(80, None));
+    }
+
+    #[test]
+    fn nulls_whole_floats_and_absent_fields_are_read_at_any_depth() {
+        #[derive(Deserialize)]
+        struct Rules {
+            rules: Vec<Rule>,
+        }
+        #[derive(Deserialize)]
+        struct Rule {
+            server: Options,
+            is_on: bool,
+            names: Vec<String>,
+            statuses: BTreeMap<u16, u16>,
+            weight: u8,
+        }
+        let nulls = json!({"server": null, "is_on": null, "names": null, "statuses": null});
+        let floats = json!({"server": {"port": 1.0}, "statuses": {"404": 200.0}});
+        let Rules { rules } = check(json!({"rules": [nulls, {}, floats]})).expect("rules");
+        for rule in &rules[..2] {
+            assert_eq!((rule.server.port, rule.is_on, rule.weight), (80, false, 7));
+            assert!(rule.names.is_empty() && rule.statuses.is_empty());
+        }
+        assert_eq!((rules[2].server.port, rules[2].statuses[&404]), (1, 200));
+        assert!(check::<Rules>(json!({"rules": [{"weight": 1.5}]})).is_err());
     }
 
     #[test]

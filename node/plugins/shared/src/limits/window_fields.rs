@@ -2,6 +2,7 @@
 
 use super::window::Rate;
 use crate::{config::Config, redis_fields};
+use serde::Deserialize;
 use serde_json::Value;
 use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, typedef};
 
@@ -167,10 +168,29 @@ fn check_sync_rate(rate: &Value) -> Result<(), FieldError> {
 }
 
 /// How requests are refused.
+#[derive(Deserialize)]
+#[serde(from = "RefusalFields")]
 pub struct RefusalOptions {
     pub status: u16,
     pub hides_headers: bool,
     jitter_max_s: u64,
+}
+
+#[derive(Deserialize)]
+struct RefusalFields {
+    error_code: Option<f64>,
+    hide_client_headers: bool,
+    retry_after_jitter_max: Option<f64>,
+}
+
+impl From<RefusalFields> for RefusalOptions {
+    fn from(fields: RefusalFields) -> Self {
+        RefusalOptions {
+            status: fields.error_code.map_or(429, |status| status as u16),
+            hides_headers: fields.hide_client_headers,
+            jitter_max_s: fields.retry_after_jitter_max.unwrap_or(0.0) as u64,
+        }
+    }
 }
 
 impl RefusalOptions {
