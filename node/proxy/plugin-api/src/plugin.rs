@@ -36,8 +36,8 @@ impl Setup<'_> {
     /// The configuration as a struct whose fields have the names of the schema's. It need not have all of them.
     ///
     /// At any depth, a field that is not stored has its default, and a number without a fraction reads as an
-    /// integer. Null reads as `None`, as `false`, as an empty list or map, or as a record of defaults; a text, number
-    /// or enum that may be null needs an `Option`. Instead of `#[serde(flatten)]`, read several structs.
+    /// integer. Null reads as `None`, as `false`, as an empty list or map, or else as the default; a text, number
+    /// or enum without one needs an `Option`. Instead of `#[serde(flatten)]`, read several structs.
     ///
     /// # Errors
     /// The struct has a field that the plugin's schema lacks, or one of another type.

@@ -33,7 +33,7 @@ impl de::Error for FieldError {
     }
 }
 
-/// `schema` is only called if a record lacks a field: an unlisted one, or one that is newer than the record.
+/// `schema` is only called for a default: of a field that is null, unlisted, or newer than the record.
 pub(crate) fn read<T: DeserializeOwned>(
     record: &Record,
     schema: &dyn Fn() -> PluginSchema,
@@ -153,8 +153,16 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     }
 }
 
-/// Reads null as false or empty, and a number without a fraction as an integer.
+/// Reads null as false, empty or the default, and a number without a fraction as an integer.
 struct Lenient<'a>(&'a Value, Place<'a>);
+
+impl Lenient<'_> {
+    /// For types that have no empty value.
+    fn or_default(self) -> Self {
+        let field = self.0.is_null().then(|| self.1.field()).flatten();
+        Lenient(field.and_then(Field::declared_default).unwrap_or(self.0), self.1)
+    }
+}
 
 impl IntoDeserializer<'_, FieldError> for Lenient<'_> {
     type Deserializer = Self;
@@ -164,13 +172,21 @@ impl IntoDeserializer<'_, FieldError> for Lenient<'_> {
     }
 }
 
+macro_rules! scalars {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+            self.or_default().deserialize_any(visitor)
+        }
+    )*};
+}
+
 macro_rules! integers {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
             // The keys of maps are texts.
             match self.0.as_str().and_then(|text| text.parse().ok()) {
                 Some(integer) => visitor.visit_i64(integer),
-                None => self.deserialize_any(visitor),
+                None => self.or_default().deserialize_any(visitor),
             }
         }
     )*};
@@ -252,17 +268,18 @@ impl<'de> Deserializer<'de> for Lenient<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FieldError> {
-        let value = self.0.clone();
+        let value = self.or_default().0.clone();
         value
             .deserialize_enum(name, variants, visitor)
             .map_err(de::Error::custom)
     }
 
+    scalars! { deserialize_f32 deserialize_f64 deserialize_str deserialize_string }
     integers! { deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 }
     integers! { deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 }
 
     serde::forward_to_deserialize_any! {
-        i128 u128 f32 f64 char str string bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
+        i128 u128 char bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
     }
 }
 
@@ -334,6 +351,22 @@ mod tests {
     }
 
     #[test]
+    fn null_stands_for_the_default_where_a_value_is_needed() {
+        #[derive(Debug, Deserialize, PartialEq)]
+        struct Needed {
+            realm: String,
+        }
+        assert_eq!(
+            check::<Options>(json!({"port": null})).map(|read| read.port),
+            Ok(80)
+        );
+        assert_eq!(
+            check::<Needed>(json!({"realm": null})),
+            Err("realm: missing".to_owned())
+        );
+    }
+
+    #[test]
     fn an_optional_field_that_the_schema_lacks_is_an_error() {
         #[derive(Debug, Deserialize, PartialEq)]
         struct Misspelt {
@@ -354,7 +387,6 @@ mod tests {
                 json!(70_000),
                 "port: has another type or range than the plugin reads",
             ),
-            (json!(null), "port: missing"),
         ] {
             assert_eq!(check::<Options>(json!({"port": port})), Err(error.to_owned()));
         }
