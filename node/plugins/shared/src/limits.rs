@@ -20,11 +20,12 @@ use counters::{Counters, Key};
 use eviction::Tag;
 use http::{HeaderName, HeaderValue};
 use period::Period;
+use serde::Deserialize;
 use serde_json::Value;
 use siphasher::sip::SipHasher13;
 use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
-use troop_schema::{Field, Record, typedef};
+use troop_schema::{Field, typedef};
 use uuid::Uuid;
 
 /// What requests are counted by.
@@ -41,12 +42,6 @@ pub enum LimitBy {
 }
 
 impl LimitBy {
-    /// Reads `limit_by` and the fields that belong to it.
-    pub fn configure(config: &Config<'_>) -> Result<Self, Misconfigured> {
-        LimitBy::named(config.text("limit_by"), config)
-    }
-
-    /// The same with the name from another field.
     fn named(name: Option<&str>, config: &Config<'_>) -> Result<Self, Misconfigured> {
         LimitBy::new(name, config.text("header_name"), config.text("path"))
     }
@@ -141,6 +136,17 @@ impl Deref for Identifier<'_> {
     }
 }
 
+/// The fields named after the periods.
+#[derive(Deserialize)]
+pub struct PeriodLimits {
+    second: Option<f64>,
+    minute: Option<f64>,
+    hour: Option<f64>,
+    day: Option<f64>,
+    month: Option<f64>,
+    year: Option<f64>,
+}
+
 /// The limits of one instance, one per configured period.
 pub struct Quota(Vec<Allowance>);
 
@@ -157,10 +163,10 @@ pub struct Allowance {
 }
 
 impl Quota {
-    /// Reads the fields named after the periods.
-    pub fn read(config: &Record, counters: &Counters, owner: &Owner<'_>) -> Self {
-        let allowance = |period: Period| {
-            let limit = config.get(period.name())?.as_f64()?;
+    pub fn new(per: &PeriodLimits, counters: &Counters, owner: &Owner<'_>) -> Self {
+        let limits = [per.second, per.minute, per.hour, per.day, per.month, per.year];
+        let allowance = |(period, limit): (Period, Option<f64>)| {
+            let limit = limit?;
             let unit = counters::unit(limit);
             Some(Allowance {
                 period,
@@ -171,7 +177,13 @@ impl Quota {
                 tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
         };
-        Quota(Period::ALL.into_iter().filter_map(allowance).collect())
+        Quota(
+            Period::ALL
+                .into_iter()
+                .zip(limits)
+                .filter_map(allowance)
+                .collect(),
+        )
     }
 
     /// The counters of an identifier in the current windows.

@@ -73,6 +73,7 @@ impl Plugin for RateLimiting {
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::Limiter::configure(
             setup,
+            self,
             None,
             &self.counter_sets,
         )?))
@@ -81,6 +82,7 @@ impl Plugin for RateLimiting {
     fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::Limiter::configure(
             setup,
+            self,
             Some(group),
             &self.counter_sets,
         )?))

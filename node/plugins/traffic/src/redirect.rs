@@ -22,7 +22,7 @@ impl Plugin for Redirect {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Redirector::configure(setup.config)?))
+        Ok(Arc::new(handler::Redirector::configure(setup.read(self)?)?))
     }
 }
 

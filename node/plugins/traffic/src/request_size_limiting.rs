@@ -23,7 +23,7 @@ impl Plugin for RequestSizeLimiting {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::SizeCheck::configure(setup.config)?))
+        Ok(Arc::new(handler::SizeCheck::configure(setup.read(self)?)?))
     }
 }
 

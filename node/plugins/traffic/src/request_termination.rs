@@ -24,7 +24,9 @@ impl Plugin for RequestTermination {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::TerminationHandler::configure(setup.config)?))
+        Ok(Arc::new(handler::TerminationHandler::configure(
+            setup.read(self)?,
+        )?))
     }
 }
 

@@ -47,7 +47,8 @@ impl Plugin for ResponseRateLimiting {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Limiter::configure(setup, &self.counter_sets)?))
+        let limiter = handler::Limiter::configure(setup, &setup.read(self)?, &self.counter_sets)?;
+        Ok(Arc::new(limiter))
     }
 }
 

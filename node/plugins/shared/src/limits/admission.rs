@@ -4,9 +4,10 @@ use super::{
     cluster_counters::ClusterCounters, counters::Counters, redis_counts::RedisCounts, redis_totals::ReadTimes,
 };
 use crate::{
-    config::Config,
+    config::read_part,
     redis_client::{RedisClients, RedisFailure},
 };
+use serde::Deserialize;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Misconfigured, PluginError, Setup};
 use troop_telemetry::Exposition;
@@ -41,10 +42,22 @@ impl CounterSets {
         }
     }
 
-    /// Reads `redis` and `sync_rate`. The names of the counters in Redis begin with `prefix`.
-    pub fn redis_counts(&self, setup: &Setup<'_>, prefix: String) -> Result<RedisCounts, Misconfigured> {
+    /// Reads `redis`. The names of the counters in Redis begin with `prefix`.
+    pub fn redis_counts(
+        &self,
+        setup: &Setup<'_>,
+        prefix: String,
+        sync_rate: Option<f64>,
+    ) -> Result<RedisCounts, Misconfigured> {
         let counters = self.counters(Policy::Redis);
-        RedisCounts::configure(setup, &self.redis_clients, prefix, &counters, &self.read_times)
+        RedisCounts::configure(
+            setup,
+            &self.redis_clients,
+            prefix,
+            sync_rate,
+            &counters,
+            &self.read_times,
+        )
     }
 
     pub fn cluster_counters(&self) -> &Arc<ClusterCounters> {
@@ -70,6 +83,13 @@ pub struct Admission {
     fault_tolerant: bool,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    policy: Option<Policy>,
+    fault_tolerant: bool,
+    sync_rate: Option<f64>,
+}
+
 impl Admission {
     /// Reads `policy`, `redis` and `fault_tolerant`. `name` is how the names of counters in Redis begin.
     pub fn configure(
@@ -77,23 +97,21 @@ impl Admission {
         counter_sets: &CounterSets,
         name: &str,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let policy = match config.text("policy") {
-            Some("redis") => Policy::Redis,
-            Some("cluster") => Policy::Cluster,
-            _ => Policy::Local,
-        };
+        let options: Options = read_part(setup.config)?;
+        let policy = options.policy.unwrap_or(Policy::Local);
         let counters = counter_sets.counters(policy);
         let [route, service] = [setup.scope.route, setup.scope.service].map(Option::unwrap_or_default);
         let redis = (policy == Policy::Redis)
-            .then(|| counter_sets.redis_counts(setup, format!("{name}:{route}:{service}:")))
+            .then(|| {
+                counter_sets.redis_counts(setup, format!("{name}:{route}:{service}:"), options.sync_rate)
+            })
             .transpose()?;
         Ok(Admission {
             counters,
             redis,
             policy,
             cluster_counters: Arc::clone(counter_sets.cluster_counters()),
-            fault_tolerant: config.flag("fault_tolerant")?,
+            fault_tolerant: options.fault_tolerant,
         })
     }
 
@@ -133,7 +151,8 @@ impl Admission {
 }
 
 /// Kong's policies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Policy {
     /// Each node counts separately.
     Local,

@@ -9,10 +9,7 @@ use super::{
     pending_counts::{PendingCount, PendingCounts, add_to, seconds_left},
     redis_totals::{ReadTimes, Totals},
 };
-use crate::{
-    config::Config,
-    redis_client::{RedisClient, RedisClients, RedisFailure, RedisServer},
-};
+use crate::redis_client::{RedisClient, RedisClients, RedisFailure, RedisServer};
 use futures_util::future::{join_all, try_join_all};
 use std::{slice, sync::Arc, time::Duration};
 use troop_plugin_api::{Misconfigured, Setup};
@@ -57,20 +54,18 @@ pub type Counted = (Vec<f64>, Option<usize>);
 type Reply = (usize, Vec<u64>);
 
 impl RedisCounts {
-    /// Reads `redis` and `sync_rate`. `counters` has the counts of this node if they are exchanged.
+    /// Reads `redis`. `counters` has the counts of this node if they are exchanged.
     pub fn configure(
         setup: &Setup<'_>,
         clients: &RedisClients,
         prefix: String,
+        sync_rate: Option<f64>,
         counters: &Arc<Counters>,
         read_times: &Arc<ReadTimes>,
     ) -> Result<Self, Misconfigured> {
         let client = clients.client(RedisServer::configure(setup.config)?, setup.background_tasks);
         // Kong: -1 stands for no exchange.
-        let sync_rate = Config(setup.config)
-            .if_present("sync_rate")
-            .and_then(|config| config.number("sync_rate"))
-            .filter(|rate| *rate > 0.0);
+        let sync_rate = sync_rate.filter(|rate| *rate > 0.0);
         let interval = sync_rate.and_then(|rate| Duration::try_from_secs_f64(rate).ok());
         let totals = interval.map(|interval| Totals::new(interval, counters, read_times));
         Ok(RedisCounts {

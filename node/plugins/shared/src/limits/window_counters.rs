@@ -9,8 +9,9 @@ use super::{
     redis_counts::RedisCounts,
     window::{Rate, Window, WindowCount},
 };
-use crate::{config::Config, redis_client::RedisFailure};
+use crate::{config::read_part, redis_client::RedisFailure};
 use futures_util::future::{join_all, try_join, try_join_all};
+use serde::Deserialize;
 use siphasher::sip::SipHasher13;
 use std::{hash::Hasher, sync::Arc};
 use troop_plugin_api::{Misconfigured, Setup};
@@ -26,6 +27,13 @@ pub struct WindowCounters {
     tag: Tag,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    strategy: Option<Policy>,
+    sync_rate: Option<f64>,
+    namespace: Option<String>,
+}
+
 impl WindowCounters {
     /// `group` is the consumer group that the instance is limited to.
     pub fn configure(
@@ -34,13 +42,9 @@ impl WindowCounters {
         plugin: &str,
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let policy = match config.text("strategy") {
-            _ if config.number("sync_rate") == Some(-1.0) => Policy::Local,
-            Some("redis") => Policy::Redis,
-            Some("cluster") => Policy::Cluster,
-            _ => Policy::Local,
-        };
+        let options: Options = read_part(setup.config)?;
+        let strategy = options.strategy.filter(|_| options.sync_rate != Some(-1.0));
+        let policy = strategy.unwrap_or(Policy::Local);
         let of_scope = || {
             let ids = [
                 setup.scope.route,
@@ -51,14 +55,15 @@ impl WindowCounters {
             let ids = ids.map(|id| id.map(|id| id.to_string()).unwrap_or_default());
             ids.join("/")
         };
-        let namespace = config.text("namespace").map_or_else(of_scope, str::to_owned);
+        let namespace = options.namespace.unwrap_or_else(of_scope);
         let prefix = format!("{plugin}:{namespace}:");
         let counters = counter_sets.counters(policy);
         let name = counters.begin_name(|name| {
             name.write(prefix.as_bytes());
             name.write(&[0xff]);
         });
-        let redis = (policy == Policy::Redis).then(|| counter_sets.redis_counts(setup, prefix));
+        let redis =
+            (policy == Policy::Redis).then(|| counter_sets.redis_counts(setup, prefix, options.sync_rate));
         Ok(WindowCounters {
             redis: redis.transpose()?,
             is_of_cluster: policy == Policy::Cluster,

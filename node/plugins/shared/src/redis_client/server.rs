@@ -4,12 +4,13 @@ use super::{
     failure::Cause,
     topology::{Address, Topology},
 };
-use crate::config::{Config, wrong};
+use crate::config::read_part;
 use futures_util::future::BoxFuture;
 use redis::{
     AsyncConnectionConfig, ProtocolVersion, RedisConnectionInfo, RedisError, Value,
     aio::MultiplexedConnection,
 };
+use serde::Deserialize;
 use std::{
     io,
     pin::Pin,
@@ -61,35 +62,53 @@ pub(super) struct Login {
     reply_max_bytes: usize,
 }
 
+#[derive(Deserialize)]
+struct Redis<T> {
+    redis: T,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LoginFields {
+    ssl: bool,
+    ssl_verify: bool,
+    server_name: Option<String>,
+    username: Option<String>,
+    password: Option<String>,
+    database: Option<i64>,
+    timeout: Option<u64>,
+    connect_timeout: Option<u64>,
+    read_timeout: Option<u64>,
+    send_timeout: Option<u64>,
+    connection_is_proxied: bool,
+    sentinel_username: Option<String>,
+    sentinel_password: Option<String>,
+}
+
 impl RedisServer {
     /// Reads Kong's record `redis`.
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let redis = Config(config).get("redis");
-        let redis = redis.ok_or_else(|| wrong("redis", "missing"))?;
-        let text = |field: &str| {
-            let text = redis[field].as_str();
-            text.filter(|text| !text.is_empty()).map(str::to_owned)
-        };
-        let is_on = |field: &str| redis[field] == true;
-        let time = |field: &str| redis[field].as_u64().map(Duration::from_millis);
-        let timeout = time("timeout").unwrap_or(Duration::from_secs(2));
+        let Redis::<LoginFields> { redis } = read_part(config)?;
+        let Redis { redis: addresses } = read_part(config)?;
+        let text = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let time = |ms: Option<u64>| Duration::from_millis(ms.or(redis.timeout).unwrap_or(2_000));
         Ok(RedisServer {
-            topology: Topology::configure(redis)?,
+            topology: Topology::configure(addresses)?,
             login: Login {
-                uses_tls: is_on("ssl"),
-                is_verified: is_on("ssl") && is_on("ssl_verify"),
-                server_name: text("server_name"),
-                username: text("username"),
-                password: text("password"),
-                database: redis["database"].as_i64().unwrap_or(0),
+                uses_tls: redis.ssl,
+                is_verified: redis.ssl && redis.ssl_verify,
+                server_name: text(redis.server_name),
+                username: text(redis.username),
+                password: text(redis.password),
+                database: redis.database.unwrap_or(0),
                 needs_primary: false,
-                connect_timeout: time("connect_timeout").unwrap_or(timeout),
-                timeout: time("read_timeout").max(time("send_timeout")).unwrap_or(timeout),
+                connect_timeout: time(redis.connect_timeout),
+                timeout: time(redis.read_timeout.max(redis.send_timeout)),
                 reply_max_bytes: 0,
             },
-            is_proxied: is_on("connection_is_proxied"),
-            sentinel_username: text("sentinel_username"),
-            sentinel_password: text("sentinel_password"),
+            is_proxied: redis.connection_is_proxied,
+            sentinel_username: text(redis.sentinel_username),
+            sentinel_password: text(redis.sentinel_password),
         })
     }
 

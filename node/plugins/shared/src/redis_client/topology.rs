@@ -2,7 +2,6 @@
 
 use crate::config::wrong;
 use serde::Deserialize;
-use serde_json::Value;
 use std::fmt;
 use troop_plugin_api::Misconfigured;
 
@@ -49,7 +48,7 @@ pub(super) enum Topology {
 }
 
 #[derive(Deserialize)]
-struct Fields {
+pub(super) struct Fields {
     host: Option<String>,
     port: Option<u16>,
     sentinel_master: Option<String>,
@@ -62,8 +61,7 @@ struct Fields {
 
 impl Topology {
     /// Reads the record `redis`. Kong: `host` counts last, as Enterprise gives it a default.
-    pub fn configure(redis: &Value) -> Result<Self, Misconfigured> {
-        let fields = Fields::deserialize(redis).map_err(|_| wrong("redis", "not an address"))?;
+    pub fn configure(fields: Fields) -> Result<Self, Misconfigured> {
         let sentinels = addresses(fields.sentinel_nodes, fields.sentinel_addresses);
         if !sentinels.is_empty() {
             let name = fields.sentinel_master;

@@ -4,18 +4,17 @@
 //! limit, all are decremented again. As in Kong, refused requests are not counted.
 
 use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
 use troop_plugin_api::{
-    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Scope, Setup,
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, Scope,
+    Setup,
 };
-use troop_plugins_shared::{
-    config::{Config, wrong},
-    limits::{
-        Allowance, LimitBy, Owner, Quota,
-        admission::{Admission, CounterSets},
-        period::Period,
-        redis_counts::RedisCounts,
-        set_number,
-    },
+use troop_plugins_shared::limits::{
+    Allowance, LimitBy, Owner, Quota,
+    admission::{Admission, CounterSets},
+    period::Period,
+    redis_counts::RedisCounts,
+    set_number,
 };
 use troop_stdx::clock::{now_ms, now_s};
 use uuid::Uuid;
@@ -38,14 +37,25 @@ pub(super) struct Limiter {
     message: String,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    limit_by: String,
+    header_name: Option<String>,
+    path: Option<String>,
+    hide_client_headers: bool,
+    error_code: f64,
+    error_message: String,
+}
+
 impl Limiter {
     pub fn configure(
         setup: &Setup<'_>,
+        plugin: &dyn Plugin,
         group: Option<Uuid>,
         counter_sets: &CounterSets,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let status = config.number("error_code").unwrap_or(429.0);
+        let options: Options = setup.read(plugin)?;
+        let (by, status) = (options.limit_by.as_str(), options.error_code);
         let admission = Admission::configure(setup, counter_sets, "ratelimit")?;
         let owner = Owner {
             plugin: PLUGIN,
@@ -58,23 +68,20 @@ impl Limiter {
             limit: "",
         };
         Ok(Limiter {
-            quota: Quota::read(setup.config, &admission.counters, &owner),
+            quota: Quota::new(&setup.read(plugin)?, &admission.counters, &owner),
             admission,
-            by: match group.filter(|_| config.text("limit_by") == Some(BY_GROUP)) {
+            by: match group.filter(|_| by == BY_GROUP) {
                 Some(group) => LimitBy::Group(group.to_string()),
-                None => LimitBy::configure(&config)?,
+                None => LimitBy::new(Some(by), options.header_name.as_deref(), options.path.as_deref())?,
             },
-            hides: config.flag("hide_client_headers")?,
+            hides: options.hide_client_headers,
             // Kong takes any number; a value that is not an error status cannot be sent.
             status: if (400.0..600.0).contains(&status) {
                 status as u16
             } else {
                 429
             },
-            message: config
-                .text("error_message")
-                .ok_or_else(|| wrong("error_message", "missing"))?
-                .to_owned(),
+            message: options.error_message,
         })
     }
 

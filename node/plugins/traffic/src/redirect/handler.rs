@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Uri, header::LOCATION};
+use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
 
 pub(super) struct Redirector {
     status: u16,
@@ -19,20 +19,23 @@ enum Destination {
     Base(String),
 }
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    status_code: u16,
+    location: String,
+    keep_incoming_path: bool,
+}
+
 impl Redirector {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let location = config
-            .text("location")
-            .ok_or_else(|| wrong("location", "missing"))?;
-        let destination = if config.flag("keep_incoming_path").unwrap_or(false) {
-            Destination::Base(base(location).ok_or_else(|| wrong("location", "not a URL"))?)
+    pub fn configure(options: Options) -> Result<Self, Misconfigured> {
+        let destination = if options.keep_incoming_path {
+            Destination::Base(base(&options.location).ok_or_else(|| wrong("location", "not a URL"))?)
         } else {
-            let value = HeaderValue::try_from(location);
+            let value = HeaderValue::try_from(options.location);
             Destination::Fixed(value.map_err(|_| wrong("location", "not a valid header value"))?)
         };
         Ok(Redirector {
-            status: config.integer("status_code")?,
+            status: options.status_code,
             destination,
         })
     }

@@ -2,11 +2,11 @@
 //! Kong buffers a body without `Content-Length` before it checks the size. Here only small bodies are read
 //! for this; the gateway refuses larger ones while they arrive, as soon as they exceed the limit.
 
+use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, BodyError, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
 
 /// A body without `Content-Length` is buffered only if the limit is not larger than this.
 const BUFFERED_MAX_BYTES: u64 = 1024 * 1024;
@@ -16,20 +16,25 @@ pub(super) struct SizeCheck {
     needs_length: bool,
 }
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    allowed_payload_size: i64,
+    size_unit: String,
+    require_content_length: bool,
+}
+
 impl SizeCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let unit: i64 = match config.text("size_unit") {
-            Some("megabytes") => 1024 * 1024,
-            Some("kilobytes") => 1024,
-            Some("bytes") => 1,
+    pub fn configure(options: Options) -> Result<Self, Misconfigured> {
+        let unit: i64 = match options.size_unit.as_str() {
+            "megabytes" => 1024 * 1024,
+            "kilobytes" => 1024,
+            "bytes" => 1,
             _ => return Err(wrong("size_unit", "not one of megabytes, kilobytes, bytes")),
         };
-        let allowed: i64 = config.integer("allowed_payload_size")?;
         Ok(SizeCheck {
             // A negative limit is like zero: any body is refused.
-            allowed_bytes: u64::try_from(allowed.saturating_mul(unit)).unwrap_or(0),
-            needs_length: config.flag("require_content_length")?,
+            allowed_bytes: u64::try_from(options.allowed_payload_size.saturating_mul(unit)).unwrap_or(0),
+            needs_length: options.require_content_length,
         })
     }
 

@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Matched, Misconfigured, Phases, PluginError, Reply, ReplyBody,
     UriCapture,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::wrong,
     form::{FormBody, query_object},
     header_names::hyphenated,
     headers_json,
 };
-use troop_schema::Record;
 
 pub(super) struct TerminationHandler {
     status: u16,
@@ -38,19 +38,28 @@ struct Trigger {
     argument: String,
 }
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    status_code: u16,
+    message: Option<String>,
+    content_type: Option<String>,
+    body: Option<String>,
+    echo: bool,
+    trigger: Option<String>,
+}
+
 impl TerminationHandler {
     /// Parses a configuration and renders the response once.
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let status = config.integer("status_code")?;
-        let message = config.text("message").or(default_message(status));
-        let content = if config.flag("echo")? {
+    pub fn configure(options: Options) -> Result<Self, Misconfigured> {
+        let status = options.status_code;
+        let message = options.message.as_deref().or(default_message(status));
+        let content = if options.echo {
             Content::Echo(message.map(str::to_owned))
-        } else if let Some(body) = config.text("body") {
+        } else if let Some(body) = options.body {
             Content::Fixed {
                 // Kong: a body has no `Content-Type` unless one is configured.
-                content_type: config.text("content_type").map(content_type).transpose()?,
-                bytes: Bytes::copy_from_slice(body.as_bytes()),
+                content_type: options.content_type.as_deref().map(content_type).transpose()?,
+                bytes: body.into(),
             }
         } else if let Some(message) = message {
             Content::Fixed {
@@ -60,7 +69,7 @@ impl TerminationHandler {
         } else {
             Content::Empty
         };
-        let trigger = config.text("trigger").map(|name| Trigger {
+        let trigger = options.trigger.as_deref().map(|name| Trigger {
             header: name.to_ascii_lowercase(),
             hyphenated: hyphenated(name),
             argument: name.to_owned(),

@@ -4,15 +4,16 @@
 //! so concurrent requests can exceed the limit.
 
 use http::HeaderName;
-use serde_json::Value;
+use serde::Deserialize;
+use std::collections::BTreeMap;
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reply, Response,
     Setup, Shared,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::{named_header, wrong},
     limits::{
-        Count, LimitBy, Owner, Quota,
+        Count, LimitBy, Owner, PeriodLimits, Quota,
         admission::{Admission, CounterSets},
         counters::{Counters, Key},
         pending_counts::PendingCount,
@@ -20,7 +21,6 @@ use troop_plugins_shared::{
         to_header_value,
     },
 };
-use troop_schema::Record;
 use troop_stdx::clock::now_s;
 
 pub(super) const PLUGIN: &str = "response-ratelimiting";
@@ -72,31 +72,38 @@ struct Cost {
     by: u64,
 }
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    header_name: String,
+    limit_by: Option<String>,
+    limits: BTreeMap<String, PeriodLimits>,
+    block_on_first_violation: bool,
+    hide_client_headers: bool,
+}
+
 impl Limiter {
-    pub fn configure(setup: &Setup<'_>, counter_sets: &CounterSets) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let header = config.text("header_name").unwrap_or("x-kong-limit");
-        let limits = Config(setup.config)
-            .get("limits")
-            .and_then(|limits| limits.as_object());
-        let limits = limits.ok_or_else(|| wrong("limits", "missing"))?;
+    pub fn configure(
+        setup: &Setup<'_>,
+        options: &Options,
+        counter_sets: &CounterSets,
+    ) -> Result<Self, Misconfigured> {
         let admission = Admission::configure(setup, counter_sets, "response-ratelimit")?;
-        let limit = |(name, quota): (&String, &Value)| {
+        let limit = |(name, quota): (&String, &PeriodLimits)| {
             let owner = Owner {
                 plugin: PLUGIN,
                 instance: setup.id,
                 scope: setup.scope,
                 limit: name,
             };
-            Limit::configure(quota.as_object(), &admission.counters, &owner)
+            Limit::configure(quota, &admission.counters, &owner)
         };
         Ok(Limiter {
-            limits: limits.iter().map(limit).collect::<Result<_, _>>()?,
+            limits: options.limits.iter().map(limit).collect::<Result<_, _>>()?,
             admission,
-            header: HeaderName::try_from(header).map_err(|_| wrong("header_name", "not a header name"))?,
-            by: LimitBy::configure(&config)?,
-            blocks: config.flag("block_on_first_violation")?,
-            hides: config.flag("hide_client_headers")?,
+            header: named_header("header_name", &options.header_name)?,
+            by: LimitBy::new(options.limit_by.as_deref(), None, None)?,
+            blocks: options.block_on_first_violation,
+            hides: options.hide_client_headers,
         })
     }
 
@@ -174,15 +181,14 @@ impl Limiter {
 
 impl Limit {
     fn configure(
-        quota: Option<&Record>,
+        quota: &PeriodLimits,
         counters: &Counters,
         owner: &Owner<'_>,
     ) -> Result<Self, Misconfigured> {
         let remaining = HeaderName::try_from(format!("x-ratelimit-remaining-{}", owner.limit));
-        let quota = quota.ok_or_else(|| wrong("limits", "not a record"))?;
         Ok(Limit {
             name: owner.limit.to_owned(),
-            quota: Quota::read(quota, counters, owner),
+            quota: Quota::new(quota, counters, owner),
             remaining: remaining.map_err(|_| wrong("limits", "a name is not valid in a header name"))?,
         })
     }
