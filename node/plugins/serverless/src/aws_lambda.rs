@@ -26,7 +26,7 @@ impl Plugin for AwsLambda {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Function::configure(setup)?))
+        Ok(Arc::new(handler::Function::configure(setup, self)?))
     }
 }
 

@@ -81,6 +81,6 @@ impl Plugin for AzureFunctions {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Function::configure(setup.config)?))
+        Ok(Arc::new(handler::Function::configure(setup.read(self)?)?))
     }
 }

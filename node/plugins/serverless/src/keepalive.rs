@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 use troop_client::HttpClient;
-use troop_plugins_shared::config::Config;
 
 /// Each request is a call, and a new connection costs it a TLS handshake.
 const IDLE_MAX: usize = 256;
 
 pub(super) const ABOUT: &str = "Time after which an idle connection is closed, in ms; 0 for no limit.";
 
-pub(super) fn keeping_idle(client: HttpClient, config: &Config<'_>) -> HttpClient {
-    let seconds = config.number("keepalive").unwrap_or(60_000.0).max(0.0) / 1_000.0;
+pub(super) fn keeping_idle(client: HttpClient, keepalive_ms: f64) -> HttpClient {
+    let seconds = keepalive_ms.max(0.0) / 1_000.0;
     // nginx: 0 stands for no limit.
     let time = Duration::try_from_secs_f64(seconds)
         .ok()

@@ -4,16 +4,15 @@
 use base64::Engine as _;
 use bytes::Bytes;
 use http::Version;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use troop_plugin_api::Exchange;
 use troop_plugins_shared::{
     base64_engines::BASE64,
-    config::Config,
     form::{FormBody, query_object},
     headers_json,
     stop::{Stop, read_body},
 };
-use troop_schema::Record;
 use troop_telemetry::write_time_local;
 
 /// Kong: bodies of these types are sent as they are.
@@ -25,12 +24,19 @@ const TEXT_TYPES: [&str; 5] = [
     "application/soap+xml",
 ];
 
+#[derive(Deserialize)]
 pub(super) struct EventOptions {
+    #[serde(rename = "awsgateway_compatible")]
     like_gateway: bool,
+    #[serde(rename = "forward_request_method")]
     method: bool,
+    #[serde(rename = "forward_request_uri")]
     target: bool,
+    #[serde(rename = "forward_request_headers")]
     headers: bool,
+    #[serde(rename = "forward_request_body")]
     body: bool,
+    #[serde(rename = "base64_encode_body")]
     encodes_body: bool,
 }
 
@@ -42,18 +48,6 @@ struct ParsedBody {
 }
 
 impl EventOptions {
-    pub fn configure(config: &Record) -> Self {
-        let switch = |field| Config(config).flag(field).unwrap_or(false);
-        EventOptions {
-            like_gateway: switch("awsgateway_compatible"),
-            method: switch("forward_request_method"),
-            target: switch("forward_request_uri"),
-            headers: switch("forward_request_headers"),
-            body: switch("forward_request_body"),
-            encodes_body: switch("base64_encode_body"),
-        }
-    }
-
     pub async fn event(&self, exchange: &mut Exchange<'_>) -> Result<Value, Stop> {
         if self.like_gateway {
             let body = read_body(exchange).await?;

@@ -7,10 +7,12 @@ use super::{
 use crate::keepalive::keeping_idle;
 use bytes::Bytes;
 use http::{Request, Response, Uri};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody, Setup,
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, ReplyBody,
+    Setup,
 };
 use troop_plugins_shared::{
     aws::{
@@ -18,7 +20,7 @@ use troop_plugins_shared::{
         default_region, host as aws_host, sign,
         sources::{Role, Sources},
     },
-    config::{Config, verifies, wrong},
+    config::{Milliseconds, wrong},
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
@@ -30,61 +32,78 @@ const RESPONSE_MAX_BYTES: usize = 8 * 1024 * 1024;
 pub(super) struct Function {
     url: Uri,
     region: String,
-    invocation_type: String,
-    log_type: String,
+    options: Options,
     event: EventOptions,
-    describes_response: bool,
-    unhandled_status: Option<u16>,
-    keeps_empty_lists: bool,
     credentials: CredentialProvider,
     client: HttpClient,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    invocation_type: String,
+    log_type: String,
+    is_proxy_integration: bool,
+    unhandled_status: Option<u16>,
+    empty_arrays_mode: String,
+}
+
+/// Where the function is, and who calls it.
+#[derive(Deserialize)]
+struct Access {
+    function_name: String,
+    qualifier: Option<String>,
+    host: Option<String>,
+    port: Option<u16>,
+    disable_https: bool,
+    ssl_verify: bool,
+    proxy_url: Option<String>,
+    timeout: Milliseconds,
+    keepalive: f64,
+    aws_region: Option<String>,
+    aws_key: Option<String>,
+    aws_secret: Option<String>,
+    aws_assume_role_arn: Option<String>,
+    aws_role_session_name: String,
+    aws_sts_endpoint_url: Option<String>,
+    aws_imds_protocol_version: String,
+}
+
 impl Function {
-    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let region = config
-            .text("aws_region")
-            .map(str::to_owned)
-            .or_else(default_region);
-        let host = match (config.text("host"), &region) {
-            (Some(host), _) => host.to_owned(),
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let access: Access = setup.read(plugin)?;
+        let region = access.aws_region.clone().or_else(default_region);
+        let host = match (&access.host, &region) {
+            (Some(host), _) => host.clone(),
             (None, Some(region)) => aws_host("lambda", region),
             (None, None) => return Err(wrong("aws_region", "no region or host specified")),
         };
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
-        let role = config.text("aws_assume_role_arn").map(|arn| Role {
-            arn: arn.to_owned(),
-            session_name: config.text("aws_role_session_name").unwrap_or("kong").to_owned(),
-            endpoint: config.text("aws_sts_endpoint_url").map(str::to_owned),
+        let role = access.aws_assume_role_arn.clone().map(|arn| Role {
+            arn,
+            session_name: access.aws_role_session_name.clone(),
+            endpoint: access.aws_sts_endpoint_url.clone(),
         });
-        let own = config.text("aws_key").zip(config.text("aws_secret"));
-        let sources = Sources::new(&region, config.text("aws_imds_protocol_version") == Some("v2"));
-        let proxy = config.text("proxy_url").and_then(HttpProxy::parse);
+        let own = access.aws_key.as_deref().zip(access.aws_secret.as_deref());
+        let sources = Sources::new(&region, access.aws_imds_protocol_version == "v2");
+        let proxy = access.proxy_url.as_deref().and_then(HttpProxy::parse);
         let proxies = Proxies {
             http: proxy.clone(),
             https: proxy,
         };
         let sources = sources.through(proxies.clone());
         // Kong: without `ssl_verify` no certificate is verified. Here that of AWS always is.
-        let trust = match config.text("host") {
-            Some(_) if !verifies(setup.config) => Trust::Nothing,
+        let trust = match access.host {
+            Some(_) if !access.ssl_verify => Trust::Nothing,
             _ => Trust::System,
         };
-        let timeout = config.milliseconds("timeout", 60_000.0)?;
-        let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
-        let client = client.map(|client| keeping_idle(client, &config));
-        let text = |field, default: &str| config.text(field).unwrap_or(default).to_owned();
+        let client = HttpClient::new(trust, access.timeout.0, RESPONSE_MAX_BYTES);
+        let client = client.map(|client| keeping_idle(client, access.keepalive));
         Ok(Function {
-            url: url(&config, &host)?,
+            url: url(&access, &host)?,
             credentials: CredentialProvider::new(own, role, sources, setup.background_tasks),
             region,
-            invocation_type: text("invocation_type", "RequestResponse"),
-            log_type: text("log_type", "Tail"),
-            event: EventOptions::configure(setup.config),
-            describes_response: config.flag("is_proxy_integration").unwrap_or(false),
-            unhandled_status: config.integer("unhandled_status").ok(),
-            keeps_empty_lists: config.text("empty_arrays_mode") == Some("correct"),
+            options: setup.read(plugin)?,
+            event: setup.read(plugin)?,
             client: client.map_err(|reason| wrong("host", reason))?.through(proxies),
         })
     }
@@ -92,8 +111,8 @@ impl Function {
     async fn call(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         let event = self.event.event(exchange).await?;
         let request = Request::post(self.url.clone())
-            .header("x-amz-invocation-type", &self.invocation_type)
-            .header("x-amz-log-type", &self.log_type)
+            .header("x-amz-invocation-type", &self.options.invocation_type)
+            .header("x-amz-log-type", &self.options.log_type)
             .header("content-type", "application/x-amz-json-1.1")
             .body(Bytes::from(event.to_string()));
         let mut request =
@@ -121,7 +140,7 @@ impl Function {
             .collect();
         let failed = head.headers.get("x-amz-function-error");
         // `Event` and `DryRun` have no result.
-        if self.describes_response && self.invocation_type == "RequestResponse" {
+        if self.options.is_proxy_integration && self.options.invocation_type == "RequestResponse" {
             let mut reply = match described_response(&body) {
                 Ok(reply) => reply,
                 Err(reason) => {
@@ -136,8 +155,8 @@ impl Function {
             return reply;
         }
         let unhandled = failed.is_some_and(|value| value == "Unhandled");
-        let status = self.unhandled_status.filter(|_| unhandled);
-        let changed = match self.keeps_empty_lists {
+        let status = self.options.unhandled_status.filter(|_| unhandled);
+        let changed = match self.options.empty_arrays_mode == "correct" {
             true => None,
             false => without_empty_lists(&body),
         };
@@ -163,20 +182,17 @@ fn refused(response: &Response<Bytes>) -> PluginError {
 }
 
 /// Without the port if it is the usual one, as AWS expects in signatures.
-fn url(config: &Config<'_>, host: &str) -> Result<Uri, Misconfigured> {
-    let name = config
-        .text("function_name")
-        .ok_or_else(|| wrong("function_name", "missing"))?;
-    let (scheme, usual) = match config.flag("disable_https").unwrap_or(false) {
+fn url(access: &Access, host: &str) -> Result<Uri, Misconfigured> {
+    let (scheme, usual) = match access.disable_https {
         true => ("http", 80),
         false => ("https", 443),
     };
-    let port = match config.integer::<u16>("port").ok() {
+    let port = match access.port {
         Some(port) if port != usual => format!(":{port}"),
         _ => String::new(),
     };
-    let name = encoded(name);
-    let qualifier = match config.text("qualifier") {
+    let name = encoded(access.function_name.as_str());
+    let qualifier = match access.qualifier.as_deref() {
         Some(qualifier) => format!("?Qualifier={}", encoded(qualifier)),
         None => String::new(),
     };

@@ -3,17 +3,17 @@
 use crate::keepalive::keeping_idle;
 use http::{HeaderName, HeaderValue, Request, header};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::json;
 use troop_client::{HttpClient, Trust};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::{Milliseconds, wrong},
     response_headers::is_about_content,
     stop::{Stop, finish, read_body},
 };
-use troop_schema::Record;
 
 /// Results are held in memory. Few are larger than some kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -34,34 +34,46 @@ pub(super) struct Function {
     client: HttpClient,
 }
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    appname: String,
+    hostdomain: String,
+    routeprefix: Option<String>,
+    functionname: String,
+    apikey: Option<String>,
+    clientid: Option<String>,
+    https: Option<bool>,
+    https_verify: bool,
+    timeout: Milliseconds,
+    keepalive: f64,
+}
+
 impl Function {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let text = |field| config.text(field).unwrap_or_default().trim_matches('/');
-        let scheme = match config.flag("https").unwrap_or(true) {
+    pub fn configure(options: Options) -> Result<Self, Misconfigured> {
+        let scheme = match options.https.unwrap_or(true) {
             true => "https",
             false => "http",
         };
-        let prefix = match text("routeprefix") {
+        let prefix = match options.routeprefix.unwrap_or_default().trim_matches('/') {
             "" => String::new(),
             prefix => format!("/{prefix}"),
         };
-        let (app, domain, function) = (text("appname"), text("hostdomain"), text("functionname"));
+        let [app, domain, function] =
+            [&options.appname, &options.hostdomain, &options.functionname].map(|part| part.trim_matches('/'));
         let mut keys = Vec::new();
-        for (field, name) in KEY_HEADERS {
-            if let Some(key) = config.text(field) {
+        for ((field, name), key) in KEY_HEADERS.into_iter().zip([&options.apikey, &options.clientid]) {
+            if let Some(key) = key {
                 let mut value = HeaderValue::from_str(key).map_err(|_| wrong(field, "not a header value"))?;
                 value.set_sensitive(true);
                 keys.push((HeaderName::from_static(name), value));
             }
         }
-        let trust = match config.flag("https_verify").unwrap_or(false) {
+        let trust = match options.https_verify {
             true => Trust::System,
             false => Trust::Nothing,
         };
-        let timeout = config.milliseconds("timeout", 600_000.0)?;
-        let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
-        let client = client.map(|client| keeping_idle(client, &config));
+        let client = HttpClient::new(trust, options.timeout.0, RESPONSE_MAX_BYTES);
+        let client = client.map(|client| keeping_idle(client, options.keepalive));
         Ok(Function {
             url: format!("{scheme}://{app}.{domain}{prefix}/{function}"),
             keys,
@@ -151,8 +163,9 @@ mod tests {
     use troop_test_kit::http_server::{HttpServer, response};
 
     fn function(url: String) -> Function {
-        let config = json!({"appname": "a", "functionname": "/f/", "hostdomain": "b.test", "routeprefix": "api", "https": false, "apikey": "k"});
-        let function = Function::configure(config.as_object().expect("an object")).expect("a function");
+        let config = json!({"appname": "a", "functionname": "/f/", "hostdomain": "b.test", "routeprefix": "api", "https": false, "apikey": "k", "https_verify": false, "timeout": 60_000, "keepalive": 0});
+        let function =
+            Function::configure(serde_json::from_value(config).expect("options")).expect("a function");
         assert_eq!(function.url, "http://a.b.test/api/f");
         Function { url, ..function }
     }
