@@ -2,14 +2,14 @@
 
 mod sink;
 
-use crate::log_queue::{LogPlugin, QueueOptions, fields_field};
+use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::flag;
 use troop_schema::{Field, PluginSchema, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
-    let queue = |_: &_| Ok(QueueOptions::bundled(sink::LINES_MAX));
+    let queue: Read<_> = |_, _| Ok(QueueOptions::bundled(sink::LINES_MAX));
     LogPlugin::new("file-log", 9, schema, queue, sink::File::configure, scripts)
 }
 

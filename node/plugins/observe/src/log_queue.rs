@@ -25,8 +25,11 @@ use troop_plugin_api::{
     BackgroundTasks, Handler, LogField, LogRecord, Misconfigured, Node, Phases, Plugin, Scripts,
     SessionRecord, Setup,
 };
-use troop_schema::{PluginSchema, Record};
+use troop_schema::PluginSchema;
 use troop_telemetry::Exposition;
+
+/// Makes a part of a plugin from the configuration of an instance.
+pub(crate) type Read<T> = fn(&Setup<'_>, &dyn Plugin) -> Result<T, Misconfigured>;
 
 /// A log plugin that sends its records to the sink `S`. Log plugins differ only in name, priority, schema,
 /// queue options and sink.
@@ -34,20 +37,19 @@ pub(crate) struct LogPlugin<S> {
     name: &'static str,
     priority: i32,
     schema: fn(&Arc<dyn Scripts>) -> PluginSchema,
-    queue: fn(&Record) -> Result<QueueOptions, Misconfigured>,
-    sink: fn(&Record) -> Result<S, Misconfigured>,
+    queue: Read<QueueOptions>,
+    sink: Read<S>,
     scripts: Arc<dyn Scripts>,
     dropped_records: Arc<DroppedRecords>,
 }
 
 impl<S: Sink> LogPlugin<S> {
-    /// `queue` and `sink` read the plugin's configuration.
     pub fn new(
         name: &'static str,
         priority: i32,
         schema: fn(&Arc<dyn Scripts>) -> PluginSchema,
-        queue: fn(&Record) -> Result<QueueOptions, Misconfigured>,
-        sink: fn(&Record) -> Result<S, Misconfigured>,
+        queue: Read<QueueOptions>,
+        sink: Read<S>,
         scripts: &Arc<dyn Scripts>,
     ) -> Self {
         LogPlugin {
@@ -84,9 +86,9 @@ impl<S: Sink> Plugin for LogPlugin<S> {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let queue = (self.queue)(setup.config)?.of(setup.id);
-        let sink = (self.sink)(setup.config)?;
-        let custom = CustomFields::configure(self.name, setup, &self.scripts);
+        let queue = (self.queue)(setup, self)?.of(setup.id);
+        let sink = (self.sink)(setup, self)?;
+        let custom = CustomFields::configure(self.name, setup, &self.scripts)?;
         Ok(Arc::new(LogQueue::start(
             setup.background_tasks,
             queue,
@@ -156,3 +158,5 @@ impl Handler for LogQueue {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+pub(crate) use tests::read_with;

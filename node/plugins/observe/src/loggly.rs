@@ -3,7 +3,7 @@
 mod sink;
 
 use crate::{
-    log_queue::{LogPlugin, QueueOptions, fields_field},
+    log_queue::{LogPlugin, QueueOptions, Read, fields_field},
     severity::severity_fields,
 };
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use troop_plugin_api::{Plugin, Scripts};
 use troop_schema::{Field, PluginSchema, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
-    let queue = |_: &_| Ok(QueueOptions::single());
+    let queue: Read<_> = |_, _| Ok(QueueOptions::single());
     LogPlugin::new("loggly", 6, schema, queue, sink::Loggly::configure, scripts)
 }
 

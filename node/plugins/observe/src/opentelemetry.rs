@@ -50,7 +50,7 @@ impl Plugin for OpenTelemetry {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let tracer = handler::Tracer::configure(setup, &self.scripts, &self.dropped_records)?;
+        let tracer = handler::Tracer::configure(setup, self, &self.scripts, &self.dropped_records)?;
         Ok(Arc::new(tracer))
     }
 }

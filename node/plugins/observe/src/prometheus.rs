@@ -50,12 +50,12 @@ impl Plugin for Prometheus {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let counter = handler::Counter::configure(
-            setup.config,
+        let counter = handler::Counter::new(
+            setup.read(self)?,
             Arc::clone(&self.metric_store),
             Arc::clone(&self.model_metrics),
             &self.target_health,
-        )?;
+        );
         self.cleaner.get_or_init(|| {
             let metric_store = Arc::downgrade(&self.metric_store);
             let cleaning =

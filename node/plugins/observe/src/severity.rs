@@ -1,50 +1,36 @@
 //! Syslog severities of log records, by the status of the response.
 
+use serde::Deserialize;
 use serde_json::{Map, Value};
-use troop_plugins_shared::config::Config;
-use troop_schema::{Field, Record};
+use troop_schema::Field;
 
 /// By their numbers.
 const NAMES: [&str; 8] = [
     "emerg", "alert", "crit", "err", "warning", "notice", "info", "debug",
 ];
 
-const INFO: u8 = 6;
-
+#[derive(Deserialize)]
 pub(crate) struct Severities {
     /// Records with a higher number are not sent.
-    max: u8,
-    successes: u8,
-    client_errors: u8,
-    server_errors: u8,
+    log_level: String,
+    successful_severity: String,
+    client_errors_severity: String,
+    server_errors_severity: String,
 }
 
 impl Severities {
-    pub fn configure(config: &Record) -> Self {
-        let number = |field: &str| {
-            let name = Config(config).text(field)?;
-            let at = NAMES.iter().position(|own| *own == name)?;
-            u8::try_from(at).ok()
-        };
-        let number = |field| number(field).unwrap_or(INFO);
-        Severities {
-            max: number("log_level"),
-            successes: number("successful_severity"),
-            client_errors: number("client_errors_severity"),
-            server_errors: number("server_errors_severity"),
-        }
-    }
-
     /// `None` if the record is not sent. TCP, TLS and UDP sessions count as successes.
     pub fn of(&self, record: &Map<String, Value>) -> Option<u8> {
         let response = record.get("response");
         let status = response.and_then(|response| response.get("status"));
         let severity = match status.and_then(Value::as_u64) {
-            Some(500..) => self.server_errors,
-            Some(400..) => self.client_errors,
-            _ => self.successes,
+            Some(500..) => &self.server_errors_severity,
+            Some(400..) => &self.client_errors_severity,
+            _ => &self.successful_severity,
         };
-        (severity <= self.max).then_some(severity)
+        let number = |name: &str| NAMES.iter().position(|own| *own == name);
+        let severity = number(severity)?;
+        (severity <= number(&self.log_level)?).then_some(severity as u8)
     }
 }
 
@@ -92,7 +78,7 @@ mod tests {
             Some(status) => json!({"response": {"status": status}}),
             None => json!({"session": {"status": 200}}),
         };
-        let severities = Severities::configure(config.as_object().expect("an object"));
+        let severities = Severities::deserialize(config).expect("severities");
         assert_eq!(severities.of(record.as_object().expect("an object")), expected);
     }
 

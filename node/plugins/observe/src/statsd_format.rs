@@ -1,5 +1,6 @@
 //! Metrics of log records in the text format of StatsD: `name:value|type|@rate`.
 
+use bytes::Bytes;
 use serde_json::{Map, Value};
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::config::wrong;
@@ -33,14 +34,10 @@ pub(crate) struct MetricType {
 }
 
 impl MetricType {
-    pub fn configure(metric: &Map<String, Value>) -> Result<Self, Misconfigured> {
-        let name = metric.get("stat_type").and_then(Value::as_str);
-        let known = TYPES.iter().find(|(own, _)| Some(*own) == name);
+    pub fn named(stat_type: &str, sample_rate: Option<f64>) -> Result<Self, Misconfigured> {
+        let known = TYPES.iter().find(|(own, _)| *own == stat_type);
         let (_, letters) = known.ok_or_else(|| wrong("metrics", "no such type"))?;
-        Ok(MetricType::new(
-            letters,
-            metric.get("sample_rate").and_then(Value::as_f64),
-        ))
+        Ok(MetricType::new(letters, sample_rate))
     }
 
     pub fn new(letters: &str, sample_rate: Option<f64>) -> Self {
@@ -68,6 +65,15 @@ impl MetricType {
     pub fn as_str(&self) -> &str {
         &self.text
     }
+}
+
+/// The single metrics of formatted records.
+pub(crate) fn lines_of(batch: &[Bytes]) -> Vec<Bytes> {
+    let lines = batch.iter().flat_map(|record| {
+        let lines = record.split(|byte| *byte == b'\n');
+        lines.map(move |line| record.slice_ref(line))
+    });
+    lines.collect()
 }
 
 /// A member of a member of the record.
@@ -112,8 +118,7 @@ mod tests {
     #[test]
     fn a_sample_rate_other_than_one_is_told() {
         for (rate, expected) in [(json!(1), "ms"), (json!(0.25), "ms|@0.25"), (Value::Null, "ms")] {
-            let metric = json!({"stat_type": "timer", "sample_rate": rate});
-            let metric_type = MetricType::configure(metric.as_object().expect("an object"));
+            let metric_type = MetricType::named("timer", rate.as_f64());
             assert_eq!(metric_type.expect("a type").as_str(), expected);
         }
     }

@@ -3,11 +3,12 @@
 //! If the node records traces itself, plugins and node share the trace.
 
 use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
 use serde_json::json;
 use std::borrow::Cow;
-use troop_plugin_api::{Exchange, Head, Misconfigured};
+use troop_plugin_api::{Exchange, Head, LogRecord, Misconfigured};
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::{named_header, read_part},
     log_fields,
 };
 use troop_schema::{Field, Record, typedef};
@@ -78,53 +79,59 @@ pub(crate) struct Propagation {
     /// `None` stands for the format of the client.
     inject: Vec<Option<TraceFormat>>,
     default_format: TraceFormat,
+    /// Tells the client the id of its trace.
+    pub response_header: Option<HeaderName>,
+}
+
+#[derive(Deserialize)]
+struct Options {
+    propagation: Option<Formats>,
+    header_type: Option<String>,
+    default_header_type: Option<String>,
+    http_response_header_for_traceid: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct Formats {
+    extract: Option<Vec<String>>,
+    clear: Option<Vec<String>>,
+    inject: Option<Vec<String>>,
+    default_format: Option<String>,
 }
 
 impl Propagation {
     /// Reads `propagation`. Kong: unless one of its lists is set, `header_type` and `default_header_type` count.
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let own = Config(config).get("propagation").and_then(|own| own.as_object());
-        let empty = Record::new();
-        let own = Config(own.unwrap_or(&empty));
-        let format = |name: Option<&str>| name.and_then(TraceFormat::named);
-        let default_format = format(own.text("default_format"));
-        let lists = ["extract", "clear", "inject"].map(|list| own.optional_strings(list));
-        let [extract, clear, inject] = lists;
-        let (extract, clear, inject) = (extract?, clear?, inject?);
-        if extract.is_some() || clear.is_some() || inject.is_some() {
-            let formats = |names: Option<Vec<String>>| names.unwrap_or_default().into_iter();
-            let names = clear.unwrap_or_default();
-            let names = names.iter().map(|name| HeaderName::try_from(name.as_str()));
+        let options: Options = read_part(config)?;
+        let own = options.propagation.unwrap_or_default();
+        let header = |name: String| named_header("http_response_header_for_traceid", &name);
+        let response_header = options.http_response_header_for_traceid.map(header).transpose()?;
+        let format = |name: String| TraceFormat::named(&name);
+        let default_format = own.default_format.and_then(format).unwrap_or(TraceFormat::W3c);
+        if own.extract.is_some() || own.clear.is_some() || own.inject.is_some() {
+            let clear = own.clear.iter().flatten();
+            let clear = clear.map(|name| named_header("propagation", name));
             return Ok(Propagation {
-                extract: formats(extract)
-                    .filter_map(|name| format(Some(name.as_str())))
-                    .collect(),
-                clear: names
-                    .collect::<Result<_, _>>()
-                    .map_err(|_| wrong("propagation", "not a header name"))?,
-                inject: formats(inject).map(|name| format(Some(name.as_str()))).collect(),
-                default_format: default_format.unwrap_or(TraceFormat::W3c),
+                extract: own.extract.into_iter().flatten().filter_map(format).collect(),
+                clear: clear.collect::<Result<_, _>>()?,
+                inject: own.inject.into_iter().flatten().map(format).collect(),
+                default_format,
+                response_header,
             });
         }
-        let config = Config(config);
-        let default_format = format(
-            config
-                .if_present("default_header_type")
-                .and_then(|config| config.text("default_header_type")),
-        )
-        .or(default_format)
-        .unwrap_or(TraceFormat::W3c);
-        let header_type = config.text("header_type").unwrap_or("preserve");
-        let (extract, inject) = match header_type {
+        let former_default = options.default_header_type.and_then(format);
+        let default_format = former_default.unwrap_or(default_format);
+        let (extract, inject) = match options.header_type.as_deref().unwrap_or("preserve") {
             "ignore" => (Vec::new(), vec![Some(default_format)]),
             "preserve" => (EXTRACTED.to_vec(), vec![None]),
-            other => (EXTRACTED.to_vec(), vec![None, format(Some(other))]),
+            other => (EXTRACTED.to_vec(), vec![None, TraceFormat::named(other)]),
         };
         Ok(Propagation {
             extract,
             clear: Vec::new(),
             inject,
             default_format,
+            response_header,
         })
     }
 
@@ -152,6 +159,12 @@ impl Propagation {
         let read = |name: &str| str::from_utf8(request.first(name)?).ok().map(Cow::Borrowed);
         let (found, context) = self.extract(&read);
         begin(found, context, node, new)
+    }
+
+    /// The trace that the header filter shared as `name`, or else [`Propagation::trace_of`].
+    pub fn logged_trace(&self, record: &LogRecord<'_>, name: &'static str, new: NewTraces) -> RequestTrace {
+        let shared = record.shared.get::<RequestTrace>(name).copied();
+        shared.unwrap_or_else(|| self.trace_of(record.request, record.trace, new))
     }
 
     fn extract(&self, read: &ReadHeader<'_>) -> (Option<TraceFormat>, ReceivedTrace) {

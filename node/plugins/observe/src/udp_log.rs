@@ -2,13 +2,13 @@
 
 mod sink;
 
-use crate::log_queue::{LogPlugin, QueueOptions, fields_field};
+use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_schema::{Field, PluginSchema, typedef};
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
-    let queue = |_: &_| Ok(QueueOptions::single());
+    let queue: Read<_> = |_, _| Ok(QueueOptions::single());
     LogPlugin::new("udp-log", 8, schema, queue, sink::Receiver::configure, scripts)
 }
 

@@ -41,10 +41,8 @@ impl Plugin for Zipkin {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Tracer::configure(
-            setup,
-            &self.dropped_records,
-        )?))
+        let tracer = handler::Tracer::configure(setup, self, &self.dropped_records)?;
+        Ok(Arc::new(tracer))
     }
 }
 

@@ -2,97 +2,91 @@
 
 use crate::{
     log_queue::{SendError, Sink, datagrams::Datagrams},
-    statsd_format::{MetricType, clean, measured, member, service_name},
+    statsd_format::{MetricType, clean, lines_of, measured, member, service_name},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{env, time::Duration};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::Milliseconds;
 
 /// Resolving the agent's name is all that can take time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Agent {
     datagrams: Datagrams,
+    options: Options,
+    /// In the order of the metrics.
+    types: Vec<MetricType>,
+}
+
+#[derive(Deserialize)]
+struct Options {
+    host: String,
+    port: u16,
     prefix: String,
-    service_tag: String,
+    service_name_tag: String,
     status_tag: String,
     consumer_tag: String,
     metrics: Vec<Metric>,
 }
 
+#[derive(Deserialize)]
 struct Metric {
     name: String,
-    metric_type: MetricType,
+    stat_type: String,
+    sample_rate: Option<f64>,
     consumer_identifier: Option<String>,
-    /// Each after a comma.
-    tags: String,
+    tags: Vec<String>,
 }
 
 impl Agent {
     /// Kong: the agent's address comes from the environment, if it is there.
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        Agent::configure_with(config, |name| env::var(name).ok())
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        Agent::new(setup.read(plugin)?, |name| env::var(name).ok())
     }
 
-    fn configure_with(
-        config: &Record,
-        environment: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let text = |name, default: &str| config.text(name).unwrap_or(default).to_owned();
+    fn new(options: Options, environment: impl Fn(&str) -> Option<String>) -> Result<Self, Misconfigured> {
         let port = environment("KONG_DATADOG_AGENT_PORT").and_then(|port| port.parse().ok());
-        let metrics = config.get("metrics").and_then(Value::as_array);
-        let metrics = metrics.into_iter().flatten().filter_map(Value::as_object);
+        let type_of = |metric: &Metric| {
+            MetricType::named(&metric.stat_type, metric.sample_rate).map(MetricType::for_dogstatsd)
+        };
         Ok(Agent {
             datagrams: Datagrams {
-                host: environment("KONG_DATADOG_AGENT_HOST").unwrap_or_else(|| text("host", "localhost")),
-                port: port.map_or_else(|| config.integer("port"), Ok)?,
-                timeout: TIMEOUT,
+                host: environment("KONG_DATADOG_AGENT_HOST").unwrap_or_else(|| options.host.clone()),
+                port: port.unwrap_or(options.port),
+                timeout: Milliseconds(TIMEOUT),
             },
-            prefix: text("prefix", "kong"),
-            service_tag: text("service_name_tag", "name"),
-            status_tag: text("status_tag", "status"),
-            consumer_tag: text("consumer_tag", "consumer"),
-            metrics: metrics.map(Metric::configure).collect::<Result<_, _>>()?,
+            types: options.metrics.iter().map(type_of).collect::<Result<_, _>>()?,
+            options,
         })
     }
+}
 
-    fn line(&self, metric: &Metric, record: &Map<String, Value>, service: &str) -> Option<String> {
+impl Options {
+    fn line(
+        &self,
+        metric: &Metric,
+        metric_type: &str,
+        record: &Map<String, Value>,
+        service: &str,
+    ) -> Option<String> {
         let (name, value) = measured(record, &metric.name)?;
-        let (prefix, metric_type) = (&self.prefix, metric.metric_type.as_str());
-        let mut line = format!(
-            "{prefix}.{name}:{value}|{metric_type}|#{}:{service}",
-            self.service_tag
-        );
+        let (prefix, service_tag) = (&self.prefix, &self.service_name_tag);
+        let mut line = format!("{prefix}.{name}:{value}|{metric_type}|#{service_tag}:{service}");
         let status = member(record, "response", "status").map(Value::to_string);
         // Kong: TCP, TLS and UDP sessions have a dash.
         line += &format!(",{}:{}", self.status_tag, status.as_deref().unwrap_or("-"));
         if let Some(consumer) = metric.consumer(record) {
             line += &format!(",{}:{consumer}", self.consumer_tag);
         }
-        Some(line + &metric.tags)
+        Some(metric.tags.iter().fold(line, |line, tag| line + "," + tag))
     }
 }
 
 impl Metric {
-    fn configure(metric: &Map<String, Value>) -> Result<Self, Misconfigured> {
-        let config = Config(metric);
-        let name = config
-            .text("name")
-            .ok_or_else(|| wrong("metrics", "without a name"))?;
-        let tags = config.optional_strings("tags")?.unwrap_or_default();
-        Ok(Metric {
-            name: name.to_owned(),
-            metric_type: MetricType::configure(metric)?.for_dogstatsd(),
-            consumer_identifier: config.text("consumer_identifier").map(str::to_owned),
-            tags: tags.iter().map(|tag| format!(",{tag}")).collect(),
-        })
-    }
-
     /// Kong: ids with underscores.
     fn consumer(&self, record: &Map<String, Value>) -> Option<String> {
         let (field, replaced): (_, &[char]) = match self.consumer_identifier.as_deref()? {
@@ -111,32 +105,23 @@ impl Sink for Agent {
     /// Kong: the tag of requests without a service is empty.
     fn format(&self, record: Map<String, Value>) -> Option<Bytes> {
         let service = service_name(&record).unwrap_or_default();
-        let lines = self
-            .metrics
-            .iter()
-            .filter(|metric| metric.metric_type.samples())
-            .filter_map(|metric| self.line(metric, &record, &service));
+        let metrics = self.options.metrics.iter().zip(&self.types);
+        let lines = metrics
+            .filter(|(_, kind)| kind.samples())
+            .filter_map(|(metric, kind)| self.options.line(metric, kind.as_str(), &record, &service));
         let lines: Vec<String> = lines.collect();
         (!lines.is_empty()).then(|| lines.join("\n").into())
     }
 
     fn deliver<'a>(&'a mut self, batch: &'a [Bytes]) -> BoxFuture<'a, Result<(), SendError>> {
-        async move {
-            let lines = batch.iter().flat_map(|record| {
-                record
-                    .split(|byte| *byte == b'\n')
-                    .map(move |line| record.slice_ref(line))
-            });
-            let lines: Vec<Bytes> = lines.collect();
-            self.datagrams.send(&lines).await
-        }
-        .boxed()
+        async move { self.datagrams.send(&lines_of(batch)).await }.boxed()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use tokio::net::UdpSocket;
 
@@ -144,7 +129,12 @@ mod tests {
         let metric = |name, kind| json!({"name": name, "stat_type": kind, "sample_rate": 1, "tags": ["app:x"], "consumer_identifier": "consumer_id"});
         let config = json!({"host": "elsewhere.test", "port": port, "metrics": [metric("request_count", "counter"), metric("upstream_latency", "timer"), metric("latency", "distribution")]});
         let environment = |name: &str| (name == "KONG_DATADOG_AGENT_HOST").then(|| "127.0.0.1".to_owned());
-        Agent::configure_with(config.as_object().expect("an object"), environment).expect("an agent")
+        let options = read_with(
+            crate::datadog::plugin,
+            |setup, plugin| setup.read::<Options>(plugin),
+            &config,
+        );
+        Agent::new(options.expect("options"), environment).expect("an agent")
     }
 
     #[tokio::test]

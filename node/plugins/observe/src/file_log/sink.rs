@@ -5,6 +5,7 @@
 use crate::log_queue::{SendError, Sink};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     fs::File as Opened,
@@ -16,10 +17,8 @@ use tokio::{
     runtime::{Builder, Runtime},
     time::sleep,
 };
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_runtime::open_log_file;
-use troop_schema::Record;
 use troop_telemetry::WriteWatch;
 
 /// Lines per write. Lines queue up while the disk is busy.
@@ -66,13 +65,18 @@ pub(super) struct File {
     opened: Arc<Mutex<Option<Opened>>>,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    path: String,
+    reopen: bool,
+}
+
 impl File {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let path = config.text("path").ok_or_else(|| wrong("path", "missing"))?;
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let Options { path, reopen } = setup.read(plugin)?;
         Ok(File {
-            target: Target::of(path),
-            reopens: config.flag("reopen")?,
+            target: Target::of(&path),
+            reopens: reopen,
             opened: Arc::default(),
         })
     }
@@ -136,6 +140,7 @@ impl Sink for File {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
 
     async fn deliver(file: &mut File, line: &'static str) {
@@ -151,7 +156,7 @@ mod tests {
             let path = folder.path().join(format!("log-{reopen}"));
             let moved = folder.path().join(format!("moved-{reopen}"));
             let config = json!({"path": path, "reopen": reopen});
-            let mut file = File::configure(config.as_object().expect("an object")).expect("a file");
+            let mut file = read_with(crate::file_log::plugin, File::configure, &config).expect("a file");
             deliver(&mut file, "a").await;
             deliver(&mut file, "b").await;
             std::fs::rename(&path, &moved).expect("moved");

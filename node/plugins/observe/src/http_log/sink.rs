@@ -7,10 +7,10 @@ use crate::log_queue::{
 };
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::BoxFuture};
-use http::{HeaderName, HeaderValue, header::CONTENT_TYPE};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, verifies, wrong};
-use troop_schema::Record;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{Milliseconds, wrong};
 
 #[derive(Clone)]
 pub(super) struct Collector {
@@ -18,40 +18,35 @@ pub(super) struct Collector {
     lists: bool,
 }
 
-impl Collector {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let lists = batch_max(config)? > 1;
-        let (record, config) = (config, Config(config));
-        let timeout = config.milliseconds("timeout", 10_000.0)?;
-        let timeouts = Timeouts {
-            connect: timeout,
-            whole: timeout,
-            keepalive: config.milliseconds("keepalive", 60_000.0)?,
-        };
-        let url = config.text("http_endpoint").unwrap_or_default();
-        let mut endpoint = HttpEndpoint::verifying(url, timeouts, "http_endpoint", verifies(record))?;
-        let method = config.text("method").unwrap_or("POST");
-        endpoint.method = method.parse().map_err(|_| wrong("method", "not a method"))?;
-        add_headers(record, &mut endpoint)?;
-        Ok(Collector { endpoint, lists })
-    }
+#[derive(Deserialize)]
+struct Options {
+    http_endpoint: String,
+    method: String,
+    content_type: String,
+    headers: BTreeMap<String, String>,
+    timeout: Milliseconds,
+    keepalive: Milliseconds,
+    ssl_verify: bool,
 }
 
-fn add_headers(config: &Record, endpoint: &mut HttpEndpoint) -> Result<(), Misconfigured> {
-    let unfit = |_| wrong("headers", "not a valid header value");
-    let kind = Config(config).text("content_type").unwrap_or("application/json");
-    let headers = &mut endpoint.headers;
-    headers.insert(CONTENT_TYPE, HeaderValue::from_str(kind).map_err(unfit)?);
-    let own = Config(config)
-        .get("headers")
-        .and_then(serde_json::Value::as_object);
-    for (name, value) in own.into_iter().flatten() {
-        let name = HeaderName::try_from(name.as_str());
-        let name = name.map_err(|_| wrong("headers", "not a header name"))?;
-        let value = HeaderValue::from_str(value.as_str().unwrap_or_default()).map_err(unfit)?;
-        headers.insert(name, value);
+impl Collector {
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let mut options: Options = setup.read(plugin)?;
+        let timeouts = Timeouts {
+            connect: options.timeout.0,
+            whole: options.timeout.0,
+            keepalive: options.keepalive.0,
+        };
+        let (url, method) = (&options.http_endpoint, &options.method);
+        let mut endpoint = HttpEndpoint::verifying(url, timeouts, "http_endpoint", options.ssl_verify)?;
+        endpoint.method = method.parse().map_err(|_| wrong("method", "not a method"))?;
+        options
+            .headers
+            .insert("content-type".into(), options.content_type);
+        endpoint.set_headers(&options.headers)?;
+        let lists = batch_max(setup, plugin)? > 1;
+        Ok(Collector { endpoint, lists })
     }
-    Ok(())
 }
 
 /// `[a,b]`, without parsing the JSON records.

@@ -2,13 +2,18 @@
 //! Kong's `custom_fields_by_lua` holds a script per field. The scripts run in the log phase, because they may
 //! read the request; the fields are set when the record is complete.
 
+use serde::Deserialize;
 use serde_json::{Map, Value};
-use std::sync::Arc;
-use troop_plugin_api::{FieldCondition, FieldScript, LogField, LogRecord, Scripts, Setup};
-use troop_plugins_shared::log_fields;
+use std::{collections::BTreeMap, sync::Arc};
+use troop_plugin_api::{FieldCondition, FieldScript, LogField, LogRecord, Misconfigured, Scripts, Setup};
+use troop_plugins_shared::{config::read_part, log_fields};
 use troop_schema::{Field, FieldError, Masking};
 
-const FIELD: &str = "custom_fields_by_lua";
+#[derive(Deserialize)]
+struct Options {
+    #[serde(default)]
+    custom_fields_by_lua: BTreeMap<String, String>,
+}
 
 pub(crate) fn fields_field(scripts: &Arc<dyn Scripts>) -> Field {
     let scripts = Arc::clone(scripts);
@@ -29,17 +34,20 @@ pub(crate) struct CustomFields {
 }
 
 impl CustomFields {
-    pub fn configure(plugin: &'static str, setup: &Setup<'_>, scripts: &Arc<dyn Scripts>) -> Self {
-        let configured = setup.config.get(FIELD).and_then(Value::as_object);
-        let fields = configured.into_iter().flatten().map(|(path, script)| {
-            let script = script.as_str().unwrap_or_default();
-            (path.as_str().into(), scripts.field(plugin, setup.id, script))
-        });
-        CustomFields {
+    pub fn configure(
+        plugin: &'static str,
+        setup: &Setup<'_>,
+        scripts: &Arc<dyn Scripts>,
+    ) -> Result<Self, Misconfigured> {
+        let fields = read_part::<Options>(setup.config)?
+            .custom_fields_by_lua
+            .into_iter();
+        let fields = fields.map(|(path, script)| (path.into(), scripts.field(plugin, setup.id, &script)));
+        Ok(CustomFields {
             plugin,
             scripts: Arc::clone(scripts),
             fields: fields.collect(),
-        }
+        })
     }
 
     /// The fields for one record, after those that other plugins gave it. There is no `record` for sessions. A

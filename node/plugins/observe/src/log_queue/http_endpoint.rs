@@ -6,20 +6,21 @@ use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
-use std::{sync::Arc, time::Duration};
+use serde::Deserialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use troop_client::{HttpClient, Reuse, Trust};
 use troop_export::{Destination, SendError};
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::{
     base64_engines::BASE64,
-    config::{Config, wrong},
+    config::{Milliseconds, named_header, wrong},
 };
-use troop_schema::Record;
 
 /// Responses are read up to this size, so that the connection can be reused.
 const RESPONSE_MAX_BYTES: usize = 64 * 1024;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(from = "TimeoutFields")]
 pub(crate) struct Timeouts {
     pub connect: Duration,
     /// For everything: connecting, sending and reading the response.
@@ -28,19 +29,22 @@ pub(crate) struct Timeouts {
     pub keepalive: Duration,
 }
 
-impl Timeouts {
-    /// Reads `connect_timeout`, `send_timeout` and `read_timeout`.
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let connect = config.milliseconds("connect_timeout", 1_000.0)?;
-        let send = config.milliseconds("send_timeout", 5_000.0)?;
-        let read = config.milliseconds("read_timeout", 5_000.0)?;
-        Ok(Timeouts {
+#[derive(Deserialize)]
+struct TimeoutFields {
+    connect_timeout: Option<Milliseconds>,
+    send_timeout: Milliseconds,
+    read_timeout: Milliseconds,
+}
+
+impl From<TimeoutFields> for Timeouts {
+    fn from(fields: TimeoutFields) -> Self {
+        let connect = Milliseconds::or(fields.connect_timeout, 1_000);
+        Timeouts {
             connect,
-            whole: connect + send + read,
+            whole: connect + fields.send_timeout.0 + fields.read_timeout.0,
             // Kong: nginx's default.
             keepalive: Duration::from_secs(60),
-        })
+        }
     }
 }
 
@@ -84,6 +88,16 @@ impl HttpEndpoint {
                 .keeping_idle_up_to(SENDERS_MAX)
                 .into(),
         })
+    }
+
+    /// Sets those of the field `headers`.
+    pub fn set_headers(&mut self, headers: &BTreeMap<String, String>) -> Result<(), Misconfigured> {
+        for (name, value) in headers {
+            let value =
+                HeaderValue::from_str(value).map_err(|_| wrong("headers", "not a valid header value"))?;
+            self.headers.insert(named_header("headers", name)?, value);
+        }
+        Ok(())
     }
 
     /// If the collector closes an idle connection while it gets a batch, the batch is sent again, so it may arrive

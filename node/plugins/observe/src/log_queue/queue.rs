@@ -1,10 +1,11 @@
 //! Options of the log queue: Kong's `queue` record.
 
+use serde::Deserialize;
 use std::time::Duration;
 use troop_export::QueueOptions;
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::{Field, Record};
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{read_part, wrong};
+use troop_schema::Field;
 
 /// Kong: the highest value of `max_batch_size` and `max_entries`.
 const ENTRIES_LIMIT: u32 = 1_000_000;
@@ -106,64 +107,68 @@ pub(crate) fn old_queue_fields(plugin: &str) -> [(&'static str, Field); 3] {
     ]
 }
 
-/// Former names of `max_batch_size`, with their defaults. `opentelemetry` has names of its own.
-const OLD_BATCH_SIZES: [(&str, f64); 2] = [("queue_size", 1.0), ("batch_span_count", 200.0)];
+#[derive(Deserialize)]
+struct Options {
+    queue: Queue,
+}
 
-/// Former names of `max_coalescing_delay`, with their defaults.
-const OLD_DELAYS: [(&str, f64); 2] = [("flush_timeout", 2.0), ("batch_flush_delay", 3.0)];
+#[derive(Deserialize)]
+struct Queue {
+    max_batch_size: usize,
+    max_coalescing_delay: f64,
+    max_entries: usize,
+    max_bytes: Option<usize>,
+    max_retry_time: f64,
+    initial_retry_delay: f64,
+    max_retry_delay: f64,
+    concurrency_limit: i64,
+}
+
+/// The last two are those of `opentelemetry`.
+#[derive(Deserialize)]
+struct FormerNames {
+    queue_size: Option<f64>,
+    flush_timeout: Option<f64>,
+    batch_span_count: Option<f64>,
+    batch_flush_delay: Option<f64>,
+}
 
 /// Kong: a former name takes precedence, unless it has its default.
-fn old_value(config: &Record, names: &[(&str, f64)]) -> Option<f64> {
-    let value = |(name, default): &(&str, f64)| {
-        Config(config)
-            .if_present(name)?
-            .number(name)
-            .filter(|own| own != default)
-    };
-    names.iter().find_map(value)
-}
-
-/// The largest number of entries in a batch. `config` is that of the plugin.
-pub(crate) fn batch_max(config: &Record) -> Result<usize, Misconfigured> {
+fn read_queue(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Queue, Misconfigured> {
+    let Options { mut queue } = setup.read(plugin)?;
+    let old: FormerNames = read_part(setup.config)?;
+    let unless = |value: Option<f64>, default: f64| value.filter(|value| *value != default);
     // The old fields have no limits of their own, so those of the new ones apply.
-    if let Some(size) = old_value(config, &OLD_BATCH_SIZES) {
-        return Ok(size.clamp(1.0, f64::from(ENTRIES_LIMIT)) as usize);
+    if let Some(size) = unless(old.queue_size, 1.0).or(unless(old.batch_span_count, 200.0)) {
+        queue.max_batch_size = size.clamp(1.0, f64::from(ENTRIES_LIMIT)) as usize;
     }
-    queue_of(config)?.integer("max_batch_size")
+    if let Some(delay_s) = unless(old.flush_timeout, 2.0).or(unless(old.batch_flush_delay, 3.0)) {
+        queue.max_coalescing_delay = delay_s.clamp(0.0, f64::from(COALESCING_DELAY_LIMIT_S));
+    }
+    Ok(queue)
 }
 
-fn queue_of(config: &Record) -> Result<Config<'_>, Misconfigured> {
-    let queue = Config(config).get("queue").and_then(|queue| queue.as_object());
-    queue.map(Config).ok_or_else(|| wrong("queue", "missing"))
+/// The largest number of entries in a batch, whatever `concurrency_limit` says.
+pub(crate) fn batch_max(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<usize, Misconfigured> {
+    Ok(read_queue(setup, plugin)?.max_batch_size)
 }
 
 /// Reads `queue`, and its former fields.
-pub(crate) fn queue_options(plugin: &Record) -> Result<QueueOptions, Misconfigured> {
-    let config = queue_of(plugin)?;
-    let seconds = |field: &str, default: f64| {
-        let seconds = config.number(field).unwrap_or(default);
-        Duration::try_from_secs_f64(seconds).map_err(|_| wrong("queue", "a time is out of range"))
-    };
-    let retry_time = match config.number("max_retry_time") {
-        Some(time) if time <= 0.0 => None,
-        _ => Some(seconds("max_retry_time", 60.0)?),
-    };
-    let is_concurrent = config.number("concurrency_limit") == Some(-1.0);
+pub(crate) fn queue_options(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<QueueOptions, Misconfigured> {
+    let queue = read_queue(setup, plugin)?;
+    let seconds =
+        |time: f64| Duration::try_from_secs_f64(time).map_err(|_| wrong("queue", "a time is out of range"));
+    let retry_time = Some(queue.max_retry_time).filter(|time| *time > 0.0);
+    let is_concurrent = queue.concurrency_limit == -1;
     Ok(QueueOptions {
-        entries_max: config.integer("max_entries")?,
-        bytes_max: match config.number("max_bytes") {
-            Some(_) => config.integer("max_bytes")?,
-            None => QueueOptions::single().bytes_max,
-        },
-        batch_max: if is_concurrent { 1 } else { batch_max(plugin)? },
+        entries_max: queue.max_entries,
+        bytes_max: queue.max_bytes.unwrap_or(QueueOptions::single().bytes_max),
+        batch_max: if is_concurrent { 1 } else { queue.max_batch_size },
         senders: if is_concurrent { SENDERS_MAX } else { 1 },
-        max_delay: match old_value(plugin, &OLD_DELAYS) {
-            Some(delay_s) => Duration::from_secs_f64(delay_s.clamp(0.0, f64::from(COALESCING_DELAY_LIMIT_S))),
-            None => seconds("max_coalescing_delay", 1.0)?,
-        },
-        retry_time,
-        retry_delay_first: seconds("initial_retry_delay", 0.01)?,
-        retry_delay_max: seconds("max_retry_delay", 60.0)?,
+        max_delay: seconds(queue.max_coalescing_delay)?,
+        retry_time: retry_time.map(seconds).transpose()?,
+        retry_delay_first: seconds(queue.initial_retry_delay)?,
+        retry_delay_max: seconds(queue.max_retry_delay)?,
         ..QueueOptions::single()
     })
 }
@@ -171,6 +176,7 @@ pub(crate) fn queue_options(plugin: &Record) -> Result<QueueOptions, Misconfigur
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::{Value, json};
 
     #[track_caller]
@@ -179,7 +185,7 @@ mod tests {
             json!({"queue": {"max_batch_size": 5, "max_coalescing_delay": 7, "max_entries": 10}});
         let members = config.as_object_mut().expect("an object");
         members.extend(old.as_object().cloned().expect("an object"));
-        let options = queue_options(members).expect("options");
+        let options = read_with(crate::http_log::plugin, queue_options, &config).expect("options");
         let found = (options.batch_max, options.max_delay);
         assert_eq!(found, (batch_max, Duration::from_secs(delay_s)), "{old}");
     }

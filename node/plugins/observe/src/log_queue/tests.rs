@@ -64,7 +64,7 @@ fn start(
         background_tasks: &background_tasks,
     };
     let scripts: Arc<dyn Scripts> = Arc::new(NoScripts);
-    let custom = CustomFields::configure("test-log", &setup, &scripts);
+    let custom = CustomFields::configure("test-log", &setup, &scripts).expect("no fields");
     LogQueue::start(
         &background_tasks,
         queue,
@@ -314,4 +314,21 @@ async fn failed_attempts_have_the_status_of_their_failure() {
         );
         assert_eq!(attempts[1].get("state"), None);
     }
+}
+
+/// What `read` makes of an instance of `plugin` that has only these fields.
+pub(crate) fn read_with<P: Plugin, T>(
+    plugin: fn(&Arc<dyn Scripts>) -> P,
+    read: Read<T>,
+    config: &serde_json::Value,
+) -> Result<T, Misconfigured> {
+    let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+    let scripts: Arc<dyn Scripts> = Arc::new(NoScripts);
+    let setup = Setup {
+        id: Uuid::from_u128(1),
+        scope: Scope::GLOBAL,
+        config: config.as_object().expect("an object"),
+        background_tasks: &tasks,
+    };
+    read(&setup, &plugin(&scripts))
 }

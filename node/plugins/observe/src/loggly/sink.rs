@@ -6,11 +6,10 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
 use serde_json::{Map, Value};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_runtime::hostname;
-use troop_schema::Record;
 use troop_stdx::clock::now_ms;
 use troop_telemetry::write_iso;
 
@@ -28,11 +27,15 @@ pub(super) struct Loggly {
     data: String,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    key: String,
+    tags: Vec<String>,
+}
+
 impl Loggly {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let fields = Config(config);
-        let key = fields.text("key").ok_or_else(|| wrong("key", "missing"))?;
-        let tags = fields.optional_strings("tags")?.unwrap_or_default();
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let Options { key, tags } = setup.read(plugin)?;
         // RFC 5424 §6.3.3
         let escaped = |tag: &String| tag.replace('\\', "\\\\").replace('"', "\\\"").replace(']', "\\]");
         let tags: String = tags
@@ -40,8 +43,8 @@ impl Loggly {
             .map(|tag| format!(" tag=\"{}\"", escaped(tag)))
             .collect();
         Ok(Loggly {
-            datagrams: Datagrams::configure(config)?,
-            severities: Severities::configure(config),
+            datagrams: setup.read(plugin)?,
+            severities: setup.read(plugin)?,
             hostname: hostname(),
             data: format!("[{key}@{ENTERPRISE}{tags}]"),
         })
@@ -70,6 +73,7 @@ impl Sink for Loggly {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use tokio::net::UdpSocket;
 
@@ -78,7 +82,7 @@ mod tests {
         let receiver = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let port = receiver.local_addr().expect("an address").port();
         let config = json!({"host": "127.0.0.1", "port": port, "key": "token", "tags": ["a", "b\"]"]});
-        let mut sink = Loggly::configure(config.as_object().expect("an object")).expect("a sink");
+        let mut sink = read_with(crate::loggly::plugin, Loggly::configure, &config).expect("a sink");
         let record = json!({"response": {"status": 200}});
         let message = sink.format(record.as_object().cloned().expect("an object"));
         sink.deliver(&[message.expect("a message")]).await.expect("sent");

@@ -6,58 +6,55 @@ use crate::log_queue::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use http::{HeaderName, HeaderValue};
+use serde::Deserialize;
 use serde_json::{Map, Value};
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 use troop_export::Collector;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
 use troop_telemetry::otlp::{self, LogEntry};
 
 /// The field of a log record with the ids of its span. It does not get into the body.
 pub(super) const SPAN_FIELD: &str = "span";
 
-/// `field` has the URL. `None` if it is not set. `node_id` is known from the first request on.
-pub(super) fn collector(
-    config: &Record,
-    field: &'static str,
-    node_id: &Arc<OnceLock<String>>,
-) -> Result<Option<Collector>, Misconfigured> {
-    let Some(url) = Config(config).get(field).and_then(Value::as_str) else {
-        return Ok(None);
-    };
-    let mut endpoint = HttpEndpoint::new(url, Timeouts::configure(config)?, field)?;
-    for (name, value) in texts(config, "headers") {
-        let name = HeaderName::try_from(name).map_err(|_| wrong("headers", "not a header name"))?;
-        let value = HeaderValue::try_from(value).map_err(|_| wrong("headers", "not a header value"))?;
-        endpoint.headers.insert(name, value);
-    }
-    let mut attributes: Vec<_> = texts(config, "resource_attributes").collect();
-    for (name, value) in [
-        ("service.name", "kong"),
-        ("service.version", env!("CARGO_PKG_VERSION")),
-    ] {
-        if !attributes.iter().any(|(own, _)| own == name) {
-            attributes.push((name.to_owned(), value.to_owned()));
-        }
-    }
-    Ok(Some(Collector {
-        name: "opentelemetry",
-        destination: endpoint.into_collector(),
-        attributes,
-        node_id: Arc::clone(node_id),
-    }))
+#[derive(Deserialize)]
+pub(super) struct Options {
+    pub traces_endpoint: Option<String>,
+    pub logs_endpoint: Option<String>,
+    pub sampling_rate: Option<f64>,
+    headers: BTreeMap<String, String>,
+    resource_attributes: BTreeMap<String, String>,
 }
 
-fn texts(config: &Record, field: &str) -> impl Iterator<Item = (String, String)> {
-    let map = Config(config)
-        .get(field)
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten();
-    let texts = map.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
-    texts.collect::<Vec<_>>().into_iter()
+impl Options {
+    /// `field` has the URL. `node_id` is known from the first request on.
+    pub fn collector(
+        &self,
+        url: &str,
+        field: &'static str,
+        timeouts: Timeouts,
+        node_id: &Arc<OnceLock<String>>,
+    ) -> Result<Collector, Misconfigured> {
+        let mut endpoint = HttpEndpoint::new(url, timeouts, field)?;
+        endpoint.set_headers(&self.headers)?;
+        let mut attributes = Vec::from_iter(self.resource_attributes.clone());
+        for (name, value) in [
+            ("service.name", "kong"),
+            ("service.version", env!("CARGO_PKG_VERSION")),
+        ] {
+            if !attributes.iter().any(|(own, _)| own == name) {
+                attributes.push((name.to_owned(), value.to_owned()));
+            }
+        }
+        Ok(Collector {
+            name: "opentelemetry",
+            destination: endpoint.into_collector(),
+            attributes,
+            node_id: Arc::clone(node_id),
+        })
+    }
 }
 
 /// Log records, each with the document that `http-log` sends as its body.

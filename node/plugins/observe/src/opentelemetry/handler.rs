@@ -1,11 +1,11 @@
 //! Spans of a request and of each attempt to reach a target, with the attributes that Kong gives them.
 
-use super::export::{LogSink, SPAN_FIELD, collector};
+use super::export::{LogSink, Options, SPAN_FIELD};
 use crate::{
     log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, queue_options, start_queue},
     trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
 };
-use http::{HeaderName, HeaderValue, Version};
+use http::{HeaderValue, Version};
 use serde_json::json;
 use std::{
     borrow::Cow,
@@ -13,10 +13,9 @@ use std::{
 };
 use troop_export::Spans;
 use troop_plugin_api::{
-    AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, PluginError,
-    Response, Scripts, Setup, Shared,
+    AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, Plugin,
+    PluginError, Response, Scripts, Setup, Shared,
 };
-use troop_plugins_shared::config::{Config, wrong};
 use troop_stdx::clock::now_us;
 use troop_telemetry::trace::{AttributeValue, Span, SpanKind};
 
@@ -28,7 +27,6 @@ const LATE_TRACE: &str = "opentelemetry late trace";
 pub(super) struct Tracer {
     propagation: Propagation,
     new_traces: NewTraces,
-    response_header: Option<HeaderName>,
     /// For the collectors. A plugin learns it with its first request.
     node_id: Arc<OnceLock<String>>,
     spans: Option<BoundedQueue<Spans>>,
@@ -45,52 +43,44 @@ struct State {
 impl Tracer {
     pub fn configure(
         setup: &Setup<'_>,
+        plugin: &dyn Plugin,
         scripts: &Arc<dyn Scripts>,
         dropped_records: &Arc<DroppedRecords>,
     ) -> Result<Self, Misconfigured> {
-        let (config, tasks) = (Config(setup.config), setup.background_tasks);
-        let header = config.text("http_response_header_for_traceid");
-        let header = header.map(HeaderName::try_from).transpose();
-        let options = queue_options(setup.config)?.of(setup.id);
-        let node_id = Arc::new(OnceLock::new());
-        let traces = collector(setup.config, "traces_endpoint", &node_id)?;
-        let logs = collector(setup.config, "logs_endpoint", &node_id)?;
-        let custom = CustomFields::configure("opentelemetry", setup, scripts);
+        let options: Options = setup.read(plugin)?;
+        let queue = queue_options(setup, plugin)?.of(setup.id);
+        let (tasks, node_id) = (setup.background_tasks, Arc::new(OnceLock::new()));
+        let collector = |url: &Option<String>, field| match url {
+            Some(url) => options
+                .collector(url, field, setup.read(plugin)?, &node_id)
+                .map(Some),
+            None => Ok(None),
+        };
+        let traces = collector(&options.traces_endpoint, "traces_endpoint")?;
+        let logs = collector(&options.logs_endpoint, "logs_endpoint")?;
+        let custom = CustomFields::configure("opentelemetry", setup, scripts)?;
         Ok(Tracer {
             propagation: Propagation::configure(setup.config)?,
             new_traces: NewTraces {
-                sampling_rate: config.number("sampling_rate"),
+                sampling_rate: options.sampling_rate,
                 has_short_ids: false,
                 joins_spans: false,
             },
-            response_header: header
-                .map_err(|_| wrong("http_response_header_for_traceid", "not a header name"))?,
             node_id,
-            spans: traces.map(|collector| start_queue(tasks, options.clone(), collector, dropped_records)),
-            logs: logs.map(|collector| {
-                LogQueue::start(tasks, options, LogSink(collector), custom, dropped_records)
-            }),
+            spans: traces.map(|collector| start_queue(tasks, queue.clone(), collector, dropped_records)),
+            logs: logs
+                .map(|collector| LogQueue::start(tasks, queue, LogSink(collector), custom, dropped_records)),
         })
     }
 
     /// Kong: requests without a route are recorded too. They did not get to `access`.
     fn state(&self, record: &LogRecord<'_>) -> State {
-        record
-            .shared
-            .get::<State>(STATE)
-            .copied()
-            .unwrap_or_else(|| State {
-                trace: record
-                    .shared
-                    .get::<RequestTrace>(LATE_TRACE)
-                    .copied()
-                    .unwrap_or_else(|| {
-                        self.propagation
-                            .trace_of(record.request, record.trace, self.new_traces)
-                    }),
-                started_us: record.started_at_ms * 1_000,
-                version: Version::HTTP_11,
-            })
+        let shared = record.shared.get::<State>(STATE).copied();
+        shared.unwrap_or_else(|| State {
+            trace: self.propagation.logged_trace(record, LATE_TRACE, self.new_traces),
+            started_us: record.started_at_ms * 1_000,
+            version: Version::HTTP_11,
+        })
     }
 }
 
@@ -170,7 +160,7 @@ fn version(version: Version) -> &'static str {
 impl Handler for Tracer {
     fn phases(&self) -> Phases {
         let phases = Phases::ACCESS | Phases::LOG;
-        match self.response_header {
+        match self.propagation.response_header {
             Some(_) => phases | Phases::HEADER_FILTER,
             None => phases,
         }
@@ -188,7 +178,7 @@ impl Handler for Tracer {
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
-        let Some(name) = &self.response_header else {
+        let Some(name) = &self.propagation.response_header else {
             return Ok(());
         };
         let trace = shared.get::<State>(STATE).map(|state| state.trace);

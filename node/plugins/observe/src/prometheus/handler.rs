@@ -5,44 +5,47 @@ use super::{
     metric_store::{Entities, Latency, MetricStore, Span},
     model_metrics::ModelMetrics,
 };
+use serde::Deserialize;
 use std::{
     borrow::Cow,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
-use troop_plugin_api::{Handler, LogRecord, Matched, Misconfigured, Phases, SessionRecord, Source};
-use troop_plugins_shared::{config::Config, usage};
-use troop_schema::Record;
+use troop_plugin_api::{Handler, LogRecord, Matched, Phases, SessionRecord, Source};
+use troop_plugins_shared::usage;
 
 pub(super) struct Counter {
     metric_store: Arc<MetricStore>,
     /// `None` if they are not counted.
     model_metrics: Option<Arc<ModelMetrics>>,
-    per_consumer: bool,
-    statuses: bool,
-    latencies: bool,
-    bandwidth: bool,
+    options: Options,
     /// While an instance holds this, the node reports the health of all targets.
     _target_health: Option<Arc<()>>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Options {
+    per_consumer: bool,
+    status_code_metrics: bool,
+    latency_metrics: bool,
+    bandwidth_metrics: bool,
+    ai_metrics: bool,
+    upstream_health_metrics: bool,
+}
+
 impl Counter {
-    pub fn configure(
-        config: &Record,
+    pub fn new(
+        options: Options,
         metric_store: Arc<MetricStore>,
         model_metrics: Arc<ModelMetrics>,
         target_health: &Arc<()>,
-    ) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let switch = |name| config.flag(name).unwrap_or(false);
-        Ok(Counter {
+    ) -> Self {
+        Counter {
             metric_store,
-            model_metrics: Some(model_metrics).filter(|_| switch("ai_metrics")),
-            per_consumer: switch("per_consumer"),
-            statuses: switch("status_code_metrics"),
-            latencies: switch("latency_metrics"),
-            bandwidth: switch("bandwidth_metrics"),
-            _target_health: switch("upstream_health_metrics").then(|| Arc::clone(target_health)),
-        })
+            model_metrics: options.ai_metrics.then_some(model_metrics),
+            _target_health: options.upstream_health_metrics.then(|| Arc::clone(target_health)),
+            options,
+        }
     }
 
     /// Counts in `rows`, and completes them with those that it has to find by their labels.
@@ -50,7 +53,7 @@ impl Counter {
         let metric_store = &self.metric_store;
         let service = || record.service.as_ref().map(label).unwrap_or_default();
         let route = || record.route.as_ref().map(label).unwrap_or_default();
-        if self.statuses {
+        if self.options.status_code_metrics {
             if let Some(row) = &rows.requests {
                 row.fetch_add(1, Relaxed);
             } else {
@@ -63,7 +66,7 @@ impl Counter {
                     metric_store.count_request(entities, [&service(), &route(), &code, source, consumer]);
             }
         }
-        if self.bandwidth {
+        if self.options.bandwidth_metrics {
             let ingress = record.request_body_bytes + record.request.header_bytes() as u64;
             let egress = record.response_body_bytes + record.response.header_bytes() as u64;
             for (known, direction, bytes) in [
@@ -81,7 +84,7 @@ impl Counter {
                 }
             }
         }
-        if self.latencies {
+        if self.options.latency_metrics {
             let count = |known: &mut Option<Arc<Latency>>, span: Span, ms: u32| {
                 if let Some(row) = known.as_deref() {
                     row.count(span, ms.into());
@@ -120,7 +123,7 @@ impl Handler for Counter {
     }
 
     fn logs_details(&self) -> bool {
-        self.bandwidth
+        self.options.bandwidth_metrics
     }
 
     fn log(&self, record: &LogRecord<'_>) {
@@ -130,14 +133,18 @@ impl Handler for Counter {
                 .for_each(|call| model_metrics.count(call));
         }
         // Kong: requests without a route are not counted.
-        if record.route.is_none() || !(self.statuses || self.bandwidth || self.latencies) {
+        if record.route.is_none()
+            || !(self.options.status_code_metrics
+                || self.options.bandwidth_metrics
+                || self.options.latency_metrics)
+        {
             return;
         }
         let username = record
             .identity
             .and_then(|identity| identity.consumer.username.as_ref());
         let consumer = username
-            .filter(|_| self.per_consumer)
+            .filter(|_| self.options.per_consumer)
             .and_then(|name| str::from_utf8(name.as_bytes()).ok());
         let entities = Entities {
             service: record.service.map(|service| service.id),
@@ -169,7 +176,7 @@ impl Handler for Counter {
             consumer: None,
         };
         let metric_store = &self.metric_store;
-        if self.statuses {
+        if self.options.status_code_metrics {
             let source = if record.reached_upstream() {
                 "service"
             } else {
@@ -178,11 +185,11 @@ impl Handler for Counter {
             let code = record.status.to_string();
             metric_store.count_session(entities, [&service, &route, &code, source]);
         }
-        if self.bandwidth {
+        if self.options.bandwidth_metrics {
             metric_store.count_session_bytes(entities, [&service, &route, "ingress"], record.received_bytes);
             metric_store.count_session_bytes(entities, [&service, &route, "egress"], record.sent_bytes);
         }
-        if self.latencies {
+        if self.options.latency_metrics {
             let labels = [&*service, &*route];
             metric_store.count_latency(Span::Gateway, entities, labels, record.gateway_ms.into());
             metric_store.count_latency(Span::Session, entities, labels, record.session_ms.into());

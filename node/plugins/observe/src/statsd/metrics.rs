@@ -3,10 +3,9 @@
 //! sent: the others would all have the same name.
 
 use crate::statsd_format::{MetricType, clean, measured, member, service_name};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
 
 /// In the order in which messages list them.
 pub(super) const NAMES: [&str; 13] = [
@@ -28,6 +27,24 @@ pub(super) const NAMES: [&str; 13] = [
 /// Among the defaults of Kong Enterprise. There is no such cache, so they send nothing.
 pub(super) const OF_ENTERPRISE: [&str; 2] = ["cache_datastore_hits_total", "cache_datastore_misses_total"];
 
+#[derive(Deserialize)]
+pub(super) struct MetricOptions {
+    name: String,
+    stat_type: String,
+    sample_rate: Option<f64>,
+    consumer_identifier: Option<String>,
+    service_identifier: Option<String>,
+    workspace_identifier: Option<String>,
+}
+
+/// For metrics that name none.
+#[derive(Deserialize)]
+pub(super) struct Identifiers {
+    consumer_identifier_default: String,
+    service_identifier_default: String,
+    workspace_identifier_default: String,
+}
+
 pub(super) struct Metric {
     name: String,
     metric_type: MetricType,
@@ -38,7 +55,8 @@ pub(super) struct Metric {
     workspace_identifier: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum TagStyle {
     Dogstatsd,
     Influxdb,
@@ -47,16 +65,6 @@ pub(super) enum TagStyle {
 }
 
 impl TagStyle {
-    pub fn configure(name: &str) -> Option<Self> {
-        match name {
-            "dogstatsd" => Some(TagStyle::Dogstatsd),
-            "influxdb" => Some(TagStyle::Influxdb),
-            "librato" => Some(TagStyle::Librato),
-            "signalfx" => Some(TagStyle::Signalfx),
-            _ => None,
-        }
-    }
-
     fn line(self, name: &str, value: &str, tags: &[(&str, String)]) -> String {
         let sign = if self == TagStyle::Dogstatsd { ":" } else { "=" };
         let tags: Vec<String> = tags
@@ -74,35 +82,15 @@ impl TagStyle {
 }
 
 impl Metric {
-    pub fn configure(metric: &Map<String, Value>, config: &Record) -> Result<Self, Misconfigured> {
-        let (own, config) = (Config(metric), Config(config));
-        let name = own
-            .text("name")
-            .ok_or_else(|| wrong("metrics", "without a name"))?;
-        let identifier = |field, usual, otherwise: &str| {
-            let chosen = own.text(field).or_else(|| config.text(usual));
-            chosen.unwrap_or(otherwise).to_owned()
-        };
-        let rate = metric.get("sample_rate").and_then(Value::as_f64);
+    pub fn new(own: MetricOptions, usual: &Identifiers) -> Result<Self, Misconfigured> {
+        let or = |own: Option<String>, usual: &str| own.unwrap_or_else(|| usual.to_owned());
         Ok(Metric {
-            name: name.to_owned(),
-            metric_type: MetricType::configure(metric)?,
-            counter: MetricType::new("c", rate),
-            consumer_identifier: identifier(
-                "consumer_identifier",
-                "consumer_identifier_default",
-                "custom_id",
-            ),
-            service_identifier: identifier(
-                "service_identifier",
-                "service_identifier_default",
-                "service_name_or_host",
-            ),
-            workspace_identifier: identifier(
-                "workspace_identifier",
-                "workspace_identifier_default",
-                "workspace_id",
-            ),
+            name: own.name,
+            metric_type: MetricType::named(&own.stat_type, own.sample_rate)?,
+            counter: MetricType::new("c", own.sample_rate),
+            consumer_identifier: or(own.consumer_identifier, &usual.consumer_identifier_default),
+            service_identifier: or(own.service_identifier, &usual.service_identifier_default),
+            workspace_identifier: or(own.workspace_identifier, &usual.workspace_identifier_default),
         })
     }
 
@@ -228,6 +216,7 @@ impl Metric {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
 
     fn record() -> Value {
@@ -240,7 +229,13 @@ mod tests {
 
     fn metric(name: &str, kind: &str) -> Metric {
         let metric = json!({"name": name, "stat_type": kind, "sample_rate": 0.5});
-        Metric::configure(metric.as_object().expect("an object"), &Record::new()).expect("a metric")
+        let usual = read_with(
+            crate::statsd::plugin,
+            |setup, plugin| setup.read::<Identifiers>(plugin),
+            &json!({}),
+        );
+        let own = MetricOptions::deserialize(metric).expect("options");
+        Metric::new(own, &usual.expect("defaults")).expect("a metric")
     }
 
     #[track_caller]
@@ -318,7 +313,7 @@ mod tests {
             ("librato", format!("kong.latency#{equal}:5|ms|@0.5")),
             ("signalfx", format!("kong.latency[{equal}]:5|ms|@0.5")),
         ] {
-            let style = TagStyle::configure(style).expect("a style");
+            let style = TagStyle::deserialize(json!(style)).expect("a style");
             let record = record();
             let record = record.as_object().expect("an object");
             let line = metric("latency", "timer").tagged_line(style, "kong", "h", record);

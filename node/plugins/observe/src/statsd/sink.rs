@@ -1,15 +1,18 @@
 //! Sends metrics over UDP, several in a datagram if that is configured, or as lines over TCP.
 
-use super::metrics::{Metric, TagStyle};
-use crate::log_queue::{SendError, Sink, connection::Destination, datagrams::Datagrams, lines::Lines};
+use super::metrics::{Identifiers, Metric, MetricOptions, TagStyle};
+use crate::{
+    log_queue::{SendError, Sink, connection::Destination, datagrams::Datagrams, lines::Lines},
+    statsd_format::lines_of,
+};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{ops::RangeInclusive, time::Duration};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::Milliseconds;
 use troop_runtime::hostname;
-use troop_schema::Record;
 
 /// Kong: for connecting and for each write.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,26 +38,36 @@ pub(super) struct Server {
     statuses: Option<Vec<RangeInclusive<u64>>>,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    host: String,
+    port: u16,
+    use_tcp: bool,
+    udp_packet_size: f64,
+    prefix: String,
+    hostname_in_prefix: bool,
+    tag_style: Option<TagStyle>,
+    metrics: Vec<MetricOptions>,
+    allow_status_codes: Option<Vec<String>>,
+}
+
 impl Server {
-    pub fn configure(record: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(record);
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let mut options: Options = setup.read(plugin)?;
+        let usual: Identifiers = setup.read(plugin)?;
         let hostname = hostname().replace('.', "_");
-        let tag_style = config.text("tag_style").and_then(TagStyle::configure);
-        let mut prefix = config.text("prefix").unwrap_or("kong").to_owned();
-        if tag_style.is_none() && config.flag("hostname_in_prefix").unwrap_or(false) {
-            prefix += &format!(".node.{hostname}");
+        if options.tag_style.is_none() && options.hostname_in_prefix {
+            options.prefix += &format!(".node.{hostname}");
         }
-        let metrics = Config(record).get("metrics").and_then(Value::as_array);
-        let metrics = metrics.into_iter().flatten().filter_map(Value::as_object);
-        let statuses = config.optional_strings("allow_status_codes")?;
+        let transport = transport(&options);
+        let metrics = options.metrics.into_iter().map(|own| Metric::new(own, &usual));
+        let statuses = options.allow_status_codes;
         Ok(Server {
-            transport: transport(&config)?,
-            prefix,
+            transport,
+            prefix: options.prefix,
             hostname,
-            tag_style,
-            metrics: metrics
-                .map(|metric| Metric::configure(metric, record))
-                .collect::<Result<_, _>>()?,
+            tag_style: options.tag_style,
+            metrics: metrics.collect::<Result<_, _>>()?,
             statuses: statuses.map(|ranges| ranges.iter().filter_map(|text| range(text)).collect()),
         })
     }
@@ -70,26 +83,22 @@ impl Server {
     }
 }
 
-fn transport(config: &Config<'_>) -> Result<Transport, Misconfigured> {
-    let host = config.text("host").ok_or_else(|| wrong("host", "missing"))?;
-    let (host, port) = (host.to_owned(), config.integer("port")?);
-    if config.flag("use_tcp").unwrap_or(false) {
+fn transport(options: &Options) -> Transport {
+    let (host, port) = (options.host.clone(), options.port);
+    if options.use_tcp {
         let destination = Destination {
             host,
             port,
             tls: None,
             verifies: false,
         };
-        return Ok(Transport::Tcp(Lines::new(destination, TIMEOUT, KEEPALIVE)));
+        return Transport::Tcp(Lines::new(destination, TIMEOUT, KEEPALIVE));
     }
-    Ok(Transport::Udp {
-        datagrams: Datagrams {
-            host,
-            port,
-            timeout: TIMEOUT,
-        },
-        packet_bytes: config.number("udp_packet_size").unwrap_or_default() as usize,
-    })
+    let timeout = Milliseconds(TIMEOUT);
+    Transport::Udp {
+        datagrams: Datagrams { host, port, timeout },
+        packet_bytes: options.udp_packet_size as usize,
+    }
 }
 
 fn range(text: &str) -> Option<RangeInclusive<u64>> {
@@ -98,7 +107,7 @@ fn range(text: &str) -> Option<RangeInclusive<u64>> {
 }
 
 /// Joins lines as long as they fit. A line that is too long goes by itself.
-fn packed(lines: impl Iterator<Item = Bytes>, packet_bytes: usize) -> Vec<Bytes> {
+fn packed(lines: Vec<Bytes>, packet_bytes: usize) -> Vec<Bytes> {
     let (mut packets, mut packet) = (Vec::new(), BytesMut::new());
     for line in lines {
         if !packet.is_empty() && packet.len() + 1 + line.len() > packet_bytes {
@@ -138,14 +147,7 @@ impl Sink for Server {
                 Transport::Udp {
                     datagrams,
                     packet_bytes,
-                } => {
-                    let lines = batch.iter().flat_map(|record| {
-                        record
-                            .split(|byte| *byte == b'\n')
-                            .map(move |line| record.slice_ref(line))
-                    });
-                    datagrams.send(&packed(lines, *packet_bytes)).await
-                }
+                } => datagrams.send(&packed(lines_of(batch), *packet_bytes)).await,
             }
         }
         .boxed()
@@ -155,6 +157,7 @@ impl Sink for Server {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use tokio::{
         io::{AsyncBufReadExt as _, BufReader},
@@ -167,7 +170,7 @@ mod tests {
         let mut config = json!({"host": "127.0.0.1", "port": port, "metrics": metrics});
         let object = config.as_object_mut().expect("an object");
         object.extend(more.as_object().cloned().expect("an object"));
-        Server::configure(object).expect("a server")
+        read_with(crate::statsd::plugin, Server::configure, &config).expect("a server")
     }
 
     fn record(status: u16) -> Map<String, Value> {

@@ -7,6 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{
     path::PathBuf,
@@ -15,9 +16,7 @@ use std::{
 };
 use tokio::{io::AsyncWriteExt as _, time::timeout};
 use troop_client::{connect_unix, connect_unix_datagram};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::Config;
-use troop_schema::Record;
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_telemetry::incident::{self, IncidentKind};
 
 /// In the order in which messages list them, with their numbers in RFC 5424.
@@ -61,14 +60,19 @@ pub(super) struct Syslog {
     severities: Severities,
 }
 
+#[derive(Deserialize)]
+struct Options {
+    facility: String,
+}
+
 impl Syslog {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let facility = Config(config).text("facility").unwrap_or("user");
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let Options { facility } = setup.read(plugin)?;
         let known = FACILITIES.iter().find(|(name, _)| *name == facility);
         Ok(Syslog {
             socket: SOCKET.into(),
             facility: known.map_or(1, |(_, number)| *number),
-            severities: Severities::configure(config),
+            severities: setup.read(plugin)?,
         })
     }
 
@@ -132,6 +136,7 @@ impl Sink for Syslog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use std::time::UNIX_EPOCH;
     use tokio::{
@@ -142,7 +147,7 @@ mod tests {
     fn sink(socket: PathBuf) -> Syslog {
         let config =
             json!({"facility": "local1", "server_errors_severity": "err", "client_errors_severity": "debug"});
-        let sink = Syslog::configure(config.as_object().expect("an object")).expect("a sink");
+        let sink = read_with(crate::syslog::plugin, Syslog::configure, &config).expect("a sink");
         Syslog { socket, ..sink }
     }
 

@@ -3,25 +3,34 @@
 use crate::log_queue::{SendError, Sink, connection::Destination, lines::Lines};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, verifies, wrong};
-use troop_schema::Record;
+use serde::Deserialize;
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::Milliseconds;
 
 pub(super) struct Receiver(Lines);
 
+#[derive(Deserialize)]
+struct Options {
+    host: String,
+    port: u16,
+    tls: bool,
+    tls_sni: Option<String>,
+    ssl_verify: bool,
+    timeout: Milliseconds,
+    keepalive: Milliseconds,
+}
+
 impl Receiver {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let host = config.text("host").ok_or_else(|| wrong("host", "missing"))?;
-        let name = config.text("tls_sni").unwrap_or(host);
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let options: Options = setup.read(plugin)?;
+        let name = options.tls_sni.unwrap_or_else(|| options.host.clone());
         let destination = Destination {
-            host: host.to_owned(),
-            port: config.integer("port")?,
-            tls: config.flag("tls")?.then(|| name.to_owned()),
-            verifies: verifies(config.0),
+            host: options.host,
+            port: options.port,
+            tls: options.tls.then_some(name),
+            verifies: options.ssl_verify,
         };
-        let timeout = config.milliseconds("timeout", 10_000.0)?;
-        let keepalive = config.milliseconds("keepalive", 60_000.0)?;
+        let (timeout, keepalive) = (options.timeout.0, options.keepalive.0);
         Ok(Receiver(Lines::new(destination, timeout, keepalive)))
     }
 }
@@ -39,6 +48,7 @@ impl Sink for Receiver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use std::time::Duration;
     use tokio::{
@@ -51,7 +61,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let config = json!({"host": "127.0.0.1", "port": port, "tls": false});
-        let lines = Receiver::configure(config.as_object().expect("an object"));
+        let lines = read_with(crate::tcp_log::plugin, Receiver::configure, &config);
         (listener, lines.expect("lines"))
     }
 

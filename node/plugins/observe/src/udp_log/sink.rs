@@ -3,14 +3,13 @@
 use crate::log_queue::{SendError, Sink, datagrams::Datagrams};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use troop_plugin_api::Misconfigured;
-use troop_schema::Record;
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
 
 pub(super) struct Receiver(Datagrams);
 
 impl Receiver {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        Datagrams::configure(config).map(Receiver)
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        setup.read(plugin).map(Receiver)
     }
 }
 
@@ -27,6 +26,7 @@ impl Sink for Receiver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_queue::read_with;
     use serde_json::json;
     use tokio::net::UdpSocket;
 
@@ -35,7 +35,7 @@ mod tests {
         let receiver = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let port = receiver.local_addr().expect("an address").port();
         let config = json!({"host": "127.0.0.1", "port": port});
-        let mut sink = Receiver::configure(config.as_object().expect("an object")).expect("a sink");
+        let mut sink = read_with(crate::udp_log::plugin, Receiver::configure, &config).expect("a sink");
         let batch = [Bytes::from_static(b"a"), Bytes::from_static(b"bc")];
         sink.deliver(&batch).await.expect("sent");
         let mut buffer = [0; 16];

@@ -8,14 +8,14 @@ use crate::{
     log_queue::{BoundedQueue, DroppedRecords, queue_options, start_queue},
     trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
 };
-use http::{HeaderName, HeaderValue};
-use serde_json::{Map, Value};
+use http::HeaderValue;
+use serde::Deserialize;
+use serde_json::Map;
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Attempt, ClientAddr, Exchange, Handler, LogRecord, Matched, Misconfigured, Phases,
+    AccessResult, Attempt, ClientAddr, Exchange, Handler, LogRecord, Matched, Misconfigured, Phases, Plugin,
     PluginError, Response, SessionRecord, Setup, Shared,
 };
-use troop_plugins_shared::config::{Config, wrong};
 use troop_stdx::clock::now_us;
 
 /// The name under which the state of a request is shared.
@@ -30,16 +30,29 @@ const REQUEST_TAGS_MAX: usize = 50;
 pub(super) struct Tracer {
     propagation: Propagation,
     new_traces: NewTraces,
-    response_header: Option<HeaderName>,
-    tags_header: String,
-    static_tags: Vec<(String, String)>,
-    names_path: bool,
-    includes_credential: bool,
-    uses_tags: bool,
-    local_service: String,
-    default_service: Option<String>,
+    options: Options,
     /// `None` without a collector.
     queue: Option<BoundedQueue<SpanList>>,
+}
+
+#[derive(Deserialize)]
+struct Options {
+    http_endpoint: Option<String>,
+    sample_ratio: f64,
+    traceid_byte_count: u8,
+    tags_header: String,
+    static_tags: Vec<Tag>,
+    http_span_name: String,
+    include_credential: bool,
+    phase_duration_flavor: String,
+    local_service_name: String,
+    default_service_name: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Tag {
+    name: String,
+    value: String,
 }
 
 #[derive(Clone)]
@@ -64,37 +77,26 @@ struct Recording<'a> {
 impl Tracer {
     pub fn configure(
         setup: &Setup<'_>,
+        plugin: &dyn Plugin,
         dropped_records: &Arc<DroppedRecords>,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let text = |field| config.text(field).map(str::to_owned);
-        let header = config.text("http_response_header_for_traceid");
-        let header = header.map(HeaderName::try_from).transpose();
-        let tags = Config(setup.config).get("static_tags").and_then(Value::as_array);
-        let tag = |tag: &Value| Some((tag["name"].as_str()?.into(), tag["value"].as_str()?.into()));
-        let collector = match config.text("http_endpoint") {
-            Some(url) => Some(Collector::configure(url, setup.config)?),
+        let mut options: Options = setup.read(plugin)?;
+        options.tags_header.make_ascii_lowercase();
+        let collector = match &options.http_endpoint {
+            Some(url) => Some(Collector::configure(url, setup.read(plugin)?)?),
             None => None,
         };
-        let options = queue_options(setup.config)?.of(setup.id);
+        let queue = queue_options(setup, plugin)?.of(setup.id);
         Ok(Tracer {
             propagation: Propagation::configure(setup.config)?,
             new_traces: NewTraces {
-                sampling_rate: Some(config.number("sample_ratio").unwrap_or(0.001)),
-                has_short_ids: config.number("traceid_byte_count") == Some(8.0),
+                sampling_rate: Some(options.sample_ratio),
+                has_short_ids: options.traceid_byte_count == 8,
                 joins_spans: true,
             },
-            response_header: header
-                .map_err(|_| wrong("http_response_header_for_traceid", "not a header name"))?,
-            tags_header: text("tags_header").unwrap_or_default().to_ascii_lowercase(),
-            static_tags: tags.into_iter().flatten().filter_map(tag).collect(),
-            names_path: config.text("http_span_name") == Some("method_path"),
-            includes_credential: config.flag("include_credential").unwrap_or(true),
-            uses_tags: config.text("phase_duration_flavor") == Some("tags"),
-            local_service: text("local_service_name").unwrap_or_else(|| "kong".to_owned()),
-            default_service: text("default_service_name"),
+            options,
             queue: collector
-                .map(|collector| start_queue(setup.background_tasks, options, collector, dropped_records)),
+                .map(|collector| start_queue(setup.background_tasks, queue, collector, dropped_records)),
         })
     }
 
@@ -119,7 +121,7 @@ impl Tracer {
         request.remote = client;
         request.is_shared = trace.is_joined;
         request.tag("lc", "kong");
-        for (name, value) in &self.static_tags {
+        for Tag { name, value } in &self.options.static_tags {
             request.tag(name, value);
         }
         let parent_id = Some(trace.request_span);
@@ -150,7 +152,7 @@ impl Tracer {
         }
         let spans = spans.into_iter();
         let spans: Vec<String> = spans
-            .map(|span| span.into_json(&self.local_service).to_string())
+            .map(|span| span.into_json(&self.options.local_service_name).to_string())
             .collect();
         queue.push(SpanList(spans.join(",")));
     }
@@ -158,7 +160,9 @@ impl Tracer {
     fn service(&self, recording: &Recording<'_>, attempt: Option<&Attempt>) -> Remote {
         let name = recording.service.and_then(|service| service.name);
         Remote {
-            service: name.map(str::to_owned).or_else(|| self.default_service.clone()),
+            service: name
+                .map(str::to_owned)
+                .or_else(|| self.options.default_service_name.clone()),
             address: attempt.map(|attempt| attempt.address.ip()),
             port: attempt.map(|attempt| attempt.address.port()),
         }
@@ -167,7 +171,7 @@ impl Tracer {
     /// Kong: short names, or tags with durations in milliseconds.
     fn phase(&self, span: &mut Span, phase: &Phase, from_us: u64, to_us: u64) {
         let to_us = to_us.max(from_us);
-        if self.uses_tags {
+        if self.options.phase_duration_flavor == "tags" {
             let ms = (to_us - from_us) as f64 / 1_000.0;
             span.tag(phase.tag, ms);
         } else {
@@ -181,7 +185,7 @@ impl Tracer {
         let mut tags = Vec::new();
         record
             .request_edits
-            .each_of(record.request, &self.tags_header, &mut |value| {
+            .each_of(record.request, &self.options.tags_header, &mut |value| {
                 let value = String::from_utf8_lossy(value);
                 for pair in value.split(';').filter_map(|pair| pair.split_once('=')) {
                     tags.push((pair.0.trim().to_owned(), pair.1.trim().to_owned()));
@@ -272,7 +276,7 @@ impl Handler for Tracer {
         if trace.sampled {
             shared.put(FILTERED, now_us());
         }
-        if let Some(name) = &self.response_header
+        if let Some(name) = &self.propagation.response_header
             && let Ok(value) = HeaderValue::try_from(trace.trace_text())
         {
             response.add_header(name.clone(), value);
@@ -286,14 +290,7 @@ impl Handler for Tracer {
         let started_us = record.started_at_ms * 1_000;
         // Kong: requests without a route are recorded too. They did not get to `access`.
         let state = shared.unwrap_or_else(|| State {
-            trace: record
-                .shared
-                .get::<RequestTrace>(LATE_TRACE)
-                .copied()
-                .unwrap_or_else(|| {
-                    self.propagation
-                        .trace_of(record.request, record.trace, self.new_traces)
-                }),
+            trace: self.propagation.logged_trace(record, LATE_TRACE, self.new_traces),
             started_us,
             access_us: started_us,
             node_id: String::new(),
@@ -305,7 +302,7 @@ impl Handler for Tracer {
         let path = target.split_once('?').map_or(target, |(path, _)| path);
         let recording = Recording {
             trace: &state.trace,
-            name: match self.names_path {
+            name: match self.options.http_span_name == "method_path" {
                 true => format!("{method} {path}"),
                 false => method.to_owned(),
             },
@@ -327,7 +324,10 @@ impl Handler for Tracer {
                 if !identity.consumer.id.is_nil() {
                     request.tag("kong.consumer", identity.consumer.id);
                 }
-                let credential = identity.credential.as_ref().filter(|_| self.includes_credential);
+                let credential = identity
+                    .credential
+                    .as_ref()
+                    .filter(|_| self.options.include_credential);
                 request.tag(
                     "kong.credential",
                     credential.map_or(String::new(), |own| own.id.to_string()),

@@ -11,7 +11,6 @@ use futures_util::{
 };
 use http::{HeaderValue, header::CONTENT_TYPE};
 use troop_plugin_api::Misconfigured;
-use troop_schema::Record;
 
 /// The spans of a request, as the members of a list.
 pub(super) struct SpanList(pub String);
@@ -26,8 +25,8 @@ impl Queued for SpanList {
 pub(super) struct Collector(HttpEndpoint);
 
 impl Collector {
-    pub fn configure(url: &str, config: &Record) -> Result<Self, Misconfigured> {
-        let mut endpoint = HttpEndpoint::new(url, Timeouts::configure(config)?, "http_endpoint")?;
+    pub fn configure(url: &str, timeouts: Timeouts) -> Result<Self, Misconfigured> {
+        let mut endpoint = HttpEndpoint::new(url, timeouts, "http_endpoint")?;
         let json = HeaderValue::from_static("application/json");
         endpoint.headers.insert(CONTENT_TYPE, json);
         Ok(Collector(endpoint))

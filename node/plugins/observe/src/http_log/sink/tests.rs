@@ -11,7 +11,7 @@ fn collector(endpoint: &str, more: &Value) -> Result<Collector, Misconfigured> {
     let mut config = json!({"http_endpoint": endpoint, "queue": {"max_batch_size": 1}, "timeout": 60_000});
     let object = config.as_object_mut().expect("an object");
     object.extend(more.as_object().cloned().expect("an object"));
-    Collector::configure(object)
+    crate::log_queue::read_with(crate::http_log::plugin, Collector::configure, &config)
 }
 
 /// Sends a batch to a collector that responds with `status`. Returns the result and the request that the

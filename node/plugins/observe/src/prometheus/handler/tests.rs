@@ -2,7 +2,9 @@
 
 use super::*;
 use serde_json::json;
+use troop_plugins_shared::config::read_part;
 use troop_plugins_testing::TestExchange;
+use troop_schema::Record;
 use troop_telemetry::Exposition;
 use uuid::Uuid;
 
@@ -59,13 +61,12 @@ fn requests_are_counted_in_known_rows_until_these_are_removed() {
     // The second store must not count in the rows of the first.
     for _ in 0..2 {
         let metric_store = Arc::new(MetricStore::default());
-        let counter = Counter::configure(
-            &config,
+        let counter = Counter::new(
+            read_part(&config).expect("options"),
             Arc::clone(&metric_store),
             Arc::default(),
             &Arc::default(),
         );
-        let counter = counter.expect("a counter");
         for requests in [3, 2] {
             for _ in 0..requests {
                 request.run(&counter);
@@ -90,13 +91,12 @@ fn requests_are_counted_in_known_rows_until_these_are_removed() {
 fn counted(switches: &[&str]) -> String {
     let config = switches.iter().map(|name| ((*name).to_owned(), json!(true)));
     let metric_store = Arc::new(MetricStore::default());
-    let counter = Counter::configure(
-        &config.collect(),
+    let counter = Counter::new(
+        read_part(&config.collect()).expect("options"),
         Arc::clone(&metric_store),
         Arc::default(),
         &Arc::default(),
     );
-    let counter = counter.expect("a counter");
     counter.session_log(&session(200));
     counter.session_log(&session(502));
     let mut out = Exposition::default();
