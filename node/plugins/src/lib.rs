@@ -5,6 +5,8 @@
 
 #[cfg(test)]
 mod malformed_requests;
+#[cfg(test)]
+mod typed_configurations;
 
 use std::sync::Arc;
 use troop_plugin_api::{NoScripts, Plugin, Scripts};
