@@ -1,12 +1,11 @@
 //! Work whose time grows with the size of a request body, such as validating it. A large body is left to another
 //! thread, so that the other requests of the worker go on.
 
-use crate::stop::Stop;
+use crate::unreadable::Unreadable;
 use bytes::Bytes;
-use http::{HeaderValue, header::RETRY_AFTER};
 use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
-use troop_plugin_api::{PluginError, Reply};
+use troop_plugin_api::PluginError;
 
 /// Up to here, the work takes about as long as handing it to another thread and back.
 const INLINE_MAX_BYTES: usize = 16 * 1024;
@@ -19,32 +18,31 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
 
-/// Ends the request with a 503 if the work is not done in time.
 pub async fn process<T: Send + 'static>(
     body: Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
-) -> Result<T, Stop> {
+) -> Result<T, Unreadable> {
     if body.len() <= INLINE_MAX_BYTES {
         return Ok(work(&body));
     }
+    on_thread(move || work(&body)).await
+}
+
+/// For work that may take long whatever the size of the body.
+pub async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Unreadable> {
     let running = async {
         let thread = THREADS.acquire().await;
         // Work that nobody waits for any more keeps its place until it ends.
         spawn_blocking(move || {
             let _thread = thread;
-            work(&body)
+            work()
         })
         .await
     };
-    match timeout(TIMEOUT, running).await {
-        Ok(result) => {
-            Ok(result.map_err(|error| PluginError::caused_by("the body cannot be processed", error))?)
-        }
-        Err(_) => {
-            let reply = Reply::error(503, "The request body could not be checked in time");
-            Err(reply
-                .with_header(RETRY_AFTER, HeaderValue::from_static("1"))
-                .into())
-        }
-    }
+    let result = timeout(TIMEOUT, running)
+        .await
+        .map_err(|_| Unreadable::TimedOut)?;
+    result.map_err(|error| Unreadable::Failed(PluginError::caused_by("the body cannot be processed", error)))
 }

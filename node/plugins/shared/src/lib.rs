@@ -2,6 +2,7 @@
 
 pub mod aws;
 pub mod base64_engines;
+pub mod body;
 pub mod client_certificate;
 pub mod config;
 pub mod destination;
@@ -24,4 +25,5 @@ pub mod secret_cache;
 pub mod shared_calls;
 pub mod stop;
 pub mod unambiguous_json;
+mod unreadable;
 pub mod usage;

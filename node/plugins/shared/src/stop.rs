@@ -1,7 +1,8 @@
 //! How a handler ends a request early: with a response, or because it failed.
 
+use crate::body::{self, Unreadable};
 use bytes::Bytes;
-use troop_plugin_api::{Action, BodyError, Exchange, PluginError, Reply};
+use troop_plugin_api::{Action, Exchange, PluginError, Reply};
 
 #[derive(Debug)]
 pub enum Stop {
@@ -21,6 +22,12 @@ impl From<PluginError> for Stop {
     }
 }
 
+impl From<Unreadable> for Stop {
+    fn from(reason: Unreadable) -> Self {
+        reason.into_reply().map_or_else(Stop::Fail, Stop::from)
+    }
+}
+
 /// The result of a handler that may have ended the request.
 pub fn finish(outcome: Result<Action, Stop>) -> Result<Action, PluginError> {
     match outcome {
@@ -32,9 +39,5 @@ pub fn finish(outcome: Result<Action, Stop>) -> Result<Action, PluginError> {
 
 /// The whole request body. One that is too large to be held in memory ends the request.
 pub async fn read_body(exchange: &mut Exchange<'_>) -> Result<Bytes, Stop> {
-    match exchange.request.body().read().await {
-        Ok(body) => Ok(body),
-        Err(BodyError::TooLarge { .. }) => Err(Reply::error(413, "Payload too large").into()),
-        Err(error) => Err(PluginError::caused_by("request body cannot be read", error).into()),
-    }
+    Ok(body::whole(exchange).await?)
 }

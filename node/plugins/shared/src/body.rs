@@ -1,0 +1,222 @@
+//! A body as a plugin needs it: whole, decoded or parsed, or the reason why not. `?` turns that into a refusal.
+//!
+//! The gateway charges the memory budget for the body as it arrives. What it grows to is charged here, before it is
+//! allocated. That never waits: bodies that hold memory and wait for more would wait for each other.
+
+pub use crate::unreadable::Unreadable;
+
+use crate::{large_bodies, unambiguous_json};
+use bytes::Bytes;
+use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
+use http::header::CONTENT_ENCODING;
+use serde_json::Value;
+use std::io::Read;
+use troop_plugin_api::{Exchange, Request, gateway};
+use troop_stdx::budget::{Charge, Charged, Need, UNCHARGED_MAX_BYTES};
+
+/// As much as the gateway reads of a request that is not compressed.
+const UNPACKED_MAX_BYTES: usize = 8 << 20;
+/// The unpacked body, its parsed form, and the body that is written from that.
+const UNPACKED_COPIES: usize = 3;
+
+/// The request body as it was sent, for signatures and for passing it on.
+pub async fn whole(exchange: &mut Exchange<'_>) -> Result<Bytes, Unreadable> {
+    Ok(exchange.request.body().read().await?)
+}
+
+/// The request body without its `Content-Encoding`. It replaces the compressed one, so it is unpacked once, and the
+/// service gets what was checked, whatever its own decoder would make of the original.
+pub async fn decoded(exchange: &mut Exchange<'_>) -> Result<Bytes, Unreadable> {
+    let sent = whole(exchange).await?;
+    if sent.is_empty() {
+        return Ok(sent);
+    }
+    let Some(encoding) = Encoding::of_request(&exchange.request)? else {
+        return Ok(sent);
+    };
+    let charge = charge(exchange);
+    // Its size says nothing about the work: it may unpack to a thousand times as much.
+    let body = large_bodies::on_thread(move || encoding.unpack(&sent, UNPACKED_MAX_BYTES, charge)).await??;
+    exchange.request.remove_header(CONTENT_ENCODING);
+    exchange.request.body().replace(body.clone());
+    Ok(body)
+}
+
+/// Gives `work` the decoded request body as [unambiguous JSON](unambiguous_json); on another thread if it is large.
+/// The document is charged for until `work` returns.
+pub async fn json<T: Send + 'static>(
+    exchange: &mut Exchange<'_>,
+    work: impl FnOnce(Value) -> T + Send + 'static,
+) -> Result<T, Unreadable> {
+    let body = decoded(exchange).await?;
+    let charge = charge_if_large(exchange, &body);
+    let parsing = large_bodies::process(body, move |text| -> Result<T, Unreadable> {
+        let _charge = charge_parsed(charge, text)?;
+        Ok(work(
+            unambiguous_json::parse(text).map_err(Unreadable::Malformed)?,
+        ))
+    });
+    parsing.await?
+}
+
+/// For a plugin that parses the JSON of a request itself. It keeps the result for as long as the document.
+pub fn reserve_parsed(exchange: &Exchange<'_>, text: &[u8]) -> Result<Option<Charge>, Unreadable> {
+    charge_parsed(charge_if_large(exchange, text), text)
+}
+
+/// Raises `charge` by what JSON of many small values takes beyond the copies that the gateway charges for.
+pub fn charge_parsed(mut charge: Option<Charge>, text: &[u8]) -> Result<Option<Charge>, Unreadable> {
+    if let Some(charge) = &mut charge {
+        let bytes = charge.bytes() + structure_bytes(text).saturating_sub(text.len());
+        grow(charge, bytes)?;
+    }
+    Ok(charge)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    Gzip,
+    Deflate,
+}
+
+impl Encoding {
+    /// Reads the values of `Content-Encoding`, joined by commas. `None` if the body is not compressed.
+    pub fn parse(header: &str) -> Result<Option<Self>, Unreadable> {
+        let mut found = None;
+        for name in header.to_ascii_lowercase().split(',') {
+            found = match (name.trim(), found) {
+                // Some clients name their charset here.
+                ("" | "identity" | "utf-8", _) => found,
+                ("gzip" | "x-gzip", None) => Some(Encoding::Gzip),
+                ("deflate", None) => Some(Encoding::Deflate),
+                _ => return Err(Unreadable::UnknownEncoding),
+            };
+        }
+        Ok(found)
+    }
+
+    pub fn of_request(request: &Request<'_>) -> Result<Option<Self>, Unreadable> {
+        let mut values = Vec::new();
+        request.each_header("content-encoding", &mut |value| {
+            values.push(String::from_utf8_lossy(value).into_owned());
+        });
+        Encoding::parse(&values.join(","))
+    }
+
+    /// Also for responses. The result keeps `charge`, which covers editing it too.
+    pub fn unpack(
+        self,
+        packed: &[u8],
+        max_bytes: usize,
+        mut charge: Option<Charge>,
+    ) -> Result<Bytes, Unreadable> {
+        let mut decoder: Box<dyn Read + '_> = match self {
+            Encoding::Gzip => Box::new(MultiGzDecoder::new(packed)),
+            Encoding::Deflate => Box::new(ZlibDecoder::new(packed)),
+        };
+        let (mut body, mut part) = (Vec::<u8>::new(), vec![0; UNCHARGED_MAX_BYTES]);
+        while let count @ 1.. = decoder.read(&mut part).map_err(|_| Unreadable::Damaged)? {
+            let bytes = body.len() + count;
+            if bytes > max_bytes {
+                return Err(Unreadable::TooLarge);
+            }
+            if let Some(charge) = charge.as_mut().filter(|_| bytes > UNCHARGED_MAX_BYTES) {
+                grow(charge, bytes * UNPACKED_COPIES)?;
+            }
+            body.extend_from_slice(&part[..count]);
+        }
+        body.shrink_to_fit();
+        Ok(match charge {
+            Some(charge) => Bytes::from_owner(Charged(body, charge)),
+            None => body.into(),
+        })
+    }
+}
+
+/// `None` outside of a gateway.
+fn charge(exchange: &Exchange<'_>) -> Option<Charge> {
+    gateway::current()?.body_charge(&exchange.info)
+}
+
+fn charge_if_large(exchange: &Exchange<'_>, body: &[u8]) -> Option<Charge> {
+    (body.len() > UNCHARGED_MAX_BYTES).then(|| charge(exchange))?
+}
+
+fn grow(charge: &mut Charge, bytes: usize) -> Result<(), Unreadable> {
+    // It would not fit later either, so the node is not short of anything.
+    if bytes > charge.budget().max_bytes() / 4 * 3 {
+        return Err(Unreadable::TooLarge);
+    }
+    let fits = charge.grow_or_report(bytes, Need::Required);
+    fits.then_some(()).ok_or(Unreadable::MemoryShort)
+}
+
+/// About what a parsed document takes beside its strings.
+fn structure_bytes(text: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string) = (0, false);
+    let mut rest = text.iter();
+    while let Some(byte) = rest.next() {
+        match (*byte, is_in_string) {
+            (b'"', _) => is_in_string = !is_in_string,
+            (b'\\', true) => _ = rest.next(),
+            // A value or a name, in a list or a node that may be half empty.
+            (b',' | b':', false) => bytes += 2 * size_of::<Value>(),
+            // A list starts with room for four values, and a B-tree with room for eleven members.
+            (b'[', false) => bytes += 4 * size_of::<Value>(),
+            (b'{', false) => bytes += 11 * size_of::<(String, Value)>(),
+            _ => {}
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flate2::{Compression, read::GzEncoder};
+    use troop_stdx::budget::Budget;
+
+    #[test]
+    fn what_is_unpacked_is_limited_and_charged_while_it_is_kept() {
+        let (text, mut packed) = (vec![b'a'; 200_000], Vec::new());
+        GzEncoder::new(&text[..], Compression::fast())
+            .read_to_end(&mut packed)
+            .unwrap();
+        let budget = Budget::new(1 << 20, Box::new(|_, _| {}));
+        let unpack =
+            |packed: &[u8], max_bytes| Encoding::Gzip.unpack(packed, max_bytes, Some(budget.charge(1)));
+        assert!(matches!(unpack(&packed, 199_999), Err(Unreadable::TooLarge)));
+        assert!(matches!(
+            unpack(&packed[..packed.len() - 1], 200_000),
+            Err(Unreadable::Damaged)
+        ));
+        let kept = unpack(&packed, 200_000).unwrap();
+        assert_eq!(kept, text);
+        assert!(matches!(unpack(&packed, 200_000), Err(Unreadable::MemoryShort)));
+        drop(kept);
+        assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[test]
+    fn many_small_values_are_charged_and_a_long_string_is_not() {
+        let budget = Budget::new(1 << 20, Box::new(|_, _| {}));
+        let charged = |text: String| {
+            charge_parsed(Some(budget.charge(1)), text.as_bytes()).map(|charge| charge.unwrap().bytes())
+        };
+        assert_eq!(charged(format!(r#"["\"{}"]"#, "0,".repeat(50_000))).unwrap(), 0);
+        assert!(charged(format!("[{}0]", "0,".repeat(2_000))).unwrap() > 2_000 * size_of::<Value>());
+        assert!(matches!(
+            charged(format!("[{}0]", "0,".repeat(50_000))),
+            Err(Unreadable::TooLarge)
+        ));
+    }
+
+    #[test]
+    fn only_one_known_encoding_is_read() {
+        assert_eq!(Encoding::parse("").unwrap(), None);
+        assert_eq!(Encoding::parse("identity, GZIP").unwrap(), Some(Encoding::Gzip));
+        for header in ["br", "gzip, gzip", "identity,zstd"] {
+            assert!(Encoding::parse(header).is_err(), "{header}");
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Why a plugin cannot have a body. A plugin that protects by the body refuses the request for each of these.
+
+use http::{HeaderValue, header};
+use thiserror::Error;
+use troop_plugin_api::{BodyError, PluginError, Reply};
+
+#[derive(Debug, Error)]
+pub enum Unreadable {
+    /// As it was sent, unpacked or parsed.
+    #[error("Payload too large")]
+    TooLarge,
+    #[error("The Content-Encoding of the body is not supported")]
+    UnknownEncoding,
+    #[error("The body does not match its Content-Encoding")]
+    Damaged,
+    #[error("not JSON: {0}")]
+    Malformed(serde_json::Error),
+    #[error("The node is short of memory")]
+    MemoryShort,
+    #[error("The request body could not be checked in time")]
+    TimedOut,
+    /// It broke off, or the work on it failed.
+    #[error(transparent)]
+    Failed(PluginError),
+}
+
+impl Unreadable {
+    /// The response to a request with such a body.
+    pub fn into_reply(self) -> Result<Reply, PluginError> {
+        let message = self.to_string();
+        Ok(match self {
+            Unreadable::TooLarge => Reply::error(413, message),
+            Unreadable::UnknownEncoding => Reply::error(415, message)
+                .with_header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip, deflate")),
+            Unreadable::Damaged | Unreadable::Malformed(_) => Reply::error(400, message),
+            Unreadable::MemoryShort | Unreadable::TimedOut => {
+                Reply::error(503, message).with_header(header::RETRY_AFTER, HeaderValue::from_static("1"))
+            }
+            Unreadable::Failed(error) => return Err(error),
+        })
+    }
+}
+
+impl From<BodyError> for Unreadable {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLarge { .. } => Unreadable::TooLarge,
+            BodyError::Broken(_) => {
+                Unreadable::Failed(PluginError::caused_by("request body cannot be read", error))
+            }
+        }
+    }
+}
