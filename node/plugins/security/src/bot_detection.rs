@@ -24,7 +24,7 @@ impl Plugin for BotDetection {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::BotCheck::configure(setup.config)?))
+        Ok(Arc::new(handler::BotCheck::configure(setup.read(self)?)?))
     }
 }
 

@@ -26,7 +26,7 @@ impl Plugin for Cors {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::CorsHandler::configure(setup.config)?))
+        Ok(Arc::new(handler::CorsHandler::configure(setup.read(self)?)?))
     }
 }
 

@@ -23,7 +23,7 @@ impl Plugin for IpRestriction {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::AddressCheck::configure(setup.config)?))
+        Ok(Arc::new(handler::AddressCheck::configure(setup.read(self)?)?))
     }
 }
 

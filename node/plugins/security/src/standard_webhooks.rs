@@ -44,6 +44,6 @@ impl Plugin for StandardWebhooks {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::SignatureCheck::configure(setup.config)?))
+        Ok(Arc::new(handler::SignatureCheck::configure(&setup.read(self)?)?))
     }
 }

@@ -1,13 +1,31 @@
 //! The configuration of an instance: the authority, and the names that get certificates.
 
 use super::fields::LETS_ENCRYPT;
+use serde::Deserialize;
 use std::time::Duration;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugins_shared::config::read_part;
 use troop_schema::Record;
 
 /// An order takes up to some minutes, and another node must not begin it meanwhile.
 const BACKOFF_MIN: Duration = Duration::from_secs(300);
+
+#[derive(Deserialize)]
+struct Options {
+    api_uri: String,
+    account_email: Option<String>,
+    account_key: Option<KeyName>,
+    tos_accepted: bool,
+    eab_kid: Option<String>,
+    eab_hmac_key: Option<String>,
+    cert_type: Option<String>,
+    rsa_key_size: Option<u16>,
+    preferred_chain: Option<String>,
+    renew_threshold_days: Option<f64>,
+    fail_backoff_minutes: Option<f64>,
+    domains: Option<Vec<String>>,
+    allow_any_domain: bool,
+}
 
 pub(super) struct Instance {
     pub directory: String,
@@ -28,8 +46,11 @@ pub(super) struct Instance {
 }
 
 /// A record of the entity `keys`.
+#[derive(Deserialize)]
 pub(super) struct KeyName {
+    #[serde(rename = "key_id")]
     pub id: String,
+    #[serde(rename = "key_set")]
     pub set: Option<String>,
 }
 
@@ -41,19 +62,15 @@ pub(super) enum KeyType {
 
 impl Instance {
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let text = |field: &str| config.text(field).map(str::to_owned);
-        let of_key = |field: &str| Some(config.get("account_key")?.get(field)?.as_str()?.to_owned());
-        let minutes = config.number("fail_backoff_minutes").unwrap_or(5.0).max(0.0);
-        let days = config.number("renew_threshold_days").unwrap_or(14.0);
-        let key_type = match config.text("cert_type") {
+        let config: Options = read_part(config)?;
+        let minutes = config.fail_backoff_minutes.unwrap_or(5.0).max(0.0);
+        let days = config.renew_threshold_days.unwrap_or(14.0);
+        let key_type = match config.cert_type.as_deref() {
             Some("ecc") => KeyType::Ecdsa,
-            _ => KeyType::Rsa(config.number("rsa_key_size").unwrap_or(4096.0) as u16),
+            _ => KeyType::Rsa(config.rsa_key_size.unwrap_or(4096)),
         };
-        let domains = config.optional_strings("domains")?.unwrap_or_default();
-        let address = config
-            .text("api_uri")
-            .ok_or_else(|| wrong("api_uri", "missing"))?;
+        let domains = config.domains.unwrap_or_default();
+        let address = config.api_uri.as_str();
         Ok(Instance {
             // Kong: these addresses may lack the last part.
             directory: if LETS_ENCRYPT.contains(&address) {
@@ -61,22 +78,19 @@ impl Instance {
             } else {
                 address.to_owned()
             },
-            email: text("account_email").unwrap_or_default(),
-            accepts_terms: config.flag("tos_accepted")?,
-            external: text("eab_kid").zip(text("eab_hmac_key")),
-            account_key: of_key("key_id").map(|id| KeyName {
-                id,
-                set: of_key("key_set"),
-            }),
+            email: config.account_email.unwrap_or_default(),
+            accepts_terms: config.tos_accepted,
+            external: config.eab_kid.zip(config.eab_hmac_key),
+            account_key: config.account_key,
             key_type,
-            preferred_chain: text("preferred_chain"),
+            preferred_chain: config.preferred_chain,
             renew_before_s: (days * 86_400.0) as u64,
             // Kong: a name may have a port, which means nothing here.
             domains: domains
                 .iter()
                 .map(|domain| domain.split(':').next().unwrap_or_default().to_ascii_lowercase())
                 .collect(),
-            takes_any: config.flag("allow_any_domain")?,
+            takes_any: config.allow_any_domain,
             backoff: Duration::from_secs_f64((minutes * 60.0).min(1e9)).max(BACKOFF_MIN),
         })
     }

@@ -2,9 +2,15 @@
 
 use super::known;
 use regex::RegexSet;
+use serde::Deserialize;
 use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Reply};
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    allow: Vec<String>,
+    deny: Vec<String>,
+}
 
 pub(super) struct BotCheck {
     allow: RegexSet,
@@ -12,15 +18,13 @@ pub(super) struct BotCheck {
 }
 
 impl BotCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let patterns = |field| {
-            let list = config.optional_strings(field)?.unwrap_or_default();
+    pub fn configure(config: Options) -> Result<Self, Misconfigured> {
+        let patterns = |field, list: Vec<String>| {
             RegexSet::new(list).map_err(|_| wrong(field, "not a list of regular expressions"))
         };
         Ok(BotCheck {
-            allow: patterns("allow")?,
-            deny: patterns("deny")?,
+            allow: patterns("allow", config.allow)?,
+            deny: patterns("deny", config.deny)?,
         })
     }
 

@@ -4,12 +4,12 @@
 
 use super::origin::{Entry, Origins, RequestOrigin};
 use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Head, Misconfigured, Phases, PluginError, Reply,
     Response, Shared,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
 
 const PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-allow-private-network");
 
@@ -19,6 +19,18 @@ static TRUE: HeaderValue = HeaderValue::from_static("true");
 
 /// Marks a preflight request. Its response is not changed in `header_filter`.
 const PREFLIGHT: &str = "cors preflight";
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    origins: Option<Vec<String>>,
+    headers: Vec<String>,
+    exposed_headers: Vec<String>,
+    methods: Vec<String>,
+    max_age: Option<f64>,
+    credentials: bool,
+    private_network: bool,
+    preflight_continue: bool,
+}
 
 pub(super) struct CorsHandler {
     origins: Origins,
@@ -38,18 +50,17 @@ struct Preflight {
 }
 
 impl CorsHandler {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
+    pub fn configure(config: Options) -> Result<Self, Misconfigured> {
         Ok(CorsHandler {
-            origins: Origins::read(config.optional_strings("origins")?)?,
-            credentials: config.flag("credentials")?,
-            exposed: joined(&config, "exposed_headers")?,
+            origins: Origins::read(config.origins)?,
+            credentials: config.credentials,
+            exposed: joined(&config.exposed_headers, "exposed_headers")?,
             preflight: Preflight {
-                pass_on: config.flag("preflight_continue")?,
-                headers: joined(&config, "headers")?,
-                methods: joined(&config, "methods")?.unwrap_or(HeaderValue::from_static("")),
-                max_age: config.number("max_age").map(age).transpose()?,
-                private_network: config.flag("private_network")?,
+                pass_on: config.preflight_continue,
+                headers: joined(&config.headers, "headers")?,
+                methods: joined(&config.methods, "methods")?.unwrap_or(HeaderValue::from_static("")),
+                max_age: config.max_age.map(age).transpose()?,
+                private_network: config.private_network,
             },
         })
     }
@@ -120,9 +131,8 @@ fn value(bytes: &[u8]) -> Result<HeaderValue, PluginError> {
         .map_err(|e| PluginError::caused_by("request header cannot be copied to the CORS response", e))
 }
 
-fn joined(config: &Config<'_>, field: &'static str) -> Result<Option<HeaderValue>, Misconfigured> {
-    let list = config.optional_strings(field)?.filter(|list| !list.is_empty());
-    let value = list.map(|list| HeaderValue::try_from(list.join(",")));
+fn joined(list: &[String], field: &'static str) -> Result<Option<HeaderValue>, Misconfigured> {
+    let value = (!list.is_empty()).then(|| HeaderValue::try_from(list.join(",")));
     value
         .transpose()
         .map_err(|_| wrong(field, "not a valid header value"))

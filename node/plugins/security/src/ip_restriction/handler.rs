@@ -1,36 +1,39 @@
 //! Compares the client's address with the ranges in `deny`, then with those in `allow`.
 
 use ipnet::IpNet;
+use serde::Deserialize;
 use std::net::IpAddr;
 use troop_plugin_api::{
     AccessResult, Action, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Session,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
 
 /// Kong: a client without an address gets this message, whatever is configured.
 const NO_ADDRESS: &str = "Cannot identify the client IP address, unix domain sockets are not supported.";
 
+#[derive(Deserialize)]
+pub(super) struct Options {
+    allow: Vec<String>,
+    deny: Vec<String>,
+    status: Option<u16>,
+    message: Option<String>,
+}
+
 pub(super) struct AddressCheck {
-    allow: Option<Vec<IpNet>>,
+    /// Empty for all.
+    allow: Vec<IpNet>,
     deny: Vec<IpNet>,
     status: u16,
     message: Option<String>,
 }
 
 impl AddressCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let allow = ranges(&config, "allow")?;
-        let status = match config.number("status") {
-            Some(_) => config.integer("status")?,
-            None => 403,
-        };
+    pub fn configure(config: Options) -> Result<Self, Misconfigured> {
         Ok(AddressCheck {
-            allow: allow.filter(|list| !list.is_empty()),
-            deny: ranges(&config, "deny")?.unwrap_or_default(),
-            status,
-            message: config.text("message").map(str::to_owned),
+            allow: ranges(&config.allow, "allow")?,
+            deny: ranges(&config.deny, "deny")?,
+            status: config.status.unwrap_or(403),
+            message: config.message,
         })
     }
 
@@ -51,20 +54,17 @@ impl AddressCheck {
 
     fn admits(&self, address: IpAddr) -> bool {
         let within = |list: &[IpNet]| list.iter().any(|range| range.contains(&address));
-        !within(&self.deny) && self.allow.as_deref().is_none_or(within)
+        !within(&self.deny) && (self.allow.is_empty() || within(&self.allow))
     }
 }
 
-fn ranges(config: &Config<'_>, field: &'static str) -> Result<Option<Vec<IpNet>>, Misconfigured> {
-    let Some(list) = config.optional_strings(field)? else {
-        return Ok(None);
-    };
+fn ranges(list: &[String], field: &'static str) -> Result<Vec<IpNet>, Misconfigured> {
     let read = |text: &String| {
         let net = text.parse::<IpNet>().ok();
         net.or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
             .ok_or_else(|| wrong(field, "neither an address nor a range"))
     };
-    list.iter().map(read).collect::<Result<_, _>>().map(Some)
+    list.iter().map(read).collect()
 }
 
 impl Handler for AddressCheck {

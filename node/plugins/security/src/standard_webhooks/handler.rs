@@ -2,15 +2,21 @@
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use base64::Engine as _;
+use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
 use troop_plugins_shared::{
     base64_engines::BASE64,
-    config::{Config, wrong},
+    config::{secret, wrong},
     stop::{Stop, finish, read_body},
 };
-use troop_schema::Record;
 use troop_stdx::clock::now_s;
+
+#[derive(Deserialize)]
+pub(super) struct Options {
+    secret_v1: Option<String>,
+    tolerance_second: u64,
+}
 
 pub(super) struct SignatureCheck {
     key: Key,
@@ -18,14 +24,12 @@ pub(super) struct SignatureCheck {
 }
 
 impl SignatureCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let secret = config
-            .secret("secret_v1")?
-            .ok_or_else(|| wrong("secret_v1", "missing"))?;
+    pub fn configure(config: &Options) -> Result<Self, Misconfigured> {
+        let secret =
+            secret("secret_v1", config.secret_v1.as_deref())?.ok_or_else(|| wrong("secret_v1", "missing"))?;
         Ok(SignatureCheck {
             key: Key::new(HMAC_SHA256, secret.as_bytes()),
-            tolerance_seconds: config.integer("tolerance_second")?,
+            tolerance_seconds: config.tolerance_second,
         })
     }
 
