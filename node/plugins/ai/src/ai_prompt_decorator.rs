@@ -3,14 +3,14 @@
 use crate::{
     json::Json,
     native::{ClientFormat, Message},
-    request::{body_max_bytes, read_json, refusal},
+    request::{BodyLimit, read_json, refusal},
     schema::{llm_format_field, max_body_field},
 };
-use serde_json::Value;
+use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::stop::{Stop, finish};
-use troop_schema::{Check, Field, PluginSchema, Record, Rule};
+use troop_schema::{Check, Field, PluginSchema, Rule};
 
 pub struct AiPromptDecorator;
 
@@ -65,8 +65,27 @@ impl Plugin for AiPromptDecorator {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(Decorator::configure(setup.config)))
+        Ok(Arc::new(Decorator::configure(setup.read(self)?)))
     }
+}
+
+#[derive(Deserialize)]
+struct Options {
+    prompts: Prompts,
+    llm_format: ClientFormat,
+    max_request_body_size: BodyLimit,
+}
+
+#[derive(Deserialize)]
+struct Prompts {
+    prepend: Vec<Prompt>,
+    append: Vec<Prompt>,
+}
+
+#[derive(Deserialize)]
+struct Prompt {
+    role: String,
+    content: String,
 }
 
 struct Decorator {
@@ -77,22 +96,13 @@ struct Decorator {
 }
 
 impl Decorator {
-    fn configure(config: &Record) -> Self {
-        let messages = |list: &str| {
-            let list = config
-                .get("prompts")
-                .and_then(|prompts| prompts.get(list)?.as_array());
-            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let messages = list.into_iter().flatten();
-            messages
-                .map(|message| (text(&message["role"]), text(&message["content"])))
-                .collect()
-        };
+    fn configure(config: Options) -> Self {
+        let messages = |list: Vec<Prompt>| list.into_iter().map(|one| (one.role, one.content)).collect();
         Decorator {
-            before: messages("prepend"),
-            after: messages("append"),
-            format: ClientFormat::configure(config),
-            max_bytes: body_max_bytes(config),
+            before: messages(config.prompts.prepend),
+            after: messages(config.prompts.append),
+            format: config.llm_format,
+            max_bytes: config.max_request_body_size.0,
         }
     }
 
@@ -121,7 +131,7 @@ impl Handler for Decorator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use troop_plugins_testing::{TestExchange, TestResult, configured};
 
     fn run(body: &'static str) -> TestResult {

@@ -6,20 +6,21 @@ mod texts;
 use crate::{
     native::ClientFormat,
     pattern::with_escaped_braces,
-    request::{body_max_bytes, read_json, refusal},
+    request::{BodyLimit, read_json, refusal},
     schema::{llm_format_field, max_body_field},
 };
 use ambiguity::is_ambiguous;
 use regex::RegexSet;
+use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 use texts::TextSearch;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
-    config::{Config, flag, wrong},
+    config::{flag, wrong},
     stop::{Stop, finish, read_body},
 };
-use troop_schema::{Check, Field, Match, PluginSchema, Record, Rule};
+use troop_schema::{Check, Field, Match, PluginSchema, Rule};
 
 pub struct AiPromptGuard;
 
@@ -75,8 +76,18 @@ impl Plugin for AiPromptGuard {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(Guard::configure(setup.config)?))
+        Ok(Arc::new(Guard::configure(setup.read(self)?)?))
     }
+}
+
+#[derive(Deserialize)]
+struct Options {
+    allow_patterns: Vec<String>,
+    deny_patterns: Vec<String>,
+    allow_all_conversation_history: bool,
+    match_all_roles: bool,
+    llm_format: ClientFormat,
+    max_request_body_size: BodyLimit,
 }
 
 struct Guard {
@@ -89,21 +100,19 @@ struct Guard {
 }
 
 impl Guard {
-    fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let format = ClientFormat::configure(config);
-        let config = Config(config);
-        let patterns = |field| {
-            let patterns = config.optional_strings(field)?.unwrap_or_default();
+    fn configure(config: Options) -> Result<Self, Misconfigured> {
+        let patterns = |field, patterns: Vec<String>| {
             let patterns = patterns.iter().map(|pattern| with_escaped_braces(pattern));
             RegexSet::new(patterns).map_err(|_| wrong(field, "not a regular expression"))
         };
         Ok(Guard {
-            allowed: Some(patterns("allow_patterns")?).filter(|allowed| !allowed.is_empty()),
-            denied: patterns("deny_patterns")?,
-            checks_last_only: config.flag("allow_all_conversation_history")?,
-            checks_all_roles: config.flag("match_all_roles")?,
-            format,
-            max_bytes: body_max_bytes(config.0),
+            allowed: Some(patterns("allow_patterns", config.allow_patterns)?)
+                .filter(|allowed| !allowed.is_empty()),
+            denied: patterns("deny_patterns", config.deny_patterns)?,
+            checks_last_only: config.allow_all_conversation_history,
+            checks_all_roles: config.match_all_roles,
+            format: config.llm_format,
+            max_bytes: config.max_request_body_size.0,
         })
     }
 

@@ -1,18 +1,19 @@
 //! `ai-prompt-template`: lets clients fill in prepared prompts.
 
 use crate::{
-    request::{body_max_bytes, read_json, refusal},
+    request::{BodyLimit, read_json, refusal},
     schema::max_body_field,
 };
+use serde::Deserialize;
 use serde_json::Value;
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
-    config::{Config, flag},
+    config::flag,
     log_fields,
     stop::{Stop, finish},
 };
-use troop_schema::{Field, PluginSchema, Record};
+use troop_schema::{Field, PluginSchema};
 
 pub struct AiPromptTemplate;
 
@@ -62,35 +63,27 @@ impl Plugin for AiPromptTemplate {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(Templates::configure(setup.config)?))
+        Ok(Arc::new(setup.read::<Templates>(self)?))
     }
 }
 
+#[derive(Deserialize)]
 struct Templates {
-    templates: HashMap<String, String>,
-    allows_others: bool,
-    logs_original: bool,
-    max_bytes: usize,
+    templates: Vec<Template>,
+    allow_untemplated_requests: bool,
+    log_original_request: bool,
+    max_request_body_size: BodyLimit,
+}
+
+#[derive(Deserialize)]
+struct Template {
+    name: String,
+    template: String,
 }
 
 impl Templates {
-    fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let templates = Config(config).get("templates").and_then(Value::as_array);
-        let text = |value: &Value| value.as_str().map(str::to_owned);
-        let templates = templates.into_iter().flatten();
-        let templates = templates.filter_map(|one| Some((text(&one["name"])?, text(&one["template"])?)));
-        let templates = templates.collect();
-        let config = Config(config);
-        Ok(Templates {
-            templates,
-            allows_others: config.flag("allow_untemplated_requests")?,
-            logs_original: config.flag("log_original_request")?,
-            max_bytes: body_max_bytes(config.0),
-        })
-    }
-
     async fn fill_in(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let document = read_json::<Value>(exchange, self.max_bytes).await?;
+        let document = read_json::<Value>(exchange, self.max_request_body_size.0).await?;
         let document =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
         let reference = match (&document["messages"], &document["prompt"]) {
@@ -108,13 +101,13 @@ impl Templates {
         };
         let name = match reference.and_then(|text| text.strip_prefix("{template://")?.strip_suffix('}')) {
             Some(name) => name,
-            None if self.allows_others => return Ok(Action::Continue),
+            None if self.allow_untemplated_requests => return Ok(Action::Continue),
             None => return Err(refusal("this LLM route only supports templated requests")),
         };
-        let template = self.templates.get(name);
+        let template = self.templates.iter().rfind(|template| template.name == name);
         let template = template.ok_or_else(|| refusal(&format!("could not find template name [{name}]")))?;
-        let body = filled(template, &document["properties"]).map_err(|reason| refusal(&reason))?;
-        if self.logs_original {
+        let body = filled(&template.template, &document["properties"]).map_err(|reason| refusal(&reason))?;
+        if self.log_original_request {
             let original = document.to_string();
             log_fields::set(
                 &mut exchange.shared,

@@ -12,6 +12,7 @@ mod upstream_request;
 use crate::schema::{llm_format_field, max_body_field, model_shape};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::read_part;
 use troop_schema::{Check, Field, Match, PluginSchema};
 
 const FORMAT: &str = "config.llm_format";
@@ -56,7 +57,7 @@ impl Plugin for AiProxy {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let options = options::ProxyOptions::configure(setup.config, setup)?;
+        let options = options::ProxyOptions::configure(&read_part(setup.config)?, setup)?;
         Ok(Arc::new(handler::ModelProxy::new(setup.id, options)))
     }
 }

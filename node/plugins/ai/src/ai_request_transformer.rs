@@ -2,9 +2,10 @@
 
 use crate::{
     call::TextTransformer,
-    request::{body_max_bytes, refusal, too_large},
+    request::{BodyLimit, refusal, too_large},
     schema::{call_checks, call_fields},
 };
+use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
@@ -40,10 +41,15 @@ impl Plugin for AiRequestTransformer {
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(RequestTransformer {
             id: setup.id,
-            model: TextTransformer::configure(setup)?,
-            max_bytes: body_max_bytes(setup.config),
+            model: TextTransformer::configure(setup, self)?,
+            max_bytes: setup.read::<Options>(self)?.max_request_body_size.0,
         }))
     }
+}
+
+#[derive(Deserialize)]
+struct Options {
+    max_request_body_size: BodyLimit,
 }
 
 struct RequestTransformer {

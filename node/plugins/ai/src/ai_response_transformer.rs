@@ -7,17 +7,14 @@ use crate::{
 };
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, ReplyBody, Response,
     Setup, Shared, Source,
 };
-use troop_plugins_shared::{
-    config::{Config, flag},
-    response_headers::is_about_content,
-    usage,
-};
+use troop_plugins_shared::{config::flag, response_headers::is_about_content, usage};
 use troop_schema::{Field, PluginSchema};
 use uuid::Uuid;
 
@@ -56,13 +53,18 @@ impl Plugin for AiResponseTransformer {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let config = Config(setup.config);
+        let config: Options = setup.read(self)?;
         Ok(Arc::new(ResponseTransformer {
             id: setup.id,
-            model: TextTransformer::configure(setup)?,
-            has_instructions: config.flag("parse_llm_response_json_instructions")?,
+            model: TextTransformer::configure(setup, self)?,
+            has_instructions: config.parse_llm_response_json_instructions,
         }))
     }
+}
+
+#[derive(Deserialize)]
+struct Options {
+    parse_llm_response_json_instructions: bool,
 }
 
 struct ResponseTransformer {

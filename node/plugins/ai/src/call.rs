@@ -7,26 +7,25 @@ use super::{
     google::GoogleAccount,
     json::{Json, object},
     model::{Model, Target},
-    options::Sampling,
+    options::{ModelConfig, Sampling},
     pattern::with_escaped_braces,
     tokens::{Meter, estimated_prompt_tokens},
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
 use regex::{Regex, RegexBuilder};
-use serde_json::Value;
+use serde::Deserialize;
 use std::{
     env,
     time::{Duration, Instant},
 };
 use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
-use troop_plugin_api::{Edits, Misconfigured, Reply, Setup, Shared};
+use troop_plugin_api::{Edits, Misconfigured, Plugin, Reply, Setup, Shared};
 use troop_plugins_shared::usage::ModelCall;
 use troop_plugins_shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
-    config::{Config, wrong},
+    config::{Milliseconds, wrong},
 };
-use troop_schema::Record;
 
 /// Answers are some kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -38,39 +37,30 @@ pub(crate) struct ModelCaller {
 }
 
 impl ModelCaller {
-    /// `config` has the fields of `schema.rs`.
-    pub fn configure(config: &Record, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let (model, empty) = (Model::configure(config)?, Record::new());
-        let auth = Config(config)
-            .get("auth")
-            .and_then(Value::as_object)
-            .unwrap_or(&empty);
-        let auth = Config(auth);
+    pub fn configure(config: &ModelConfig, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let (model, auth) = (Model::configure(config)?, &config.auth);
         let tasks = setup.background_tasks;
         let aws = (model.format == Format::Bedrock).then(|| {
-            let region = model
-                .options
-                .region
-                .clone()
-                .or_else(default_region)
-                .unwrap_or_default();
+            let region = model.options.bedrock.aws_region.clone();
+            let region = region.or_else(default_region).unwrap_or_default();
             let key = auth
-                .text("aws_access_key_id")
-                .zip(auth.text("aws_secret_access_key"));
+                .aws_access_key_id
+                .as_deref()
+                .zip(auth.aws_secret_access_key.as_deref());
             (
                 CredentialProvider::new(key, None, Sources::new(&region, true), tasks),
                 region,
             )
         });
-        let google = match auth.flag("gcp_use_service_account") {
-            Ok(true) => {
+        let google = match auth.gcp_use_service_account {
+            true => {
                 let own = env::var("GCP_SERVICE_ACCOUNT").ok();
                 let own = own.filter(|file| !file.is_empty());
-                let key_file = auth.text("gcp_service_account_json").or(own.as_deref());
+                let key_file = auth.gcp_service_account_json.as_deref().or(own.as_deref());
                 let account = GoogleAccount::new(key_file, tasks);
                 Some(account.map_err(|reason| wrong("auth", reason))?)
             }
-            _ => None,
+            false => None,
         };
         Ok(ModelCaller { model, aws, google })
     }
@@ -83,8 +73,8 @@ impl ModelCaller {
         let model = &self.model;
         let is_openai = matches!(&*model.provider, "openai" | "azure");
         let options = Sampling {
-            top_k: model.options.sampling.top_k.filter(|_| !is_openai),
-            ..model.options.sampling
+            top_k: model.options.sampling().top_k.filter(|_| !is_openai),
+            ..model.options.sampling()
         };
         let (mut request, mut key) = (request, Json::Null);
         if let Some((name, value)) = &model.auth.body {
@@ -153,6 +143,20 @@ impl ModelCaller {
     }
 }
 
+/// The prompt, and the fields of `call_fields`.
+#[derive(Deserialize)]
+struct TransformerOptions {
+    prompt: Option<String>,
+    llm: ModelConfig,
+    transformation_extract_pattern: Option<String>,
+    http_timeout: Option<Milliseconds>,
+    https_verify: Option<bool>,
+    http_proxy_host: Option<String>,
+    http_proxy_port: Option<u16>,
+    https_proxy_host: Option<String>,
+    https_proxy_port: Option<u16>,
+}
+
 /// Calls a model for a plugin that changes requests or responses with it.
 pub(crate) struct TextTransformer {
     caller: ModelCaller,
@@ -162,37 +166,31 @@ pub(crate) struct TextTransformer {
 }
 
 impl TextTransformer {
-    /// Reads the fields of `call_fields`.
-    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let llm = Config(setup.config).get("llm").and_then(Value::as_object);
-        let proxy = |scheme: &str| {
-            let host = config.text(&format!("{scheme}_proxy_host"))?.to_owned();
-            let port = config.number(&format!("{scheme}_proxy_port"))? as u16;
-            Some(HttpProxy { host, port })
-        };
-        let trust = match config.flag("https_verify").unwrap_or(true) {
+    pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
+        let config: TransformerOptions = setup.read(plugin)?;
+        let proxy = |(host, port)| HttpProxy { host, port };
+        let trust = match config.https_verify.unwrap_or(true) {
             true => Trust::System,
             false => Trust::Nothing,
         };
-        let timeout = config.milliseconds("http_timeout", 60_000.0)?;
+        let timeout = Milliseconds::or(config.http_timeout, 60_000);
         let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
         // Kong: upper and lower case are equal, and `^` and `$` match at each line.
-        let pattern = config.text("transformation_extract_pattern").map(|pattern| {
-            RegexBuilder::new(&with_escaped_braces(pattern))
+        let pattern = config.transformation_extract_pattern.map(|pattern| {
+            RegexBuilder::new(&with_escaped_braces(&pattern))
                 .case_insensitive(true)
                 .multi_line(true)
                 .build()
         });
         Ok(TextTransformer {
-            caller: ModelCaller::configure(llm.ok_or_else(|| wrong("llm", "missing"))?, setup)?,
+            caller: ModelCaller::configure(&config.llm, setup)?,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
                 .through(Proxies {
-                    http: proxy("http"),
-                    https: proxy("https"),
+                    http: config.http_proxy_host.zip(config.http_proxy_port).map(proxy),
+                    https: config.https_proxy_host.zip(config.https_proxy_port).map(proxy),
                 }),
-            prompt: config.text("prompt").unwrap_or_default().to_owned(),
+            prompt: config.prompt.unwrap_or_default(),
             pattern: pattern
                 .transpose()
                 .map_err(|_| wrong("transformation_extract_pattern", "not a regular expression"))?,
@@ -216,8 +214,8 @@ impl TextTransformer {
         let planned = PlannedCall {
             provider: &model.provider,
             model: model.name.as_deref().unwrap_or_default(),
-            prices: model.options.costs,
-            demand: Demand::of(&request, model.options.sampling.max_tokens),
+            prices: model.options.costs(),
+            demand: Demand::of(&request, model.options.sampling().max_tokens),
         };
         let mut permits = call_limits::admit(shared, &planned, &mut Edits::new()).await?;
         permits.if_dropped = Some(Spent::unanswered(planned.demand));

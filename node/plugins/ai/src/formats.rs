@@ -19,10 +19,8 @@ use super::{
     chat::settings::{NEWER_LIMIT, remove_defaults},
     json::Json,
     members::Members,
-    options::{RouteType, Sampling},
+    options::{ModelOptions, RouteType, Sampling},
 };
-use troop_plugins_shared::config::Config;
-use troop_schema::Record;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -42,15 +40,17 @@ pub(crate) enum Format {
 
 impl Format {
     /// `None` if the provider or its format is unknown.
-    pub fn of(provider: &str, route_type: RouteType, options: &Record) -> Option<Self> {
-        let options = Config(options);
-        let own = |field| match options.text(field) {
+    pub fn of(provider: &str, route_type: RouteType, options: &ModelOptions) -> Option<Self> {
+        let own = |name: Option<&str>| match name {
             Some("ollama") => Format::Ollama,
             Some("raw") => Format::Llama2,
             _ => Format::OpenAi,
         };
         let is_prompt = route_type == RouteType::Completions;
-        let url = options.text("upstream_path").or(options.text("upstream_url"));
+        let url = options
+            .upstream_path
+            .as_deref()
+            .or(options.upstream_url.as_deref());
         let path = url.and_then(|url| url.split('?').next());
         Some(match provider {
             "openai" | "azure" | "cerebras" | "deepseek" | "vllm" | "xai" => Format::OpenAi,
@@ -63,8 +63,8 @@ impl Format {
             "cohere" => Format::Cohere,
             "gemini" => Format::Gemini,
             "bedrock" => Format::Bedrock,
-            "mistral" => own("mistral_format"),
-            "llama2" => own("llama2_format"),
+            "mistral" => own(options.mistral_format.as_deref()),
+            "llama2" => own(options.llama2_format.as_deref()),
             "huggingface" if is_prompt => Format::Inputs,
             "huggingface" => Format::OpenAi,
             _ => return None,

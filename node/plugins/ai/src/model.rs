@@ -2,14 +2,12 @@
 
 use super::{
     formats::Format,
-    options::{RouteType, Sampling},
+    options::{AuthConfig, ModelConfig, ModelOptions, RouteType},
 };
 use http::{HeaderName, HeaderValue, Uri};
-use serde_json::Value;
 use std::borrow::Cow;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::wrong;
 use troop_web::query::{arguments, encoded};
 
 #[derive(Clone)]
@@ -25,15 +23,6 @@ pub(crate) struct Model {
     pub logs_payloads: bool,
     /// Whether name or options come from the request.
     has_placeholders: bool,
-}
-
-#[derive(Clone, Default)]
-pub(crate) struct ModelOptions {
-    pub sampling: Sampling,
-    /// Prices of a million tokens.
-    pub costs: Option<(f64, f64)>,
-    pub region: Option<String>,
-    all: Record,
 }
 
 /// The key for the provider.
@@ -63,46 +52,25 @@ pub(crate) struct Target<'a> {
 type ReadValue<'a> = dyn Fn(&str, &str) -> Option<String> + 'a;
 
 impl Model {
-    /// Reads the fields of `schema.rs`.
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let empty = Record::new();
-        let record = |parent: &Record, field: &str| {
-            parent
-                .get(field)
-                .and_then(Value::as_object)
-                .cloned()
-                .unwrap_or_default()
-        };
-        let model = record(config, "model");
-        let (options, auth, logging) = (
-            record(&model, "options"),
-            record(config, "auth"),
-            record(config, "logging"),
-        );
-        let provider = Config(&model).text("provider").unwrap_or_default().to_owned();
-        let route_type = RouteType::named(Config(config).text("route_type"));
-        let format = Format::of(&provider, route_type, &options);
-        let bedrock = options
-            .get("bedrock")
-            .and_then(Value::as_object)
-            .unwrap_or(&empty);
-        let region = Config(bedrock).text("aws_region").map(str::to_owned);
-        let config = Config(&options);
+    pub fn configure(config: &ModelConfig) -> Result<Self, Misconfigured> {
+        let mut model = config.model.clone();
+        let route_type = RouteType::named(config.route_type.as_deref());
+        let format = Format::of(&model.provider, route_type, &model.options);
+        let has_placeholders = model
+            .options
+            .texts_mut()
+            .chain(&mut model.name)
+            .any(|text| text.contains("$("));
         Ok(Model {
             format: format.ok_or_else(|| wrong("model", "unknown provider or format"))?,
-            name: Config(&model).text("name").map(str::to_owned),
-            provider,
+            name: model.name,
+            provider: model.provider,
             route_type,
-            options: ModelOptions {
-                sampling: Sampling::configure(&options),
-                costs: config.number("input_cost").zip(config.number("output_cost")),
-                region,
-                all: options.clone(),
-            },
-            auth: Auth::configure(&auth)?,
-            logs_statistics: Config(&logging).flag("log_statistics").unwrap_or(false),
-            logs_payloads: Config(&logging).flag("log_payloads").unwrap_or(false),
-            has_placeholders: Value::from(model).to_string().contains("$("),
+            options: model.options,
+            auth: Auth::configure(&config.auth)?,
+            logs_statistics: config.logging.log_statistics,
+            logs_payloads: config.logging.log_payloads,
+            has_placeholders,
         })
     }
 
@@ -115,20 +83,20 @@ impl Model {
             return Ok(Cow::Borrowed(self));
         }
         let mut model = self.clone();
-        if let Some(name) = &mut model.name {
-            *name = filled_in(name, read)?;
-        }
-        for option in model.options.all.values_mut() {
-            if let Value::String(text) = option {
-                *text = filled_in(text, read)?;
-            }
+        for text in model.name.iter_mut().chain(model.options.texts_mut()) {
+            *text = filled_in(text, read)?;
         }
         // The host gets the key, so clients must not choose another one.
-        let server = |model: &Model| with_path(model.options.text("upstream_url"), "");
+        let server = |model: &Model| with_path(model.options.upstream_url.as_deref().unwrap_or_default(), "");
         if server(&model) != server(self) {
             return Err("the host of upstream_url cannot come from the request".to_owned());
         }
-        let mut instance = model.options.text("azure_instance").bytes();
+        let mut instance = model
+            .options
+            .azure_instance
+            .as_deref()
+            .unwrap_or_default()
+            .bytes();
         if !instance.all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte)) {
             return Err("azure_instance is not a host name".to_owned());
         }
@@ -144,8 +112,8 @@ impl Model {
         // Kong: requests that are preserved keep their path, at any server.
         let preserved =
             Some(target.path).filter(|path| self.route_type == RouteType::Preserve && !path.is_empty());
-        let path = self.options.optional("upstream_path").or(preserved);
-        let mut url = match (self.options.optional("upstream_url"), path) {
+        let path = self.options.upstream_path.as_deref().or(preserved);
+        let mut url = match (self.options.upstream_url.as_deref(), path) {
             (url, Some(path)) => with_path(url.unwrap_or(&base), path),
             (Some(url), None) if self.provider == "huggingface" && self.route_type == RouteType::Chat => {
                 with_chat_path(url)
@@ -165,7 +133,7 @@ impl Model {
         if self.provider == "azure" && !arguments(query).any(|argument| argument.name == "api-version") {
             add(&format!(
                 "api-version={}",
-                encoded(self.options.text("azure_api_version"))
+                encoded(self.options.azure_api_version.as_deref().unwrap_or_default())
             ));
         }
         if self.provider == "gemini" && target.streams && target.query.is_none() {
@@ -184,9 +152,12 @@ impl Model {
         let name = encoded(target.name);
         let (host, path) = match &*self.provider {
             "azure" => {
-                let deployment = encoded(self.options.text("azure_deployment_id"));
+                let deployment = encoded(self.options.azure_deployment_id.as_deref().unwrap_or_default());
                 (
-                    format!("{}.openai.azure.com", self.options.text("azure_instance")),
+                    format!(
+                        "{}.openai.azure.com",
+                        self.options.azure_instance.as_deref().unwrap_or_default()
+                    ),
                     format!("/openai/deployments/{deployment}/{openai_path}"),
                 )
             }
@@ -197,11 +168,8 @@ impl Model {
             }
             "gemini" => return Ok(self.google_url(&name, target)),
             "bedrock" => {
-                let region = self
-                    .options
-                    .region
-                    .clone()
-                    .or_else(troop_plugins_shared::aws::default_region);
+                let region = self.options.bedrock.aws_region.clone();
+                let region = region.or_else(troop_plugins_shared::aws::default_region);
                 let region = region.ok_or("no region of Bedrock is configured")?;
                 let call = if target.streams {
                     "converse-stream"
@@ -233,7 +201,7 @@ impl Model {
     pub fn knows_stream_options(&self) -> bool {
         match &*self.provider {
             // Versions are dates, or words that are newer.
-            "azure" => self.options.text("azure_api_version") >= "2024-09",
+            "azure" => self.options.azure_api_version.as_deref().unwrap_or_default() >= "2024-09",
             provider => provider != "mistral",
         }
     }
@@ -244,9 +212,8 @@ impl Model {
             true => "streamGenerateContent",
             false => "generateContent",
         });
-        let gemini = self.options.all.get("gemini").and_then(Value::as_object);
-        let part = |field| gemini.and_then(|gemini| Config(gemini).text(field));
-        match (part("api_endpoint"), part("project_id"), part("location_id")) {
+        let gemini = &self.options.gemini;
+        match (&gemini.api_endpoint, &gemini.project_id, &gemini.location_id) {
             (Some(host), Some(project), Some(location)) => (
                 format!("https://{host}"),
                 format!("/v1/projects/{project}/locations/{location}/publishers/google/models/{name}:{call}"),
@@ -260,7 +227,7 @@ impl Model {
 
     /// Whether the configuration names the server.
     pub fn has_own_url(&self) -> bool {
-        self.options.optional("upstream_url").is_some()
+        self.options.upstream_url.is_some()
     }
 
     /// Headers that the provider needs besides the key.
@@ -270,14 +237,17 @@ impl Model {
             headers.extend(HeaderValue::try_from(value).map(|value| (HeaderName::from_static(name), value)));
         };
         match &*self.provider {
-            "anthropic" => add("anthropic-version", self.options.text("anthropic_version")),
+            "anthropic" => add(
+                "anthropic-version",
+                self.options.anthropic_version.as_deref().unwrap_or_default(),
+            ),
             "huggingface" => {
-                let options = self.options.all.get("huggingface").and_then(Value::as_object);
-                for (field, name) in [
-                    ("use_cache", "x-use-cache"),
-                    ("wait_for_model", "x-wait-for-model"),
+                let options = &self.options.huggingface;
+                for (flag, name) in [
+                    (options.use_cache, "x-use-cache"),
+                    (options.wait_for_model, "x-wait-for-model"),
                 ] {
-                    if let Some(flag) = options.and_then(|options| options.get(field)?.as_bool()) {
+                    if let Some(flag) = flag {
                         add(name, &flag.to_string());
                     }
                 }
@@ -289,7 +259,7 @@ impl Model {
 
     /// What the tokens cost; `None` without prices.
     pub fn cost(&self, prompt_tokens: u64, completion_tokens: u64) -> Option<f64> {
-        let (input, output) = self.options.costs?;
+        let (input, output) = self.options.costs()?;
         Some((prompt_tokens as f64 * input + completion_tokens as f64 * output) / 1_000_000.0)
     }
 }
@@ -326,20 +296,9 @@ fn with_chat_path(url: &str) -> String {
     }
 }
 
-impl ModelOptions {
-    fn optional(&self, field: &str) -> Option<&str> {
-        Config(&self.all).text(field)
-    }
-
-    fn text(&self, field: &str) -> &str {
-        self.optional(field).unwrap_or_default()
-    }
-}
-
 impl Auth {
-    fn configure(auth: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(auth);
-        let header = match config.text("header_name").zip(config.text("header_value")) {
+    fn configure(config: &AuthConfig) -> Result<Self, Misconfigured> {
+        let header = match config.header_name.as_deref().zip(config.header_value.as_deref()) {
             Some((name, value)) => {
                 let name = HeaderName::try_from(name).map_err(|_| wrong("auth", "not a header name"))?;
                 let mut value =
@@ -349,14 +308,13 @@ impl Auth {
             }
             None => None,
         };
-        let parameter = config.text("param_name").zip(config.text("param_value"));
-        let parameter = parameter.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let in_query = config.text("param_location") == Some("query");
+        let parameter = config.param_name.clone().zip(config.param_value.clone());
+        let in_query = config.param_location.as_deref() == Some("query");
         Ok(Auth {
             header,
             query: parameter.clone().filter(|_| in_query),
             body: parameter.filter(|_| !in_query),
-            keeps_clients_key: config.flag("allow_override").unwrap_or(false),
+            keeps_clients_key: config.allow_override,
         })
     }
 }
@@ -364,12 +322,14 @@ impl Auth {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use troop_plugins_shared::config::read_part;
 
     /// A model for chats.
     pub fn model(provider: &str, options: Value) -> Model {
         let config = json!({"route_type": "llm/v1/chat", "model": {"provider": provider, "name": "m", "options": options}});
-        Model::configure(config.as_object().expect("an object")).expect("a model")
+        let config = read_part(config.as_object().expect("an object")).expect("a configuration");
+        Model::configure(&config).expect("a model")
     }
 
     fn named(name: &str) -> Target<'_> {

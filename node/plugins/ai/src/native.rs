@@ -4,11 +4,11 @@ use super::{
     json::{Json, object},
     message::text_of,
 };
+use serde::Deserialize;
 use serde_json::Value;
-use troop_plugins_shared::config::Config;
-use troop_schema::Record;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(from = "Option<String>")]
 pub(crate) enum ClientFormat {
     OpenAi,
     Bedrock,
@@ -18,16 +18,18 @@ pub(crate) enum ClientFormat {
 /// Role and text.
 pub(crate) type Message = (String, String);
 
-impl ClientFormat {
-    /// Reads `llm_format`.
-    pub fn configure(config: &Record) -> Self {
-        match Config(config).text("llm_format") {
+/// Reads `llm_format`.
+impl From<Option<String>> for ClientFormat {
+    fn from(name: Option<String>) -> Self {
+        match name.as_deref() {
             Some("bedrock") => ClientFormat::Bedrock,
             Some("gemini") => ClientFormat::Gemini,
             _ => ClientFormat::OpenAi,
         }
     }
+}
 
+impl ClientFormat {
     /// The member with the messages.
     fn list(self) -> &'static str {
         match self {

@@ -1,7 +1,6 @@
 //! What requests to a model contain, and the options that a configuration sets for all of them.
 
-use troop_plugins_shared::config::Config;
-use troop_schema::Record;
+use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RouteType {
@@ -30,14 +29,113 @@ pub(crate) struct Sampling {
     pub top_k: Option<i64>,
 }
 
-impl Sampling {
-    pub fn configure(options: &Record) -> Self {
-        let config = Config(options);
+/// The fields of `schema.rs`. Only a target of `ai-proxy-advanced` has a weight and an alias.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ModelConfig {
+    pub route_type: Option<String>,
+    pub auth: AuthConfig,
+    pub model: NamedModel,
+    pub logging: Logging,
+    pub weight: Option<u32>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct AuthConfig {
+    pub header_name: Option<String>,
+    pub header_value: Option<String>,
+    pub param_name: Option<String>,
+    pub param_value: Option<String>,
+    pub param_location: Option<String>,
+    pub gcp_use_service_account: bool,
+    pub gcp_service_account_json: Option<String>,
+    pub aws_access_key_id: Option<String>,
+    pub aws_secret_access_key: Option<String>,
+    pub allow_override: bool,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct NamedModel {
+    pub provider: String,
+    pub name: Option<String>,
+    pub model_alias: Option<String>,
+    pub options: ModelOptions,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Logging {
+    pub log_statistics: bool,
+    pub log_payloads: bool,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ModelOptions {
+    max_tokens: Option<i64>,
+    temperature: Option<f64>,
+    top_p: Option<f64>,
+    top_k: Option<i64>,
+    input_cost: Option<f64>,
+    output_cost: Option<f64>,
+    pub anthropic_version: Option<String>,
+    pub azure_api_version: Option<String>,
+    pub azure_deployment_id: Option<String>,
+    pub azure_instance: Option<String>,
+    pub llama2_format: Option<String>,
+    pub mistral_format: Option<String>,
+    pub upstream_path: Option<String>,
+    pub upstream_url: Option<String>,
+    pub gemini: GeminiOptions,
+    pub bedrock: BedrockOptions,
+    pub huggingface: HuggingFaceOptions,
+}
+
+#[derive(Clone, Default, Deserialize)]
+pub(crate) struct GeminiOptions {
+    pub api_endpoint: Option<String>,
+    pub project_id: Option<String>,
+    pub location_id: Option<String>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+pub(crate) struct BedrockOptions {
+    pub aws_region: Option<String>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+pub(crate) struct HuggingFaceOptions {
+    pub use_cache: Option<bool>,
+    pub wait_for_model: Option<bool>,
+}
+
+impl ModelOptions {
+    pub fn sampling(&self) -> Sampling {
         Sampling {
-            max_tokens: config.integer("max_tokens").ok(),
-            temperature: config.number("temperature"),
-            top_p: config.number("top_p"),
-            top_k: config.integer("top_k").ok(),
+            max_tokens: self.max_tokens,
+            temperature: self.temperature,
+            top_p: self.top_p,
+            top_k: self.top_k,
         }
+    }
+
+    /// Prices of a million tokens.
+    pub fn costs(&self) -> Option<(f64, f64)> {
+        self.input_cost.zip(self.output_cost)
+    }
+
+    /// Those that may have placeholders.
+    pub fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let texts = [
+            &mut self.anthropic_version,
+            &mut self.azure_api_version,
+            &mut self.azure_deployment_id,
+            &mut self.azure_instance,
+            &mut self.upstream_path,
+            &mut self.upstream_url,
+        ];
+        texts.into_iter().flatten()
     }
 }

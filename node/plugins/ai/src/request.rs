@@ -1,26 +1,28 @@
 //! Request bodies of AI plugins, and how they refuse requests.
 
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use troop_plugin_api::{Exchange, Reply};
-use troop_plugins_shared::{
-    config::Config,
-    stop::{Stop, read_body},
-};
-use troop_schema::Record;
+use troop_plugins_shared::stop::{Stop, read_body};
 use troop_web::query::arguments;
 
 /// Kong's default of `max_request_body_size`.
 const KONG_BODY_MAX_BYTES: usize = 8_192;
 
-/// Reads `max_request_body_size`.
+/// `max_request_body_size`, in bytes.
 ///
 /// Kong applies it only to bodies that do not fit into nginx's buffer. Here all are in memory, as with a large buffer, so
 /// the default leaves only the node's limit. Any other value was chosen, and holds.
-pub(crate) fn body_max_bytes(config: &Record) -> usize {
-    match Config(config).integer("max_request_body_size") {
-        Ok(KONG_BODY_MAX_BYTES) | Err(_) => usize::MAX,
-        Ok(chosen) => chosen,
+#[derive(Clone, Copy, Deserialize)]
+#[serde(from = "Option<f64>")]
+pub(crate) struct BodyLimit(pub usize);
+
+impl From<Option<f64>> for BodyLimit {
+    fn from(bytes: Option<f64>) -> Self {
+        match bytes.map(|bytes| bytes as usize) {
+            Some(KONG_BODY_MAX_BYTES) | None => BodyLimit(usize::MAX),
+            Some(chosen) => BodyLimit(chosen),
+        }
     }
 }
 

@@ -125,7 +125,7 @@ impl ModelProxy {
         let planned = PlannedCall {
             provider: &model.provider,
             model: &prepared.model_name,
-            prices: model.options.costs,
+            prices: model.options.costs(),
             demand: prepared.demand,
         };
         let permits = match prepared.estimated_prompt_tokens {

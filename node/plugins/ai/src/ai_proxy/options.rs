@@ -5,15 +5,25 @@ use crate::{
     call::ModelCaller,
     model::Model,
     native::ClientFormat,
-    request::{body_max_bytes, named_value, refusal},
+    options::ModelConfig,
+    request::{BodyLimit, named_value, refusal},
 };
+use serde::Deserialize;
 use std::borrow::Cow;
 use troop_plugin_api::{Exchange, Misconfigured, Setup};
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::{read_part, wrong},
     stop::Stop,
 };
-use troop_schema::Record;
+
+/// The fields that hold for all models of an instance.
+#[derive(Deserialize)]
+struct InstanceOptions {
+    llm_format: ClientFormat,
+    response_streaming: Option<String>,
+    model_name_header: Option<bool>,
+    max_request_body_size: BodyLimit,
+}
 
 pub(crate) struct ProxyOptions {
     pub caller: ModelCaller,
@@ -27,11 +37,10 @@ pub(crate) struct ProxyOptions {
 }
 
 impl ProxyOptions {
-    /// `model` has the fields of `schema.rs`; the others are those of the instance.
-    pub fn configure(model: &Record, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
+    pub fn configure(model: &ModelConfig, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let config: InstanceOptions = read_part(setup.config)?;
         let caller = ModelCaller::configure(model, setup)?;
-        let client_format = ClientFormat::configure(setup.config);
+        let client_format = config.llm_format;
         let needed = match client_format {
             ClientFormat::OpenAi => None,
             ClientFormat::Bedrock => Some("bedrock"),
@@ -43,13 +52,13 @@ impl ProxyOptions {
         Ok(ProxyOptions {
             caller,
             client_format,
-            streams: match config.text("response_streaming") {
+            streams: match config.response_streaming.as_deref() {
                 Some("deny") => Some(false),
                 Some("always") => Some(true),
                 _ => None,
             },
-            has_model_header: config.flag("model_name_header").unwrap_or(true),
-            max_bytes: body_max_bytes(setup.config),
+            has_model_header: config.model_name_header.unwrap_or(true),
+            max_bytes: config.max_request_body_size.0,
             resource: None,
         })
     }

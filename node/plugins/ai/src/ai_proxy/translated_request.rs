@@ -56,7 +56,7 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
     let asks_for_usage = document["stream_options"]["include_usage"].is_true();
     let estimate = estimated_prompt_tokens(&document);
     let is_limited = call_limits::apply_to(&exchange.shared);
-    let demand = is_limited.then(|| Demand::of(&document, model.options.sampling.max_tokens));
+    let demand = is_limited.then(|| Demand::of(&document, model.options.sampling().max_tokens));
     let body = options.caller.body(document).map_err(|reason| refusal(&reason))?;
     let target = Target {
         name: &name,

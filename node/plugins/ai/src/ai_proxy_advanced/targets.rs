@@ -2,13 +2,15 @@
 
 use crate::{
     ai_proxy::{handler::ModelProxy, options::ProxyOptions, resource::Resource},
+    options::ModelConfig,
     schema::{model_shape, newer_providers},
 };
 use http::Uri;
+use serde::Deserialize;
 use serde_json::Value;
 use troop_plugin_api::{Misconfigured, Setup};
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::{Field, FieldError, Kind, Record, Shape};
+use troop_plugins_shared::config::{read_part, wrong};
+use troop_schema::{Field, FieldError, Kind, Shape};
 use troop_web::query::encoded;
 
 /// A request may be prepared for each of them.
@@ -29,6 +31,12 @@ const ENDPOINTS: [(&str, &str); 9] = [
     ("image/v1/images/generations", "images/generations"),
     ("image/v1/images/edits", "images/edits"),
 ];
+
+#[derive(Deserialize)]
+struct Options {
+    targets: Vec<ModelConfig>,
+    llm_format: Option<String>,
+}
 
 pub(super) struct Target {
     pub proxy: ModelProxy,
@@ -76,8 +84,8 @@ fn model_field(target: &Shape) -> Field {
     Field::record_of(model.and_field("model_alias", alias)).describe("The model.")
 }
 
-fn endpoint(target: &Value) -> Option<&'static str> {
-    let found = ENDPOINTS.iter().find(|(name, _)| target["route_type"] == *name);
+fn endpoint(route_type: Option<&str>) -> Option<&'static str> {
+    let found = ENDPOINTS.iter().find(|(name, _)| route_type == Some(*name));
     found.map(|(_, path)| *path)
 }
 
@@ -86,7 +94,7 @@ fn has_endpoint(target: &Value) -> Result<(), FieldError> {
     if matches!(provider, Some("ollama" | "vllm")) && target["model"]["options"]["upstream_url"].is_null() {
         return Err("must set 'model.options.upstream_url' for self-hosted providers/models".into());
     }
-    if endpoint(target).is_some()
+    if endpoint(target["route_type"].as_str()).is_some()
         && !matches!(provider, Some("openai" | "azure" | "mistral" | "vllm" | "xai"))
     {
         return Err("this route_type needs the provider openai, azure, mistral, vllm or xai; use 'preserve' for the API of another".into());
@@ -95,21 +103,25 @@ fn has_endpoint(target: &Value) -> Result<(), FieldError> {
 }
 
 pub(super) fn configure(setup: &Setup<'_>) -> Result<Vec<Target>, Misconfigured> {
-    let config = Config(setup.config);
-    let stored = config.get("targets").and_then(Value::as_array);
-    let stored = stored.filter(|targets| !targets.is_empty());
+    let config: Options = read_part(setup.config)?;
+    if config.targets.is_empty() {
+        return Err(wrong("targets", "missing"));
+    }
     let mut targets: Vec<Target> = Vec::new();
-    for target in stored.ok_or_else(|| wrong("targets", "missing"))? {
-        let (record, resource) = as_ai_proxy(target, config.text("llm_format") == Some("anthropic"));
-        let mut options = ProxyOptions::configure(&record, setup)?;
+    for mut target in config.targets {
+        let resource = fix_endpoint(&mut target, config.llm_format.as_deref() == Some("anthropic"));
+        let mut options = ProxyOptions::configure(&target, setup)?;
         options.resource = resource;
         if matches!(options.max_bytes, 0 | KONG_BODY_MAX_BYTES) {
             options.max_bytes = usize::MAX;
         }
-        let model = &target["model"];
-        let place =
-            ["upstream_url", "azure_instance", "azure_deployment_id"].map(|name| &model["options"][name]);
-        let mut identity = serde_json::json!([model["provider"], model["name"], place]).to_string();
+        let model = target.model;
+        let place = [
+            model.options.upstream_url,
+            model.options.azure_instance,
+            model.options.azure_deployment_id,
+        ];
+        let mut identity = serde_json::json!([model.provider, model.name, place]).to_string();
         // They may differ only in their keys.
         let same = targets
             .iter()
@@ -118,11 +130,8 @@ pub(super) fn configure(setup: &Setup<'_>) -> Result<Vec<Target>, Misconfigured>
         identity += &same.to_string();
         targets.push(Target {
             proxy: ModelProxy::new(setup.id, options),
-            alias: model["model_alias"].as_str().map(str::to_owned),
-            weight: target["weight"]
-                .as_f64()
-                .map_or(100, |weight| weight as u32)
-                .max(1),
+            alias: model.model_alias,
+            weight: target.weight.unwrap_or(100).max(1),
             identity,
         });
     }
@@ -130,37 +139,36 @@ pub(super) fn configure(setup: &Setup<'_>) -> Result<Vec<Target>, Misconfigured>
 }
 
 /// An endpoint, and a chat in Anthropic's format, is a preserved request whose path is not the client's to choose.
-fn as_ai_proxy(target: &Value, is_anthropics: bool) -> (Record, Option<Resource>) {
-    let (mut target, mut resource) = (target.clone(), None);
-    if let Some(endpoint) = endpoint(&target).or(is_anthropics.then_some("messages")) {
-        let has_paths_below = matches!(endpoint, "batches" | "files" | "responses");
-        let (model, options) = (&target["model"], &target["model"]["options"]);
-        let url = options["upstream_url"]
-            .as_str()
-            .and_then(|url| url.parse::<Uri>().ok());
-        let of_url = url.as_ref().map(Uri::path).filter(|path| *path != "/");
-        let deployment = options["azure_deployment_id"].as_str().unwrap_or_default();
-        // A placeholder is filled in later.
-        let deployment = if deployment.contains("$(") {
-            deployment.to_owned()
-        } else {
-            encoded(deployment)
-        };
-        let path = match options["upstream_path"].as_str().or(of_url) {
-            Some(path) => path.to_owned(),
-            None if model["provider"] != "azure" => format!("/v1/{endpoint}"),
-            None if has_paths_below => format!("/openai/{endpoint}"),
-            None => format!("/openai/deployments/{deployment}/{endpoint}"),
-        };
-        target["route_type"] = "preserve".into();
-        let fixed_path = &mut target["model"]["options"]["upstream_path"];
-        (*fixed_path, resource) = match endpoint {
-            // A path with a placeholder is made for each request.
-            _ if path.contains("$(") => (path.into(), None),
-            "messages" => (Value::Null, Some(Resource::Messages(path))),
-            _ if has_paths_below => (Value::Null, Some(Resource::Collection(path))),
-            _ => (path.into(), None),
-        };
-    }
-    (target.as_object().cloned().unwrap_or_default(), resource)
+fn fix_endpoint(target: &mut ModelConfig, is_anthropics: bool) -> Option<Resource> {
+    let endpoint = endpoint(target.route_type.as_deref()).or(is_anthropics.then_some("messages"))?;
+    let has_paths_below = matches!(endpoint, "batches" | "files" | "responses");
+    let options = &mut target.model.options;
+    let url = options
+        .upstream_url
+        .as_deref()
+        .and_then(|url| url.parse::<Uri>().ok());
+    let of_url = url.as_ref().map(Uri::path).filter(|path| *path != "/");
+    let deployment = options.azure_deployment_id.as_deref().unwrap_or_default();
+    // A placeholder is filled in later.
+    let deployment = if deployment.contains("$(") {
+        deployment.to_owned()
+    } else {
+        encoded(deployment)
+    };
+    let path = match options.upstream_path.as_deref().or(of_url) {
+        Some(path) => path.to_owned(),
+        None if target.model.provider != "azure" => format!("/v1/{endpoint}"),
+        None if has_paths_below => format!("/openai/{endpoint}"),
+        None => format!("/openai/deployments/{deployment}/{endpoint}"),
+    };
+    target.route_type = Some("preserve".to_owned());
+    let (fixed_path, resource) = match endpoint {
+        // A path with a placeholder is made for each request.
+        _ if path.contains("$(") => (Some(path), None),
+        "messages" => (None, Some(Resource::Messages(path))),
+        _ if has_paths_below => (None, Some(Resource::Collection(path))),
+        _ => (Some(path), None),
+    };
+    options.upstream_path = fixed_path;
+    resource
 }
