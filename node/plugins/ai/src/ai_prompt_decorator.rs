@@ -108,7 +108,7 @@ impl Decorator {
 
     async fn decorate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         let document = read_json::<Json>(exchange, self.max_bytes).await?;
-        let mut document =
+        let (mut document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
         if !self.format.decorate(&mut document, &self.before, &self.after) {
             return Err(refusal("this LLM route only supports llm/chat type requests"));

@@ -6,10 +6,10 @@ mod texts;
 use crate::{
     native::ClientFormat,
     pattern::with_escaped_braces,
-    request::{BodyLimit, read_json, refusal},
+    request::{BodyLimit, json_text, refusal},
     schema::{llm_format_field, max_body_field},
 };
-use ambiguity::is_ambiguous;
+use ambiguity::{has_other_charset, is_ambiguous};
 use regex::RegexSet;
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,8 +17,11 @@ use std::sync::Arc;
 use texts::TextSearch;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
+    body,
     config::{flag, wrong},
-    stop::{Stop, finish, read_body},
+    large_bodies,
+    stop::{Stop, finish},
+    unambiguous_json,
 };
 use troop_schema::{Check, Field, Match, PluginSchema, Rule};
 
@@ -76,7 +79,9 @@ impl Plugin for AiPromptGuard {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(Guard::configure(setup.read(self)?)?))
+        Ok(Arc::new(GuardHandler(Arc::new(Guard::configure(
+            setup.read(self)?,
+        )?))))
     }
 }
 
@@ -90,8 +95,11 @@ struct Options {
     max_request_body_size: BodyLimit,
 }
 
+/// Shares the guard with the threads that check large bodies.
+struct GuardHandler(Arc<Guard>);
+
 struct Guard {
-    allowed: Option<RegexSet>,
+    allowed: RegexSet,
     denied: RegexSet,
     checks_last_only: bool,
     checks_all_roles: bool,
@@ -106,8 +114,7 @@ impl Guard {
             RegexSet::new(patterns).map_err(|_| wrong(field, "not a regular expression"))
         };
         Ok(Guard {
-            allowed: Some(patterns("allow_patterns", config.allow_patterns)?)
-                .filter(|allowed| !allowed.is_empty()),
+            allowed: patterns("allow_patterns", config.allow_patterns)?,
             denied: patterns("deny_patterns", config.deny_patterns)?,
             checks_last_only: config.allow_all_conversation_history,
             checks_all_roles: config.match_all_roles,
@@ -131,35 +138,44 @@ impl Guard {
         Some(texts.collect::<Vec<_>>().join(" "))
     }
 
-    async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let document = read_json::<Value>(exchange, self.max_bytes).await?;
-        let document =
-            document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
-        let body = read_body(exchange).await?;
+    fn allows(&self, document: &Value) -> bool {
+        let is_denied = |text: &str| self.denied.is_match(text);
         let denied = TextSearch {
-            patterns: &self.denied,
+            is_match: &is_denied,
             checks_last_only: self.checks_last_only,
             checks_all_roles: self.checks_all_roles,
         };
-        let is_refused = is_ambiguous(&exchange.request, &body, &document)
-            || (!self.denied.is_empty() && denied.finds(&document));
-        let is_allowed = !is_refused
-            && self.prompt(&document).is_some_and(|prompt| {
-                let is_listed = self
-                    .allowed
-                    .as_ref()
-                    .is_none_or(|allowed| allowed.is_match(&prompt));
-                is_listed && !self.denied.is_match(&prompt)
-            });
-        // Kong: clients are not told that prompts are checked.
+        if is_ambiguous(document) || (!self.denied.is_empty() && denied.finds(document)) {
+            return false;
+        }
+        self.prompt(document).is_some_and(|prompt| {
+            let is_listed = self.allowed.is_empty() || self.allowed.is_match(&prompt);
+            is_listed && !is_denied(&prompt)
+        })
+    }
+}
+
+impl GuardHandler {
+    async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let not_json = || refusal("this LLM route only supports application/json requests");
+        let guard = Arc::clone(&self.0);
+        let text = json_text(exchange, guard.max_bytes).await?.ok_or_else(not_json)?;
+        let charge = body::reserve_parsed(exchange, &text)?;
+        let allows = move |text: &[u8]| {
+            let _charge = charge;
+            unambiguous_json::parse(text).map(|document| guard.allows(&document))
+        };
+        let is_allowed = large_bodies::process(text, allows).await?;
         match is_allowed {
-            true => Ok(Action::Continue),
-            false => Err(refusal("bad request")),
+            Ok(true) if !has_other_charset(&exchange.request) => Ok(Action::Continue),
+            Err(error) if !error.is_data() => Err(not_json()),
+            // Kong: clients are not told that prompts are checked.
+            _ => Err(refusal("bad request")),
         }
     }
 }
 
-impl Handler for Guard {
+impl Handler for GuardHandler {
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

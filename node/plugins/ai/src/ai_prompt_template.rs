@@ -84,7 +84,7 @@ struct Template {
 impl Templates {
     async fn fill_in(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         let document = read_json::<Value>(exchange, self.max_request_body_size.0).await?;
-        let document =
+        let (document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
         let reference = match (&document["messages"], &document["prompt"]) {
             (Value::Null, Value::Null) => {

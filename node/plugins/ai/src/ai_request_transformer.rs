@@ -9,7 +9,8 @@ use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
-    stop::{Stop, finish, read_body},
+    body,
+    stop::{Stop, finish},
     usage,
 };
 use troop_schema::{Field, PluginSchema};
@@ -60,7 +61,7 @@ struct RequestTransformer {
 
 impl RequestTransformer {
     async fn transform(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let body = read_body(exchange).await?;
+        let body = body::decoded(exchange).await?;
         if body.len() > self.max_bytes {
             return Err(too_large());
         }

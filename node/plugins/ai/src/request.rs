@@ -1,9 +1,11 @@
 //! Request bodies of AI plugins, and how they refuse requests.
 
+use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use troop_plugin_api::{Exchange, Reply};
-use troop_plugins_shared::stop::{Stop, read_body};
+use troop_plugins_shared::{body, stop::Stop};
+use troop_stdx::budget::Charge;
 use troop_web::query::arguments;
 
 /// Kong's default of `max_request_body_size`.
@@ -26,14 +28,25 @@ impl From<Option<f64>> for BodyLimit {
     }
 }
 
-/// The body as a JSON object. `None` if it is something else.
+/// The body as a JSON object, with the charge for its memory. `None` if it is something else.
 ///
 /// # Errors
-/// It is larger than `max_bytes`.
+/// It cannot be read, or is larger than `max_bytes`.
 pub(crate) async fn read_json<T: DeserializeOwned>(
     exchange: &mut Exchange<'_>,
     max_bytes: usize,
-) -> Result<Option<T>, Stop> {
+) -> Result<Option<(T, Option<Charge>)>, Stop> {
+    let Some(text) = json_text(exchange, max_bytes).await? else {
+        return Ok(None);
+    };
+    let charge = body::reserve_parsed(exchange, &text)?;
+    Ok(serde_json::from_slice(&text)
+        .ok()
+        .map(|document| (document, charge)))
+}
+
+/// The decoded body, if its type and its start are those of a JSON object.
+pub(crate) async fn json_text(exchange: &mut Exchange<'_>, max_bytes: usize) -> Result<Option<Bytes>, Stop> {
     let content_type = exchange.request.header("content-type");
     let is_json = content_type.is_none_or(|value| {
         let value = value.to_ascii_lowercase();
@@ -42,12 +55,12 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
     if !is_json {
         return Ok(None);
     }
-    let body = read_body(exchange).await?;
+    let body = body::decoded(exchange).await?;
     if body.len() > max_bytes {
         return Err(too_large());
     }
     let is_object = body.trim_ascii_start().starts_with(b"{");
-    Ok(serde_json::from_slice(&body).ok().filter(|_| is_object))
+    Ok(is_object.then_some(body))
 }
 
 /// A value of the request, such as that of a header. `None` if it is missing or empty.

@@ -66,7 +66,8 @@ pub fn reserve_parsed(exchange: &Exchange<'_>, text: &[u8]) -> Result<Option<Cha
 
 /// Raises `charge` by what JSON of many small values takes beyond the copies that the gateway charges for.
 pub fn charge_parsed(mut charge: Option<Charge>, text: &[u8]) -> Result<Option<Charge>, Unreadable> {
-    if let Some(charge) = &mut charge {
+    let has_values = matches!(text.trim_ascii_start().first(), Some(b'{' | b'['));
+    if has_values && let Some(charge) = &mut charge {
         let bytes = charge.bytes() + structure_bytes(text).saturating_sub(text.len());
         grow(charge, bytes)?;
     }

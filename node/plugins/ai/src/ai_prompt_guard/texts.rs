@@ -4,7 +4,6 @@
 
 use crate::message::{data_url, folded};
 use base64::Engine as _;
-use regex::RegexSet;
 use serde_json::Value;
 use troop_plugins_shared::base64_engines::{BASE64, BASE64_URL};
 
@@ -40,7 +39,7 @@ fn lists(words: &str, word: &str) -> bool {
 }
 
 pub(super) struct TextSearch<'a> {
-    pub patterns: &'a RegexSet,
+    pub is_match: &'a dyn Fn(&str) -> bool,
     pub checks_last_only: bool,
     pub checks_all_roles: bool,
 }
@@ -122,6 +121,6 @@ impl TextSearch<'_> {
     }
 
     fn matches(&self, text: &str) -> bool {
-        !text.is_empty() && self.patterns.is_match(text)
+        !text.is_empty() && (self.is_match)(text)
     }
 }

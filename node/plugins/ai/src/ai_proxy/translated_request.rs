@@ -19,7 +19,7 @@ use troop_plugins_shared::{log_fields, stop::Stop};
 pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
     let model = options.model(exchange)?;
     let document = read_json::<Json>(exchange, options.max_bytes).await?;
-    let mut document = document
+    let (mut document, _charge) = document
         .ok_or_else(|| refusal("content-type header does not match request body, or bad JSON formatting"))?;
     document.retain(|name, value| !credentials::is_in_member(name, value.as_str(), exchange, &model));
     let is_chat = !document["messages"].items().is_empty();

@@ -9,11 +9,10 @@ use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
 use troop_plugins_shared::{
+    body::{self, Unreadable},
     config::wrong,
-    large_bodies,
     media_type::is_json,
-    stop::{Stop, finish, read_body},
-    unambiguous_json,
+    stop::{Stop, finish},
 };
 
 #[derive(Deserialize)]
@@ -94,17 +93,17 @@ impl Validation {
         exchange: &mut Exchange<'_>,
         validator: Arc<Validator>,
     ) -> Result<Action, Stop> {
-        let (body, explains) = (read_body(exchange).await?, self.explains);
-        let validating = large_bodies::process(body, move |body| {
-            let value = unambiguous_json::parse(body).map_err(|error| format!("not JSON: {error}"))?;
-            json_schema::validate(&validator, &value, explains)
-        });
-        Ok(match validating.await? {
-            Ok(()) => Action::Continue,
-            Err(reason) => self
-                .refusal("request body doesn't conform to schema", &reason)
-                .into(),
-        })
+        let explains = self.explains;
+        let validate = move |value| json_schema::validate(&validator, &value, explains);
+        let reason = match body::json(exchange, validate).await {
+            Ok(Ok(())) => return Ok(Action::Continue),
+            Ok(Err(reason)) => reason,
+            Err(reason @ Unreadable::Malformed(_)) => reason.to_string(),
+            Err(reason) => return Err(reason.into()),
+        };
+        Ok(self
+            .refusal("request body doesn't conform to schema", &reason)
+            .into())
     }
 }
 
