@@ -105,6 +105,10 @@ impl Conditions {
         self.0.iter().any(|own| matches!(own.subject, Subject::Group(_)))
     }
 
+    pub fn need_model(&self) -> bool {
+        self.0.iter().any(|own| matches!(own.subject, Subject::Model))
+    }
+
     /// The partition, if the conditions on client and request hold.
     pub fn hold_for_request(&self, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Option<Vec<u8>> {
         let mut partition = Vec::new();

@@ -113,10 +113,12 @@ impl ModelProxy {
         &self,
         exchange: &mut Exchange<'_>,
         allows: &dyn Fn(&str, &str) -> bool,
+        has_model_rules: bool,
     ) -> Result<(), Stop> {
+        let is_restricted = has_model_rules || call_limits::apply_to(&exchange.shared);
         let prepared = match self.translates() {
             true => translated_request::prepare(&self.options, exchange).await?,
-            false => passed_request::prepare(&self.options, exchange).await?,
+            false => passed_request::prepare(&self.options, exchange, is_restricted).await?,
         };
         let model = &self.options.caller.model;
         if !allows(&model.provider, &prepared.model_name) {
@@ -248,7 +250,7 @@ impl Handler for ModelProxy {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(async move {
-            let called = self.call(exchange, &|_, _| true).await;
+            let called = self.call(exchange, &|_, _| true, false).await;
             finish(called.map(|()| Action::Continue))
         })
     }

@@ -1,6 +1,6 @@
 //! A request that is not translated: one that is preserved, or in the provider's own format.
 //!
-//! Method, query and body stay as they are, byte for byte, except for credentials.
+//! Method, query and body stay as they are, byte for byte, except for credentials. A body that is checked is unpacked.
 
 use super::{
     credentials,
@@ -18,8 +18,13 @@ use crate::{
 use bytes::Bytes;
 use http::Method;
 use percent_encoding::percent_decode_str;
-use troop_plugin_api::{BodyError, Exchange, PluginError};
-use troop_plugins_shared::{json_object::JsonObject, log_fields, stop::Stop};
+use troop_plugin_api::{Exchange, PluginError};
+use troop_plugins_shared::{
+    body::{self, Unreadable},
+    json_object::JsonObject,
+    log_fields,
+    stop::Stop,
+};
 use troop_web::multipart::Multipart;
 
 /// Kong: the name of the model in logs, if nothing tells it.
@@ -36,17 +41,42 @@ struct Body {
     demand: Demand,
 }
 
-pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
+impl Body {
+    /// Of two names, the provider might take the one that was not checked.
+    fn name_model(&mut self, name: Option<String>) -> Result<(), Stop> {
+        if self.model_name.is_some() && self.model_name != name {
+            return Err(refusal("the request names several models"));
+        }
+        self.model_name = name;
+        Ok(())
+    }
+}
+
+/// `is_restricted`: access rules or limits decide by what the body asks for.
+pub(super) async fn prepare(
+    options: &ProxyOptions,
+    exchange: &mut Exchange<'_>,
+    is_restricted: bool,
+) -> Result<Prepared, Stop> {
     let model = options.model(exchange)?;
-    let body = read(options, &model, exchange).await?;
     let path = match &options.resource {
         Some(resource) => resource.path(exchange.request.raw_path())?,
         None => exchange.request.raw_path().to_owned(),
     };
+    let is_native = options.client_format != ClientFormat::OpenAi;
+    // Storing a file calls no model.
+    let is_upload = !is_native
+        && model
+            .options
+            .upstream_path
+            .as_ref()
+            .unwrap_or(&path)
+            .ends_with("/files")
+        && !path.contains([';', '#', '%']);
+    let body = read(options, &model, exchange, is_restricted && !is_upload).await?;
     let is_free = options.resource.as_ref().is_some_and(|own| own.is_free(&path));
     let (in_path, operation) = model_in(&path, &model).unzip();
     let operation = operation.flatten();
-    let is_native = options.client_format != ClientFormat::OpenAi;
     // `…/converse-stream` or `…:streamGenerateContent`; the route may have the word in its path.
     let call = path.rsplit(['/', ':']).next().filter(|_| is_native).or(operation);
     let streams = body.streams || call.is_some_and(|call| call.contains("stream"));
@@ -99,27 +129,35 @@ fn model_in<'a>(path: &'a str, model: &Model) -> Option<(String, Option<&'a str>
     Some((name.into_owned(), is_word.then_some(operation)))
 }
 
-async fn read(options: &ProxyOptions, model: &Model, exchange: &mut Exchange<'_>) -> Result<Body, Stop> {
+async fn read(
+    options: &ProxyOptions,
+    model: &Model,
+    exchange: &mut Exchange<'_>,
+    is_restricted: bool,
+) -> Result<Body, Stop> {
     let content_type = exchange.request.header("content-type").unwrap_or_default();
     let content_type = String::from_utf8_lossy(&content_type);
     let has_type = |start: &str| content_type.to_ascii_lowercase().starts_with(start);
     let is_form = has_type("multipart/form-data");
     // Whether the gateway has something to check in a body, or to add to it.
     let is_native = options.client_format != ClientFormat::OpenAi;
-    let is_checked = (model.name.is_some() || options.streams == Some(false)) && !is_native;
-    let bytes = match exchange.request.body().read().await {
+    let is_checked =
+        is_restricted || ((model.name.is_some() || options.streams == Some(false)) && !is_native);
+    // Kong: uploads pass unread. Anything else could hide another model behind its size.
+    let may_pass_unread = !is_checked || (is_form && !is_restricted);
+    let bytes = match body::whole(exchange).await {
+        Ok(_) if is_checked => body::decoded(exchange).await?,
         Ok(bytes) => bytes,
-        // Kong: uploads pass unread. Anything else could hide another model behind its size.
-        Err(BodyError::TooLarge { .. })
-            if (is_form || !is_checked) && !options.caller.signs() && model.auth.body.is_none() =>
+        Err(Unreadable::TooLarge)
+            if may_pass_unread && !options.caller.signs() && model.auth.body.is_none() =>
         {
             if !is_form && options.max_bytes != usize::MAX {
                 return Err(too_large());
             }
             return Ok(Body::default());
         }
-        Err(BodyError::TooLarge { .. }) => return Err(error(413, "Payload too large").into()),
-        Err(error) => return Err(PluginError::caused_by("request body cannot be read", error).into()),
+        Err(Unreadable::TooLarge) => return Err(error(413, "Payload too large").into()),
+        Err(reason) => return Err(reason.into()),
     };
     if is_form && let Some(form) = Multipart::read(&content_type, &bytes) {
         return of_form(form, bytes, model, exchange);
@@ -127,14 +165,18 @@ async fn read(options: &ProxyOptions, model: &Model, exchange: &mut Exchange<'_>
     if bytes.len() > options.max_bytes {
         return Err(too_large());
     }
+    let _charge = body::reserve_parsed(exchange, &bytes)?;
     // Some providers read JSON whatever the type is said to be.
     if let Some((object, document)) = JsonObject::read(&bytes).zip(Json::parse(&bytes)) {
         return of_json(object, document, options, model, exchange);
     }
     let may_be_read = is_form
-        || exchange.request.has_header("content-encoding")
         || content_type.contains("json")
-        || bytes.iter().take(8).any(|byte| *byte == b'{');
+        || bytes
+            .iter()
+            .filter(|byte| **byte > b' ')
+            .take(8)
+            .any(|byte| *byte == b'{');
     if is_checked && may_be_read && !bytes.is_empty() {
         return Err(refusal(
             "content-type header does not match request body, or bad JSON formatting",
@@ -158,7 +200,7 @@ fn of_form(mut form: Multipart, bytes: Bytes, model: &Model, exchange: &Exchange
     let (mut body, mut withheld) = (Body::default(), Vec::new());
     for (name, value) in form.fields() {
         if name == "model" {
-            body.model_name = model_name(model, Some(&value))?;
+            body.name_model(model_name(model, Some(&value))?)?;
         }
         body.streams |= name == "stream" && value.eq_ignore_ascii_case("true");
         if credentials::is_in_member(&name, Some(&value), exchange, model) {
@@ -206,7 +248,7 @@ fn of_json(
         for (name, value) in object.members() {
             if name.eq_ignore_ascii_case("model") {
                 let sent = Json::parse(value).unwrap_or_default();
-                body.model_name = model_name(model, sent.as_str())?;
+                body.name_model(model_name(model, sent.as_str())?)?;
             }
             body.streams |= name.eq_ignore_ascii_case("stream") && value == b"true";
         }

@@ -60,6 +60,11 @@ impl AccessRules {
         Ok((0..self.rules.len()).filter(holds).collect())
     }
 
+    /// Whether one of these rules depends on the name of the model.
+    pub fn name_models(&self, of_request: &[usize]) -> bool {
+        of_request.iter().any(|at| self.rules[*at].0.need_model())
+    }
+
     pub fn allow(&self, of_request: &[usize], provider: &str, model: &str) -> bool {
         let any = |wanted: bool| {
             let mut rules = of_request.iter().map(|at| &self.rules[*at]);

@@ -14,10 +14,11 @@ use http::Method;
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, BodyError, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases,
-    PluginError, Response, Setup, Shared, UpstreamFailure,
+    AccessResult, Action, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError,
+    Response, Setup, Shared, UpstreamFailure,
 };
 use troop_plugins_shared::{
+    body::{self, Unreadable},
     json_object::JsonObject,
     stop::{Stop, finish},
 };
@@ -78,12 +79,16 @@ impl BalancingProxy {
     }
 
     async fn begin(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let body = match exchange.request.body().read().await {
+        let body = match body::decoded(exchange).await {
             Ok(body) => Some(body),
-            Err(BodyError::TooLarge { .. }) => None,
-            Err(error) => return Err(PluginError::caused_by("request body cannot be read", error).into()),
+            // A target that has to read it refuses it.
+            Err(Unreadable::TooLarge | Unreadable::UnknownEncoding) => body::whole(exchange).await.ok(),
+            Err(reason) => return Err(reason.into()),
         };
-        let candidates = self.candidates(body.as_ref())?;
+        let candidates = {
+            let _charge = body::reserve_parsed(exchange, body.as_deref().unwrap_or_default())?;
+            self.candidates(body.as_ref())?
+        };
         let header = self.balancer.options.hash_on_header.as_deref();
         let edits = exchange.request.edits();
         let original = Original {
@@ -196,7 +201,8 @@ impl BalancingProxy {
         }
         let allows =
             |provider: &str, model: &str| self.access_rules.allow(&original.access_rules, provider, model);
-        proxy.call(exchange, &allows).await
+        let has_model_rules = self.access_rules.name_models(&original.access_rules);
+        proxy.call(exchange, &allows, has_model_rules).await
     }
 
     /// Returns whether the request is now one for another attempt.

@@ -1,6 +1,7 @@
 //! Requests for providers, and what clients get back.
 
 mod protections;
+mod unread_bodies;
 
 use super::super::AiProxy;
 use super::*;
