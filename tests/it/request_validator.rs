@@ -206,8 +206,8 @@ fn schemas_that_cannot_be_used_are_refused_and_fetch_nothing() {
             "not a usable schema",
         ),
         (
-            json!({"version": "draft7", "body_schema": r#"{"pattern": "(?!a)"}"#}),
-            "look-around",
+            json!({"version": "draft7", "body_schema": r#"{"pattern": "(?!a"}"#}),
+            "regex",
         ),
         (
             json!({"parameter_schema": parameter("header", "{}")}),

@@ -5,25 +5,30 @@ mod texts;
 
 use crate::{
     native::ClientFormat,
-    pattern::with_escaped_braces,
     request::{BodyLimit, json_text, refusal},
     schema::{llm_format_field, max_body_field},
 };
 use ambiguity::{has_other_charset, is_ambiguous};
-use regex::RegexSet;
 use serde::Deserialize;
 use serde_json::Value;
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use texts::TextSearch;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::{
     body,
     config::{flag, wrong},
     large_bodies,
+    pattern::{BODY_STEPS_MAX, Pattern, Undecided},
     stop::{Stop, finish},
     unambiguous_json,
 };
 use troop_schema::{Check, Field, Match, PluginSchema, Rule};
+
+/// For all searches that backtrack. Each has a limit of its own, but a request may have any number of texts.
+const BACKTRACKING_MAX: Duration = Duration::from_secs(5);
 
 pub struct AiPromptGuard;
 
@@ -99,8 +104,8 @@ struct Options {
 struct GuardHandler(Arc<Guard>);
 
 struct Guard {
-    allowed: RegexSet,
-    denied: RegexSet,
+    allowed: Vec<Pattern>,
+    denied: Vec<Pattern>,
     checks_last_only: bool,
     checks_all_roles: bool,
     format: ClientFormat,
@@ -110,8 +115,12 @@ struct Guard {
 impl Guard {
     fn configure(config: Options) -> Result<Self, Misconfigured> {
         let patterns = |field, patterns: Vec<String>| {
-            let patterns = patterns.iter().map(|pattern| with_escaped_braces(pattern));
-            RegexSet::new(patterns).map_err(|_| wrong(field, "not a regular expression"))
+            let patterns = patterns
+                .iter()
+                .map(|pattern| Pattern::new(pattern, BODY_STEPS_MAX));
+            patterns
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|_| wrong(field, "not a regular expression"))
         };
         Ok(Guard {
             allowed: patterns("allow_patterns", config.allow_patterns)?,
@@ -138,8 +147,16 @@ impl Guard {
         Some(texts.collect::<Vec<_>>().join(" "))
     }
 
+    /// A search that is not decided counts against the request.
     fn allows(&self, document: &Value) -> bool {
-        let is_denied = |text: &str| self.denied.is_match(text);
+        let started = Instant::now();
+        let search = |pattern: &Pattern, text: &str| match pattern.is_linear()
+            || started.elapsed() < BACKTRACKING_MAX
+        {
+            true => pattern.is_match(text),
+            false => Err(Undecided),
+        };
+        let is_denied = |text: &str| self.denied.iter().any(|own| search(own, text) != Ok(false));
         let denied = TextSearch {
             is_match: &is_denied,
             checks_last_only: self.checks_last_only,
@@ -149,7 +166,8 @@ impl Guard {
             return false;
         }
         self.prompt(document).is_some_and(|prompt| {
-            let is_listed = self.allowed.is_empty() || self.allowed.is_match(&prompt);
+            let is_listed =
+                self.allowed.is_empty() || self.allowed.iter().any(|own| search(own, &prompt) == Ok(true));
             is_listed && !is_denied(&prompt)
         })
     }
@@ -161,11 +179,15 @@ impl GuardHandler {
         let guard = Arc::clone(&self.0);
         let text = json_text(exchange, guard.max_bytes).await?.ok_or_else(not_json)?;
         let charge = body::reserve_parsed(exchange, &text)?;
+        let is_linear = guard.allowed.iter().chain(&guard.denied).all(Pattern::is_linear);
         let allows = move |text: &[u8]| {
             let _charge = charge;
             unambiguous_json::parse(text).map(|document| guard.allows(&document))
         };
-        let is_allowed = large_bodies::process(text, allows).await?;
+        let is_allowed = match is_linear {
+            true => large_bodies::process(text, allows).await?,
+            false => large_bodies::on_thread(move || allows(&text)).await?,
+        };
         match is_allowed {
             Ok(true) if !has_other_charset(&exchange.request) => Ok(Action::Continue),
             Err(error) if !error.is_data() => Err(not_json()),
@@ -220,6 +242,20 @@ mod tests {
             (r#"{"prompt":"ok"}"#, true),
         ] {
             check(config.clone(), body, is_allowed);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pattern_can_look_ahead() {
+        let guard = configured(&AiPromptGuard, json!({"deny_patterns": ["a(?!b)"]}));
+        for (body, status) in [(r#"{"prompt":"ab"}"#, None), (r#"{"prompt":"ac"}"#, Some(400))] {
+            let exchange = TestExchange {
+                target: "/",
+                body,
+                ..TestExchange::default()
+            };
+            let refused = exchange.run_waiting(&*guard).await.refused();
+            assert_eq!(refused.map(|(status, _)| status), status, "{body}");
         }
     }
 

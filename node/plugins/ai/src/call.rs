@@ -8,12 +8,10 @@ use super::{
     json::{Json, object},
     model::{Model, Target},
     options::{ModelConfig, Sampling},
-    pattern::with_escaped_braces,
     tokens::{Meter, estimated_prompt_tokens},
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
-use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::{
     env,
@@ -25,6 +23,7 @@ use troop_plugins_shared::usage::ModelCall;
 use troop_plugins_shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
     config::{Milliseconds, wrong},
+    pattern::{HEADER_STEPS_MAX, Pattern},
 };
 
 /// Answers are some kilobytes.
@@ -162,7 +161,7 @@ pub(crate) struct TextTransformer {
     caller: ModelCaller,
     client: HttpClient,
     prompt: String,
-    pattern: Option<Regex>,
+    pattern: Option<Pattern>,
 }
 
 impl TextTransformer {
@@ -176,12 +175,9 @@ impl TextTransformer {
         let timeout = Milliseconds::or(config.http_timeout, 60_000);
         let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
         // Kong: upper and lower case are equal, and `^` and `$` match at each line.
-        let pattern = config.transformation_extract_pattern.map(|pattern| {
-            RegexBuilder::new(&with_escaped_braces(&pattern))
-                .case_insensitive(true)
-                .multi_line(true)
-                .build()
-        });
+        let pattern = config
+            .transformation_extract_pattern
+            .map(|pattern| Pattern::for_extraction(&format!("(?im){pattern}"), HEADER_STEPS_MAX));
         Ok(TextTransformer {
             caller: ModelCaller::configure(&config.llm, setup)?,
             client: client
@@ -284,8 +280,8 @@ impl TextTransformer {
         match &self.pattern {
             None => Ok((answer.text, call)),
             Some(pattern) => match pattern.find(&answer.text) {
-                Some(found) => Ok((found.as_str().to_owned(), call)),
-                None => Err("AI response did not match specified regular expression".to_owned()),
+                Ok(Some(found)) => Ok((found.to_owned(), call)),
+                _ => Err("AI response did not match specified regular expression".to_owned()),
             },
         }
     }

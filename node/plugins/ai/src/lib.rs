@@ -27,7 +27,6 @@ pub(crate) mod message;
 pub(crate) mod model;
 pub(crate) mod native;
 pub(crate) mod options;
-pub(crate) mod pattern;
 pub(crate) mod request;
 pub(crate) mod schema;
 pub(crate) mod stream;

@@ -1,6 +1,7 @@
 //! The fields that describe a model: the configuration of `ai-proxy`, and `llm` of the transformers.
 
 use serde_json::Value;
+use troop_plugins_shared::pattern;
 use troop_schema::{Branch, Check, Field, Masking, Match, Record, Shape, typedef};
 
 /// In the order in which messages list them.
@@ -338,7 +339,7 @@ pub(crate) fn call_fields() -> Vec<(&'static str, Field)> {
     vec![
         (
             "transformation_extract_pattern",
-            Field::string().describe("Regular expression; the part of the model's response that matches it is used. Null for all of it."),
+            Field::string().custom(pattern::validate).describe("Regular expression; the part of the model's response that matches it is used. Null for all of it."),
         ),
         (
             "http_timeout",

@@ -3,11 +3,10 @@
 mod handler;
 mod origin;
 
-use regex::Regex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::flag;
+use troop_plugins_shared::{config::flag, pattern};
 use troop_schema::{Field, FieldError, PluginSchema};
 
 pub struct Cors;
@@ -88,7 +87,7 @@ fn schema() -> PluginSchema {
 /// Kong: every origin must be a valid regular expression, plain ones too.
 fn is_origin(value: &Value) -> Result<(), FieldError> {
     let text = value.as_str().unwrap_or_default();
-    if text == "*" || (Regex::new(text).is_ok() && !repeats_a_repetition(text)) {
+    if text == "*" || (pattern::validate(value).is_ok() && !repeats_a_repetition(text)) {
         Ok(())
     } else {
         Err(format!("'{text}' is not a valid regex").into())

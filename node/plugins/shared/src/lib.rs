@@ -17,6 +17,7 @@ pub mod limits;
 pub mod log_fields;
 pub mod media_type;
 pub mod named_file;
+pub mod pattern;
 pub mod redis_client;
 pub mod redis_fields;
 pub mod renewed;

@@ -1,9 +1,11 @@
 //! The allowed origins: all, a single one, or a list of origins and patterns.
 
 use http::HeaderValue;
-use regex::Regex;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::{
+    config::wrong,
+    pattern::{HEADER_STEPS_MAX, Pattern},
+};
 
 pub(super) enum Origins {
     Any,
@@ -17,7 +19,7 @@ pub(super) enum Entry {
     Plain(String),
     /// Must match the whole subject.
     Pattern {
-        regex: Regex,
+        regex: Pattern,
         subject: Subject,
     },
 }
@@ -56,7 +58,7 @@ impl Entry {
         if is_plain(text) {
             return Ok(Entry::Plain(as_sent(text)));
         }
-        let regex = Regex::new(&format!("^(?:{text})$"));
+        let regex = Pattern::new(&format!("^(?:{text})$"), HEADER_STEPS_MAX);
         let subject = if text.contains(':') {
             Subject::Origin
         } else {
@@ -71,10 +73,13 @@ impl Entry {
     pub fn matches(&self, requested: &RequestOrigin<'_>) -> bool {
         match self {
             Entry::Plain(origin) => origin.eq_ignore_ascii_case(requested.origin),
-            Entry::Pattern { regex, subject } => regex.is_match(match subject {
-                Subject::Host => requested.host,
-                Subject::Origin => requested.origin,
-            }),
+            Entry::Pattern { regex, subject } => {
+                let text = match subject {
+                    Subject::Host => requested.host,
+                    Subject::Origin => requested.origin,
+                };
+                regex.is_match(text) == Ok(true)
+            }
         }
     }
 }

@@ -1,14 +1,18 @@
-//! Compiles schemas. They cannot refer to anything outside of themselves, and their patterns match in linear time, so
-//! there is no look-around and no backreference.
+//! Compiles schemas. They cannot refer to anything outside of themselves, and their patterns match in linear time
+//! unless one needs backtracking. A value whose validity depends on a search that reaches its limit is refused.
 
 use super::kong_schema;
 use jsonschema::{Draft, PatternOptions, PatternSyntax};
-use serde_json::Value;
+use serde_json::{Map, Value};
+use troop_plugins_shared::pattern::with_escaped_literals;
 
 pub(super) const VERSIONS: [&str; 6] = ["kong", "draft4", "draft6", "draft7", "draft201909", "draft202012"];
 
 /// Of one compiled pattern. It is enough for `\p{L}{1,100}`.
 const PATTERN_MAX_BYTES: usize = 8 << 20;
+
+/// Of one search: about 0.2 ms. Parameters and small bodies are validated on the worker, and may have many strings.
+const BACKTRACKS_MAX: usize = 10_000;
 
 /// Schemas may list long enums, and names in a body may have any length.
 const REASON_MAX_CHARS: usize = 400;
@@ -28,29 +32,45 @@ pub(super) struct Validator {
 pub(super) fn parse(text: &str, counts_elements: bool) -> Result<Value, String> {
     let mut schema = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
     if counts_elements {
-        copy_lengths(&mut schema);
+        edit_all(&mut schema, copy_lengths);
     }
     Ok(schema)
 }
 
-fn copy_lengths(schema: &mut Value) {
-    if let Value::Array(schemas) = schema {
-        return schemas.iter_mut().for_each(copy_lengths);
-    }
-    let Value::Object(keywords) = schema else { return };
+fn copy_lengths(keywords: &mut Map<String, Value>) {
     for (of_texts, of_lists) in [("minLength", "minItems"), ("maxLength", "maxItems")] {
         if let Some(length) = keywords.get(of_texts).filter(|length| length.is_u64()).cloned() {
             keywords.entry(of_lists).or_insert(length);
         }
     }
+}
+
+fn escape_patterns(keywords: &mut Map<String, Value>) {
+    if let Some(Value::String(pattern)) = keywords.get_mut("pattern") {
+        *pattern = with_escaped_literals(pattern).into_owned();
+    }
+    if let Some(Value::Object(named)) = keywords.get_mut("patternProperties") {
+        for (pattern, schema) in std::mem::take(named) {
+            named.insert(with_escaped_literals(&pattern).into_owned(), schema);
+        }
+    }
+}
+
+/// Edits a schema and those within it.
+fn edit_all(schema: &mut Value, edit: fn(&mut Map<String, Value>)) {
+    if let Value::Array(schemas) = schema {
+        return schemas.iter_mut().for_each(|schema| edit_all(schema, edit));
+    }
+    let Value::Object(keywords) = schema else { return };
+    edit(keywords);
     for (keyword, value) in keywords {
         match (keyword.as_str(), value) {
             ("enum" | "const", _) => {}
             // Their members may have the names of keywords.
             ("properties" | "definitions" | "$defs", Value::Object(named)) => {
-                named.values_mut().for_each(copy_lengths)
+                named.values_mut().for_each(|schema| edit_all(schema, edit))
             }
-            (_, value) => copy_lengths(value),
+            (_, value) => edit_all(value, edit),
         }
     }
 }
@@ -75,21 +95,29 @@ pub(super) fn compile(schema: &Value, version: &str) -> Result<Validator, String
 }
 
 fn build(schema: &Value, draft: Draft, syntax: PatternSyntax) -> Result<Validator, String> {
-    let patterns = PatternOptions::regex()
+    let options = || {
+        jsonschema::options()
+            .with_draft(draft)
+            .offline()
+            .should_validate_formats(true)
+    };
+    let linear = PatternOptions::regex()
         .syntax(syntax)
         .size_limit(PATTERN_MAX_BYTES);
-    let options = jsonschema::options()
-        .with_draft(draft)
-        .offline()
-        .should_validate_formats(true)
-        .with_pattern_options(patterns);
-    let compiled = options.build(schema).map_err(|error| {
-        let hint = match error.to_string() {
-            text if text.contains("regex") => "; patterns cannot have look-around or backreferences",
-            _ => "",
-        };
+    let mut compiled = options().with_pattern_options(linear).build(schema);
+    // Only then: the other engine also backtracks for some patterns that do not need it.
+    if compiled.is_err() {
+        let mut schema = schema.clone();
+        edit_all(&mut schema, escape_patterns);
+        let backtracking = PatternOptions::fancy_regex()
+            .syntax(syntax)
+            .size_limit(PATTERN_MAX_BYTES)
+            .backtrack_limit(BACKTRACKS_MAX);
+        compiled = options().with_pattern_options(backtracking).build(&schema);
+    }
+    let compiled = compiled.map_err(|error| {
         let reason = shortened(&located(&error.instance_path().to_string(), &error.to_string()));
-        format!("not a usable schema: {reason}{hint}")
+        format!("not a usable schema: {reason}")
     })?;
     let alternatives = count(schema, &["anyOf", "oneOf"]);
     Ok(Validator {
@@ -170,15 +198,14 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_schema_cannot_fetch_or_backtrack() {
+    fn a_schema_cannot_fetch_and_plain_patterns_do_not_backtrack() {
         for (schema, reason) in [
             (
                 json!({"$ref": "http://127.0.0.1:9/a.json"}),
                 "not a usable schema",
             ),
             (json!({"$ref": "file:///schema.json"}), "not a usable schema"),
-            (json!({"pattern": "^(?=a)a"}), "look-around"),
-            (json!({"pattern": r"(a)\1"}), "look-around"),
+            (json!({"pattern": "(?=a"}), "regex"),
             (json!({"type": "text"}), "/type"),
         ] {
             let error = compile(&schema, "draft4").err().unwrap_or_default();
@@ -186,6 +213,22 @@ mod tests {
         }
         let nested = compile(&json!({"pattern": "^(a+)+$"}), "draft4").unwrap();
         assert!(!nested.compiled.is_valid(&json!("a".repeat(10_000) + "b")));
+    }
+
+    #[test]
+    fn patterns_are_those_of_javascript_and_an_undecided_one_refuses() {
+        let endless = "a".repeat(60) + "!";
+        for (schema, valid, invalid) in [
+            (json!({"pattern": r"^[\w-.]+$"}), "a-b.c", "a b"),
+            (json!({"pattern": r"^(?=.*\d)(?!x).{3,}$"}), "ab1", "xb1"),
+            (json!({"not": {"pattern": r"^(a|aa)+\1$"}}), "b", endless.as_str()),
+        ] {
+            for version in ["draft4", "draft202012"] {
+                let validator = compile(&schema, version).unwrap();
+                assert!(validate(&validator, &json!(valid), false).is_ok(), "{schema}");
+                assert!(validate(&validator, &json!(invalid), false).is_err(), "{schema}");
+            }
+        }
     }
 
     #[test]
