@@ -22,7 +22,7 @@ impl Plugin for CorrelationId {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Correlator::configure(setup.config)?))
+        Ok(Arc::new(handler::Correlator::configure(setup.read(self)?)?))
     }
 }
 

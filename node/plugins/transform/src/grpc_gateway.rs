@@ -26,6 +26,6 @@ impl Plugin for GrpcGateway {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Transcoder::configure(setup.config)))
+        Ok(Arc::new(handler::Transcoder::configure(setup.read(self)?)))
     }
 }

@@ -46,6 +46,6 @@ impl Plugin for GrpcWeb {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Translator::configure(setup.config)?))
+        Ok(Arc::new(handler::Translator::configure(setup.read(self)?)?))
     }
 }

@@ -1,6 +1,7 @@
 //! Creates ids, adds them to the request and echoes them in the response.
 
 use http::{HeaderName, HeaderValue, header::InvalidHeaderValue};
+use serde::Deserialize;
 use std::sync::{
     LazyLock,
     atomic::{AtomicU64, Ordering},
@@ -9,8 +10,7 @@ use troop_plugin_api::{
     AccessResult, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, RequestInfo, Response,
     Shared,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugins_shared::config::named_header;
 use uuid::{Builder, Uuid};
 
 /// Name of the shared value that holds the id.
@@ -22,33 +22,35 @@ static PROCESS: LazyLock<String> = LazyLock::new(|| format!("{}#", Uuid::new_v4(
 /// Shared by all instances, so a new configuration never repeats an id.
 static COUNTER: AtomicU64 = AtomicU64::new(0);
 
+#[derive(Deserialize)]
+pub(super) struct Config {
+    header_name: Option<String>,
+    generator: Generator,
+    echo_downstream: bool,
+}
+
 pub(super) struct Correlator {
     header: HeaderName,
     generator: Generator,
     echo: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
 enum Generator {
     Uuid,
+    #[serde(rename = "uuid#counter")]
     Counter,
     Tracker,
 }
 
 impl Correlator {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let name = config.text("header_name").unwrap_or("Kong-Request-ID");
-        let generator = match config.text("generator") {
-            Some("uuid") => Generator::Uuid,
-            Some("uuid#counter") => Generator::Counter,
-            Some("tracker") => Generator::Tracker,
-            _ => return Err(wrong("generator", "not one of uuid, uuid#counter, tracker")),
-        };
+    pub fn configure(config: Config) -> Result<Self, Misconfigured> {
+        let name = config.header_name.as_deref().unwrap_or("Kong-Request-ID");
         Ok(Correlator {
-            header: HeaderName::try_from(name).map_err(|_| wrong("header_name", "not a header name"))?,
-            generator,
-            echo: config.flag("echo_downstream")?,
+            header: named_header("header_name", name)?,
+            generator: config.generator,
+            echo: config.echo_downstream,
         })
     }
 

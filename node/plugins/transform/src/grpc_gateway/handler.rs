@@ -6,26 +6,28 @@ use crate::grpc::{
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
+use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Response, Shared,
     Source,
 };
-use troop_plugins_shared::{
-    config::Config,
-    stop::{Stop, finish, read_body},
-};
-use troop_schema::Record;
+use troop_plugins_shared::stop::{Stop, finish, read_body};
 
 /// The name under which the state of a request is shared.
 const STATE: &str = "grpc-gateway";
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    proto: Option<String>,
+}
 
 pub(super) struct Transcoder {
     rules: Option<Result<Vec<HttpRule>, String>>,
 }
 
 impl Transcoder {
-    pub fn configure(config: &Record) -> Self {
-        let schema = GrpcSchema::load(Config(config).text("proto"));
+    pub fn configure(config: Config) -> Self {
+        let schema = GrpcSchema::load(config.proto.as_deref());
         Transcoder {
             rules: schema.map(|schema| Ok(rules(&*schema?))),
         }

@@ -11,19 +11,26 @@ use crate::grpc::{
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, header};
 use prost_reflect::MethodDescriptor;
+use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
     Response, Shared, Source,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::wrong,
     stop::{Stop, finish, read_body},
 };
-use troop_schema::Record;
 
 /// The name under which the state of a request is shared.
 const STATE: &str = "grpc-web";
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    proto: Option<String>,
+    pass_stripped_path: bool,
+    allow_origin_header: Option<String>,
+}
 
 pub(super) struct Translator {
     schema: Option<Result<Arc<GrpcSchema>, String>>,
@@ -44,12 +51,11 @@ struct State {
 }
 
 impl Translator {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let origin = config.text("allow_origin_header").unwrap_or("*");
+    pub fn configure(config: Config) -> Result<Self, Misconfigured> {
+        let origin = config.allow_origin_header.as_deref().unwrap_or("*");
         Ok(Translator {
-            schema: GrpcSchema::load(config.text("proto")),
-            uses_stripped_path: config.flag("pass_stripped_path").unwrap_or(false),
+            schema: GrpcSchema::load(config.proto.as_deref()),
+            uses_stripped_path: config.pass_stripped_path,
             origin: HeaderValue::from_str(origin)
                 .map_err(|_| wrong("allow_origin_header", "not a header value"))?,
         })
