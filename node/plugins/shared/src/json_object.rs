@@ -1,58 +1,91 @@
-//! Editing of a JSON object. Members that are not changed keep their bytes.
+//! The editor of JSON bodies. What is not changed keeps its bytes.
 //! Parsing and serializing the whole document would round long numbers, sort members and change their
-//! spelling. So members are cut out of the text and joined again.
+//! spelling. So members are cut out of the text and joined again. [`JsonNode`] does that at any depth.
+
+pub mod paths;
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+/// An object that is taken apart. Inside a [`JsonNode`] it may be a list, whose members have no names.
 #[derive(Debug, PartialEq)]
 pub struct JsonObject {
     /// The text before the first member.
     before: Bytes,
-    members: Vec<Member>,
+    members: Vec<JsonNode>,
     /// The text from the closing brace on.
     after: Bytes,
 }
 
+/// A document, a member of an object, or an element of a list.
 #[derive(Debug, PartialEq)]
-struct Member {
-    /// `None` if the name is not valid Unicode.
-    name: Option<String>,
+pub struct JsonNode {
+    /// `None` also if the name is not valid Unicode.
+    name: Option<Box<str>>,
     /// Name, colon and value, with surrounding whitespace.
     text: Bytes,
     value_at: usize,
+    /// Takes the place of the value in `text`, once a path has led into it.
+    opened: Option<Box<JsonObject>>,
 }
 
-impl Member {
-    /// `text` must be a member of a valid document.
-    fn read(text: Bytes) -> Member {
-        let start = text.iter().position(|byte| *byte == b'"').unwrap_or_default();
-        let end = start + string_length(&text[start..]);
-        let colon = text[end..].iter().position(|byte| *byte == b':');
-        Member {
-            name: serde_json::from_slice(&text[start..end]).ok(),
-            value_at: end + colon.map_or(0, |at| at + 1),
+impl JsonNode {
+    /// Parses a document; `None` if it is invalid.
+    pub fn read(document: &Bytes) -> Option<JsonNode> {
+        serde_json::from_slice::<IgnoredAny>(document).ok()?;
+        Some(JsonNode::unnamed(document.clone()))
+    }
+
+    /// The value, with the whitespace around it.
+    pub fn to_text(&self) -> Vec<u8> {
+        let mut text = Vec::with_capacity(self.text.len());
+        self.write_value(&mut text);
+        text
+    }
+
+    /// Whether it is neither an object nor a list.
+    pub fn is_scalar(&self) -> bool {
+        !matches!(self.value(), [b'{' | b'[', ..])
+    }
+
+    fn unnamed(text: Bytes) -> JsonNode {
+        JsonNode {
+            name: None,
             text,
+            value_at: 0,
+            opened: None,
         }
     }
 
-    fn new(name: &str, value: &[u8]) -> Member {
-        let mut text = Value::from(name).to_string().into_bytes();
-        text.push(b':');
-        let value_at = text.len();
-        text.extend_from_slice(value);
-        Member {
-            name: Some(name.to_owned()),
-            text: text.into(),
-            value_at,
+    /// `text` must be a member of a valid document.
+    fn named(text: Bytes) -> JsonNode {
+        let start = text.iter().position(|byte| *byte == b'"').unwrap_or_default();
+        let end = start + string_length(&text[start..]);
+        let colon = text[end..].iter().position(|byte| *byte == b':');
+        JsonNode {
+            name: serde_json::from_slice(&text[start..end]).ok(),
+            value_at: end + colon.map_or(0, |at| at + 1),
+            ..JsonNode::unnamed(text)
         }
+    }
+
+    fn write_value(&self, out: &mut Vec<u8>) {
+        match &self.opened {
+            Some(opened) => opened.write_to(out),
+            None => out.extend_from_slice(&self.text[self.value_at..]),
+        }
+    }
+
+    fn is_object(&self) -> bool {
+        self.value().starts_with(b"{")
     }
 
     fn has_name(&self, name: &str) -> bool {
         self.name.as_deref() == Some(name)
     }
 
+    /// Without the changes in `opened`.
     fn value(&self) -> &[u8] {
         self.text[self.value_at..].trim_ascii()
     }
@@ -69,33 +102,25 @@ fn string_length(text: &[u8]) -> usize {
     end.map_or(text.len(), |at| at + 2)
 }
 
-/// A list of what is there and one more value. Kong: only strings and lists keep what was there.
-pub fn appended(there: Option<&[u8]>, value: &Value) -> Vec<u8> {
-    let there: &[u8] = match there {
-        Some([b'[', list @ .., b']']) => list.trim_ascii(),
-        Some(text @ [b'"', ..]) => text,
-        _ => b"",
-    };
-    let comma: &[u8] = if there.is_empty() { b"" } else { b"," };
-    [b"[", there, comma, value.to_string().as_bytes(), b"]"].concat()
+fn member_text(name: &str, value: &[u8]) -> Vec<u8> {
+    [Value::from(name).to_string().as_bytes(), b":", value].concat()
 }
 
 impl JsonObject {
-    pub fn empty() -> JsonObject {
-        JsonObject {
-            before: Bytes::from_static(b"{"),
-            members: Vec::new(),
-            after: Bytes::from_static(b"}"),
-        }
-    }
-
     /// Parses a document; `None` if it is invalid or not an object.
     pub fn read(document: &Bytes) -> Option<JsonObject> {
-        serde_json::from_slice::<IgnoredAny>(document).ok()?;
+        JsonNode::read(document)?
+            .is_object()
+            .then(|| JsonObject::split(document))
+    }
+
+    /// `document` must be a valid object or list.
+    fn split(document: &Bytes) -> JsonObject {
         let start = document.len() - document.trim_ascii_start().len() + 1;
-        if document[start - 1] != b'{' {
-            return None;
-        }
+        let member = |text: Bytes| match document[start - 1] {
+            b'{' => JsonNode::named(text),
+            _ => JsonNode::unnamed(text),
+        };
         let (mut at, mut member_at, mut depth) = (start, start, 1);
         let mut members = Vec::new();
         // The document is valid, so only brackets, commas and strings matter here.
@@ -105,7 +130,7 @@ impl JsonObject {
                 b'{' | b'[' => depth += 1,
                 b'}' | b']' => depth -= 1,
                 b',' if depth == 1 => {
-                    members.push(document.slice(member_at..at));
+                    members.push(member(document.slice(member_at..at)));
                     member_at = at + 1;
                 }
                 _ => {}
@@ -116,20 +141,24 @@ impl JsonObject {
         if document[member_at..end].trim_ascii().is_empty() {
             member_at = end;
         } else {
-            members.push(document.slice(member_at..end));
+            members.push(member(document.slice(member_at..end)));
         }
         let first_at = if members.is_empty() { member_at } else { start };
-        Some(JsonObject {
+        JsonObject {
             before: document.slice(..first_at),
-            members: members.into_iter().map(Member::read).collect(),
+            members,
             after: document.slice(end..),
-        })
+        }
     }
 
-    /// The value of a member, as written. As in most parsers, the last of several counts.
+    /// The value of a member, as written.
     pub fn value(&self, name: &str) -> Option<&[u8]> {
-        let member = self.members.iter().rfind(|member| member.has_name(name))?;
-        Some(member.value())
+        self.member(name).map(JsonNode::value)
+    }
+
+    /// As in most parsers, the last of several counts.
+    fn member(&self, name: &str) -> Option<&JsonNode> {
+        self.members.iter().rfind(|member| member.has_name(name))
     }
 
     pub fn members(&self) -> impl Iterator<Item = (&str, &[u8])> {
@@ -143,7 +172,7 @@ impl JsonObject {
     }
 
     pub fn rename(&mut self, old: &str, new: &str) {
-        if let Some(value) = self.value(old).map(<[u8]>::to_vec) {
+        if let Some(value) = self.member(old).map(JsonNode::to_text) {
             self.put(old, new, &value);
         }
     }
@@ -152,16 +181,11 @@ impl JsonObject {
         self.put(name, name, value.to_string().as_bytes());
     }
 
-    pub fn append(&mut self, name: &str, value: &Value) {
-        let list = appended(self.value(name), value);
-        self.put(name, name, &list);
-    }
-
     /// Puts a member in the place of the last one called `old`, or at the end. Removes all others called
     /// `old` or `new`.
     fn put(&mut self, old: &str, new: &str, value: &[u8]) {
         let position = self.members.iter().rposition(|member| member.has_name(old));
-        let mut put = Some(Member::new(new, value));
+        let mut put = Some(JsonNode::named(member_text(new, value.trim_ascii()).into()));
         let mut members = Vec::with_capacity(self.members.len() + 1);
         for (at, member) in self.members.drain(..).enumerate() {
             if position == Some(at) {
@@ -175,10 +199,19 @@ impl JsonObject {
     }
 
     pub fn write(&self) -> Bytes {
-        let members: Vec<&[u8]> = self.members.iter().map(|member| &*member.text).collect();
-        [&self.before, members.join(&b',').as_slice(), &self.after]
-            .concat()
-            .into()
+        let mut text = Vec::new();
+        self.write_to(&mut text);
+        text.into()
+    }
+
+    fn write_to(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.before);
+        for (at, member) in self.members.iter().enumerate() {
+            out.extend((at > 0).then_some(b','));
+            out.extend_from_slice(&member.text[..member.value_at]);
+            member.write_value(out);
+        }
+        out.extend_from_slice(&self.after);
     }
 }
 
@@ -205,19 +238,6 @@ mod tests {
         check("{ }", |o| o.set("a\"", &json!(1)), r#"{ "a\"":1}"#);
         check(r#"{"a":1}"#, |o| o.remove("a"), "{}");
         check(r#"{"\u0061\"":1}"#, |o| o.remove("a\""), "{}");
-    }
-
-    #[test]
-    fn a_value_is_appended_to_strings_and_lists() {
-        for (there, then) in [
-            (r#"{"a":"x"}"#, r#"{"a":["x",2]}"#),
-            (r#"{"a":[ 1.50 ]}"#, r#"{"a":[1.50,2]}"#),
-            (r#"{"a":[]}"#, r#"{"a":[2]}"#),
-            (r#"{"a":7}"#, r#"{"a":[2]}"#),
-            ("{}", r#"{"a":[2]}"#),
-        ] {
-            check(there, |o| o.append("a", &json!(2)), then);
-        }
     }
 
     #[test]

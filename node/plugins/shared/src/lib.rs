@@ -6,7 +6,6 @@ pub mod body;
 pub mod client_certificate;
 pub mod config;
 pub mod destination;
-pub mod edits;
 pub mod form;
 pub mod forwarded_request;
 pub mod header_names;

@@ -1,19 +1,12 @@
 //! Names in the advanced transformers that lead into a JSON document: `a.b`, `a[*].b`, `a[1]`.
 
+use crate::edits::split;
 use serde_json::Value;
-use troop_plugins_shared::{config::flag, edits::split};
+use troop_plugins_shared::{config::flag, json_object::paths::Step};
 use troop_schema::Field;
 
 /// Each step reads a part of the document once more, and is a level of recursion.
 const STEPS_MAX: usize = 32;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step<'a> {
-    Member(&'a str),
-    /// From 0.
-    Element(usize),
-    EachElement,
-}
 
 /// How names are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +25,7 @@ pub(super) fn field() -> Field {
 
 /// Refuses names in the lists called `kind` that are to be paths and are none.
 pub(super) fn check(config: &Value, kind: &str) -> Result<(), String> {
-    let naming = Naming::of(config.get("dots_in_keys"));
+    let naming = Naming::of(config["dots_in_keys"].as_bool());
     for action in [
         "remove",
         "rename",
@@ -72,8 +65,8 @@ pub(super) struct Move<'a> {
 }
 
 impl Naming {
-    pub fn of(dots_in_keys: Option<&Value>) -> Self {
-        match dots_in_keys.and_then(Value::as_bool) {
+    pub fn of(dots_in_keys: Option<bool>) -> Self {
+        match dots_in_keys {
             Some(false) => Naming::Paths,
             _ => Naming::Literal,
         }

@@ -1,11 +1,24 @@
 //! `json_types`: which type a configured text has in a JSON body.
 
-use serde_json::{Number, Value, json};
-use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::{config::wrong, edits::split};
-use troop_schema::{Field, Record};
+use crate::edits::{Operation, list, split};
+use serde::Deserialize;
+use serde_json::{Number, Value};
+use troop_schema::Field;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Default, Deserialize)]
+pub(super) struct JsonTypes {
+    replace: Listed,
+    add: Listed,
+    append: Listed,
+}
+
+#[derive(Default, Deserialize)]
+struct Listed {
+    json_types: Vec<JsonType>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum JsonType {
     String,
     Number,
@@ -13,8 +26,7 @@ pub(super) enum JsonType {
 }
 
 pub(super) fn field() -> Field {
-    let kind = Field::string().one_of(["boolean", "number", "string"]);
-    Field::array(kind).required().default(json!([]))
+    list(Field::string().one_of(["boolean", "number", "string"]))
 }
 
 /// Refuses a value in the lists called `kind` that is to be a number and is none. Templates and references to vaults
@@ -35,19 +47,20 @@ pub(super) fn check_numbers(config: &Value, kind: &str) -> Result<(), String> {
     Ok(())
 }
 
-impl JsonType {
+impl JsonTypes {
     /// Kong: `json_types` lists the types in the order of the values; values beyond the end of that list are
     /// strings.
-    pub fn of(config: &Record, action: &str, at: usize) -> Result<Self, Misconfigured> {
-        let listed = config.get(action).and_then(|of| of.get("json_types")?.get(at));
-        match listed.and_then(Value::as_str) {
-            None | Some("string") => Ok(JsonType::String),
-            Some("number") => Ok(JsonType::Number),
-            Some("boolean") => Ok(JsonType::Boolean),
-            Some(_) => Err(wrong("json_types", "not one of boolean, number, string")),
-        }
+    pub fn of(&self, operation: Operation, at: usize) -> JsonType {
+        let listed = match operation {
+            Operation::Replace => &self.replace,
+            Operation::Add => &self.add,
+            _ => &self.append,
+        };
+        listed.json_types.get(at).copied().unwrap_or(JsonType::String)
     }
+}
 
+impl JsonType {
     /// Converts a text; `None` if it is not a value of this type.
     pub fn value(self, text: &str) -> Option<Value> {
         match self {

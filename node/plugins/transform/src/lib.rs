@@ -1,10 +1,12 @@
-//! Plugins that change requests and responses. `grpc/` reads gRPC messages as JSON, and `json_*.rs` edit JSON bodies.
+//! Plugins that change requests and responses. `grpc/` reads gRPC messages as JSON.
+//! A basic transformer and its advanced one have the same handler.
 
+mod body_changes;
 pub mod correlation_id;
+mod edits;
 pub(crate) mod grpc;
 pub mod grpc_gateway;
 pub mod grpc_web;
-mod json_document;
 mod json_path;
 mod json_types;
 pub mod request_transformer;

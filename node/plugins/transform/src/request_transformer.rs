@@ -1,16 +1,18 @@
 //! `request-transformer`: changes the request that is sent to the upstream.
 
-mod advanced_body;
 mod body;
 mod fields;
 pub(super) mod handler;
 pub(super) mod template;
 
-use crate::json_types;
-use serde_json::{Value, json};
+use crate::{
+    edits::{Edition, is_renamed_header, list, named, split},
+    json_types,
+};
+use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
-use troop_plugins_shared::{config::is_header_name, edits::split};
+use troop_plugins_shared::config::is_header_name;
 use troop_schema::{Field, FieldError, Masking, PluginSchema, typedef};
 
 pub struct RequestTransformer {
@@ -18,7 +20,6 @@ pub struct RequestTransformer {
     pub scripts: Arc<dyn Scripts>,
 }
 
-#[cfg(test)]
 impl RequestTransformer {
     /// Templates can only read values.
     pub fn without_lua() -> Self {
@@ -42,13 +43,10 @@ impl Plugin for RequestTransformer {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let handler = handler::Transformer::configure(self.name(), setup, &*self.scripts)?;
+        let handler = handler::Transformer::configure(self, Edition::Basic, setup, &*self.scripts)?;
         Ok(Arc::new(handler))
     }
 }
-
-/// Kong: a name, a colon, a value.
-const NAMED: &str = r"^[^:]+:.*$";
 
 /// Kong's fields and rules.
 fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
@@ -56,14 +54,7 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         .protocols(typedef::PROTOCOLS)
 }
 
-/// Which of the two plugins a schema is for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Edition {
-    Basic,
-    /// Values have types, and entries may come from a vault.
-    Advanced,
-}
-
+/// In the advanced plugin, values have types, and entries may come from a vault.
 pub(super) fn config_fields(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, Field)> {
     vec![
         (
@@ -84,10 +75,6 @@ pub(super) fn config_fields(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec
             Field::record(members(scripts, edition)).describe("What to add, even if the request has it."),
         ),
     ]
-}
-
-fn list(elements: Field) -> Field {
-    Field::array(elements).required().default(json!([]))
 }
 
 /// What may come from a vault is masked as a whole, unless `masking` says otherwise.
@@ -118,7 +105,7 @@ fn renamed(scripts: &Arc<dyn Scripts>, edition: Edition) -> Field {
         ),
         (
             "headers",
-            entries(renamed_header(), edition, Masking::Never)
+            entries(named().custom(is_renamed_header), edition, Masking::Never)
                 .masked(Masking::Never)
                 .describe("Headers, as `old:new`."),
         ),
@@ -177,14 +164,10 @@ fn value(scripts: &Arc<dyn Scripts>) -> Field {
 
 fn header(scripts: &Arc<dyn Scripts>) -> Field {
     let scripts = Arc::clone(scripts);
-    Field::string().matches(NAMED).custom(move |value| {
+    named().custom(move |value| {
         is_header_name(split(text(value)).0)?;
         has_template(value, &*scripts)
     })
-}
-
-fn renamed_header() -> Field {
-    Field::string().matches(NAMED).custom(is_renamed_header)
 }
 
 fn removed_header() -> Field {
@@ -193,12 +176,6 @@ fn removed_header() -> Field {
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-fn is_renamed_header(value: &Value) -> Result<(), FieldError> {
-    let (old, new) = split(text(value));
-    is_header_name(old)?;
-    is_header_name(new.unwrap_or_default())
 }
 
 fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> {

@@ -2,13 +2,14 @@
 //! fields, and entries from vaults.
 
 use super::{
+    edits::Edition,
     json_path, json_types,
-    request_transformer::{Edition, config_fields, handler::Transformer},
+    request_transformer::{config_fields, handler::Transformer},
 };
 use std::sync::Arc;
-use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, Scripts, Setup};
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Field, PluginSchema, names_a_secret};
+use troop_schema::{Field, PluginSchema};
 
 pub struct RequestTransformerAdvanced {
     /// Runs expressions in templates.
@@ -50,28 +51,7 @@ impl Plugin for RequestTransformerAdvanced {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let transformer = Transformer::configure_advanced(self.name(), setup, &*self.scripts)?;
-        let hidden = transformer.names().filter(|name| names_a_secret(name));
-        Ok(Arc::new(HidingTransformer {
-            hidden: hidden.map(str::to_owned).collect(),
-            transformer,
-        }))
-    }
-}
-
-struct HidingTransformer {
-    transformer: Transformer,
-    /// Headers and arguments that are named like secrets. Their values may come from a vault, so no log has them.
-    hidden: Vec<String>,
-}
-
-impl Handler for HidingTransformer {
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        self.hidden.iter().for_each(|name| exchange.shared.hide(name));
-        self.transformer.access(exchange)
+        let handler = Transformer::configure(self, Edition::Advanced, setup, &*self.scripts)?;
+        Ok(Arc::new(handler))
     }
 }

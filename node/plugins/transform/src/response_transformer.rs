@@ -1,14 +1,16 @@
 //! `response-transformer`: changes the response that is sent to the client.
 
-mod document;
 pub(super) mod handler;
+mod headers;
+pub(super) mod statuses;
 
-use crate::json_types;
-use serde_json::{Value, json};
+use crate::{
+    edits::{is_renamed_header, list, named},
+    json_types,
+};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::{config::is_header_name, edits::split};
-use troop_schema::{Field, FieldError, Masking, PluginSchema};
+use troop_schema::{Field, Masking, PluginSchema};
 
 pub struct ResponseTransformer;
 
@@ -26,12 +28,9 @@ impl Plugin for ResponseTransformer {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Transformer::configure(setup.config)?))
+        Ok(Arc::new(handler::Transformer::basic(self, setup)?))
     }
 }
-
-/// Kong: a name, a colon, a value.
-const NAMED: &str = r"^[^:]+:.*$";
 
 /// Kong's fields and rules. Kong: only the names of headers to be renamed are checked; other invalid names
 /// have no effect.
@@ -52,14 +51,6 @@ pub(super) fn operations() -> [OperationFields; 5] {
         ("add", values(), "What to add, unless the response has it."),
         ("append", values(), "What to add, even if the response has it."),
     ]
-}
-
-pub(super) fn list(elements: Field) -> Field {
-    Field::array(elements).required().default(json!([]))
-}
-
-fn named() -> Field {
-    Field::string().matches(NAMED)
 }
 
 fn removed() -> Vec<(&'static str, Field)> {
@@ -102,10 +93,4 @@ fn values() -> Vec<(&'static str, Field)> {
         ),
         ("headers", list(named()).describe("Headers, as `name:value`.")),
     ]
-}
-
-fn is_renamed_header(value: &Value) -> Result<(), FieldError> {
-    let (old, new) = split(value.as_str().unwrap_or_default());
-    is_header_name(old)?;
-    is_header_name(new.unwrap_or_default())
 }

@@ -1,12 +1,10 @@
 //! `response-transformer-advanced`: `response-transformer` with conditions on the status, paths into JSON, a list of
 //! allowed members, a new body, and functions in Lua.
 
-mod handler;
-mod statuses;
-
 use super::{
+    edits::list,
     json_path, json_types,
-    response_transformer::{list, operations},
+    response_transformer::{handler::Transformer, operations, statuses},
 };
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
@@ -88,7 +86,6 @@ impl Plugin for ResponseTransformerAdvanced {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let compile = |script: &str| self.scripts.json(self.name(), setup.id, script);
-        Ok(Arc::new(handler::Transformer::configure(setup.config, compile)?))
+        Ok(Arc::new(Transformer::advanced(self, setup, &*self.scripts)?))
     }
 }

@@ -1,86 +1,186 @@
 //! Changes fields of the request body: web forms, JSON objects and multipart forms.
-//! A body that does not match its `Content-Type` is forwarded unchanged.
+//! A body that cannot be read is forwarded unchanged, unless the service might find a field in it that is to be
+//! removed or replaced, or is not allowed: then the request is refused.
 
+use super::template::{RequestValues, Template};
+use crate::{
+    body_changes::BodyChanges,
+    edits::{Edition, Operation, Target},
+    json_types::JsonType,
+};
 use bytes::Bytes;
-use serde_json::Value;
-use troop_plugins_shared::{edits::Target, json_object::JsonObject};
-use troop_web::{Arguments, multipart::Multipart};
+use troop_plugin_api::Reply;
+use troop_plugins_shared::{
+    body,
+    json_object::JsonNode,
+    media_type::{essence, is_json},
+    stop::Stop,
+};
+use troop_web::{Arguments, multipart::Multipart, query};
 
-enum Kind {
-    Web,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Form,
     Json,
-    Parts,
+    /// Kong: the basic plugin changes only `application/json`. Other JSON only loses what is to be hidden.
+    OtherJson,
+    Multipart,
 }
 
-/// Kong: the media type may be anywhere in the header.
-fn kind(content_type: &str) -> Option<Kind> {
-    let named = content_type.to_ascii_lowercase();
-    if named.contains("application/x-www-form-urlencoded") {
-        Some(Kind::Web)
-    } else if named.contains("application/json") {
-        Some(Kind::Json)
-    } else if named.contains("multipart/form-data") {
-        Some(Kind::Parts)
-    } else {
-        None
+const FORMATS: [(&str, Format); 3] = [
+    ("application/x-www-form-urlencoded", Format::Form),
+    ("application/json", Format::Json),
+    ("multipart/form-data", Format::Multipart),
+];
+
+pub(super) struct BodyEditor {
+    pub fields: BodyChanges<(Template, JsonType)>,
+    pub edition: Edition,
+}
+
+impl BodyEditor {
+    pub fn is_empty(&self) -> bool {
+        !self.fields.has(|_| true)
     }
-}
 
-pub(super) fn is_known(content_type: &str) -> bool {
-    kind(content_type).is_some()
-}
-
-/// The arguments of a web form; `None` if the body is something else or empty.
-pub(super) fn form_arguments(content_type: &str, raw: &Bytes) -> Option<Arguments> {
-    let web = matches!(kind(content_type), Some(Kind::Web));
-    let arguments = web.then(|| Arguments::read(raw))?;
-    (!arguments.is_empty()).then_some(arguments)
-}
-
-/// The changed body; `None` if the body has another format.
-pub(super) fn changed<E>(
-    content_type: &str,
-    raw: &Bytes,
-    change: impl FnOnce(&mut dyn Target<Vec<u8>>) -> Result<(), E>,
-) -> Result<Option<Bytes>, E> {
-    match kind(content_type) {
-        None => Ok(None),
-        Some(Kind::Web) => {
-            let mut form = Arguments::read(raw);
-            change(&mut form)?;
-            Ok(Some(form.write().into()))
+    /// Changes the body. If that is a web form, returns what of it may be copied to the query.
+    pub async fn run(
+        &self,
+        content_type: &str,
+        values: &mut RequestValues<'_, '_>,
+    ) -> Result<Option<Bytes>, Stop> {
+        let mut types = 0;
+        let request = &values.exchange.request;
+        request.each_header("content-type", &mut |_| types += 1);
+        if types > 1 && self.hides() {
+            return Err(Reply::error(400, "The request has several content types").into());
         }
-        Some(Kind::Json) => {
+        let Some(format) = self.format(content_type) else {
+            if self.fields.is_restricted() && !body::whole(values.exchange).await?.is_empty() {
+                return Err(Reply::error(415, "The body must be JSON or a form").into());
+            }
+            return Ok(None);
+        };
+        let raw = match self.hides() {
+            true => body::decoded(values.exchange).await?,
+            false => body::whole(values.exchange).await?,
+        };
+        let changed = match format {
+            _ if self.is_empty() => None,
+            Format::Form => Some(self.changed_form(&raw, values)?),
+            Format::Multipart => self.changed_parts(content_type, &raw, values)?,
             // Kong: an empty body counts as an empty object.
-            let object = if raw.is_empty() {
-                Some(JsonObject::empty())
-            } else {
-                JsonObject::read(raw)
-            };
-            let Some(mut object) = object else {
-                return Ok(None);
-            };
-            change(&mut object)?;
-            Ok(Some(object.write()))
+            Format::Json if raw.is_empty() => self.changed_json(|_| true, &"{}".into(), values)?,
+            Format::Json => self.changed_json(|_| true, &raw, values)?,
+            Format::OtherJson => self.changed_json(Operation::hides, &raw, values)?,
+        };
+        if let Some(changed) = &changed {
+            values.exchange.request.body().replace(changed.clone());
         }
-        Some(Kind::Parts) => {
-            let parts = match raw.is_empty() {
-                true => Multipart::empty(content_type),
-                false => Multipart::read(content_type, raw),
-            };
-            let Some(mut parts) = parts else {
-                return Ok(None);
-            };
-            change(&mut parts)?;
-            let stays_empty = raw.is_empty() && parts.fields().next().is_none();
-            Ok((!stays_empty).then(|| parts.write()))
+        // Kong: the query gets the form as it was sent. But not what the advanced plugin does not allow.
+        let form = changed
+            .filter(|_| self.edition == Edition::Advanced)
+            .unwrap_or(raw);
+        Ok((format == Format::Form).then_some(form))
+    }
+
+    fn hides(&self) -> bool {
+        self.fields.has(Operation::hides)
+    }
+
+    fn allows(&self, name: &[u8]) -> bool {
+        self.fields.allowed.iter().any(|own| own.as_bytes() == name)
+    }
+
+    fn format(&self, content_type: &str) -> Option<Format> {
+        let essence = essence(content_type);
+        if self.edition == Edition::Advanced {
+            let exact = FORMATS.iter().find(|(name, _)| *name == essence);
+            return exact
+                .map(|(_, format)| *format)
+                .or(is_json(&essence).then_some(Format::Json));
         }
+        // Kong: the media type may be anywhere in the header. Parameters come last, as services ignore them.
+        let named_in = |text: &str| Some(FORMATS.iter().find(|(name, _)| text.contains(*name))?.1);
+        named_in(&essence)
+            .or((is_json(&essence) && self.hides()).then_some(Format::OtherJson))
+            .or_else(|| named_in(&content_type.to_ascii_lowercase()))
+    }
+
+    fn changed_json(
+        &self,
+        is_wanted: fn(Operation) -> bool,
+        raw: &Bytes,
+        values: &mut RequestValues<'_, '_>,
+    ) -> Result<Option<Bytes>, Stop> {
+        let mut document = match JsonNode::read(raw) {
+            Some(document) if document.is_scalar() => return unread(self.fields.is_restricted()),
+            Some(document) => document,
+            // Kong: the basic plugin forwards malformed JSON.
+            None if self.edition == Edition::Basic => return unread(self.fields.may_hide_in(raw)),
+            None => return unread(self.hides()),
+        };
+        let render = |(template, kind): &(Template, JsonType)| {
+            let value = kind.value(&String::from_utf8_lossy(&template.render(values)?));
+            value.ok_or_else(|| Stop::from(Reply::error(400, "A value for the body is not a number")))
+        };
+        self.fields.apply(is_wanted, &mut document, render)?;
+        Ok(Some(document.to_text().into()))
+    }
+
+    fn changed_form(&self, raw: &Bytes, values: &mut RequestValues<'_, '_>) -> Result<Bytes, Stop> {
+        let mut form = Arguments::read(raw);
+        self.change_fields(&mut form, values, |form| {
+            let written = form.write();
+            let arguments = written.split(|byte| *byte == b'&');
+            let allowed = arguments.filter(|argument| self.allows(&query::decode(query::split(argument).0)));
+            *form = Arguments::read(&allowed.collect::<Vec<_>>().join(&b'&'));
+        })?;
+        Ok(form.write().into())
+    }
+
+    fn changed_parts(
+        &self,
+        content_type: &str,
+        raw: &Bytes,
+        values: &mut RequestValues<'_, '_>,
+    ) -> Result<Option<Bytes>, Stop> {
+        let parts = match raw.is_empty() {
+            true => Multipart::empty(content_type),
+            false => Multipart::read(content_type, raw),
+        };
+        let Some(mut parts) = parts else {
+            return unread(self.hides() && !raw.is_empty());
+        };
+        self.change_fields(&mut parts, values, |parts| {
+            parts.retain(|name| self.allows(name.as_bytes()));
+        })?;
+        let stays_empty = raw.is_empty() && parts.fields().next().is_none();
+        Ok((!stays_empty).then(|| parts.write()))
+    }
+
+    fn change_fields<F: Target<Vec<u8>>>(
+        &self,
+        form: &mut F,
+        values: &mut RequestValues<'_, '_>,
+        keep_allowed: impl FnOnce(&mut F),
+    ) -> Result<(), Stop> {
+        let changes = &self.fields.changes;
+        let mut render = |(template, _): &(Template, JsonType)| template.render(values);
+        changes.apply(|kind| !kind.adds(), &mut *form, &mut render)?;
+        if self.fields.is_restricted() {
+            keep_allowed(form);
+        }
+        Ok(changes.apply(Operation::adds, form, render)?)
     }
 }
 
-/// New values are always strings.
-fn text(value: &[u8]) -> Value {
-    String::from_utf8_lossy(value).into()
+/// What becomes of a body that cannot be parsed.
+fn unread(is_refused: bool) -> Result<Option<Bytes>, Stop> {
+    match is_refused {
+        true => Err(Reply::error(400, "The body does not match its content type").into()),
+        false => Ok(None),
+    }
 }
 
 impl Target<Vec<u8>> for Arguments {
@@ -105,28 +205,6 @@ impl Target<Vec<u8>> for Arguments {
     }
 }
 
-impl Target<Vec<u8>> for JsonObject {
-    fn has(&self, name: &str) -> bool {
-        self.value(name).is_some()
-    }
-
-    fn remove(&mut self, name: &str) {
-        JsonObject::remove(self, name);
-    }
-
-    fn rename(&mut self, old: &str, new: &str) {
-        JsonObject::rename(self, old, new);
-    }
-
-    fn set(&mut self, name: &str, value: Vec<u8>) {
-        JsonObject::set(self, name, &text(&value));
-    }
-
-    fn append(&mut self, name: &str, value: Vec<u8>) {
-        JsonObject::append(self, name, &text(&value));
-    }
-}
-
 impl Target<Vec<u8>> for Multipart {
     fn has(&self, name: &str) -> bool {
         !self.values(name).is_empty()
@@ -146,53 +224,4 @@ impl Target<Vec<u8>> for Multipart {
 
     /// Kong: nothing can be appended to a multipart form.
     fn append(&mut self, _name: &str, _value: Vec<u8>) {}
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::convert::Infallible;
-
-    fn check(content_type: &str, raw: &'static str, expected: Option<&str>) {
-        let change = |target: &mut dyn Target<Vec<u8>>| {
-            target.remove("rm");
-            if target.has("old") {
-                target.rename("old", "new");
-            }
-            target.append("app", b"2".to_vec());
-            Ok::<_, Infallible>(())
-        };
-        let Ok(changed) = changed(content_type, &Bytes::from_static(raw.as_bytes()), change);
-        let text = changed.map(|body| String::from_utf8_lossy(&body).into_owned());
-        assert_eq!(text.as_deref(), expected, "{raw}");
-    }
-
-    #[test]
-    fn fields_are_changed_in_each_body_format() {
-        let web = "application/x-www-form-urlencoded";
-        check(web, "rm=1&old=2&app=1", Some("new=2&app=1&app=2"));
-        check(web, "", Some("app=2"));
-        let json = "application/json; charset=utf-8";
-        check(
-            json,
-            r#"{"rm":1,"old":2,"app":"1"}"#,
-            Some(r#"{"new":2,"app":["1","2"]}"#),
-        );
-        check(json, "", Some(r#"{"app":["2"]}"#));
-        check(json, r#"{"old":null}"#, Some(r#"{"new":null,"app":["2"]}"#));
-        let parts = "multipart/form-data; boundary=b";
-        check(
-            parts,
-            "--b\r\nContent-Disposition: form-data; name=\"old\"\r\n\r\n1\r\n--b--\r\n",
-            Some("--b\r\nContent-Disposition: form-data; name=\"new\"\r\n\r\n1\r\n--b--\r\n"),
-        );
-    }
-
-    #[test]
-    fn a_body_that_cannot_be_parsed_is_not_changed() {
-        check("application/json", "[1]", None);
-        check("application/json", "{bad", None);
-        check("multipart/form-data; boundary=x", "no parts", None);
-        check("text/plain", "rm=1", None);
-    }
 }

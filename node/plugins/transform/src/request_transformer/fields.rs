@@ -1,9 +1,9 @@
 //! Changes request headers: names in any case, several values per name.
 //! Only headers that change are copied; the result becomes header edits. `Host` can only be replaced.
 
+use crate::edits::Target;
 use http::{HeaderName, HeaderValue, header::HOST};
 use troop_plugin_api::{Edits, PluginError};
-use troop_plugins_shared::edits::Target;
 
 /// Calls a function with each value of a header of the request.
 type ReadHeader<'a> = dyn Fn(&str, &mut dyn FnMut(&[u8])) + 'a;

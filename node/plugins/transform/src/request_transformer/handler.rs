@@ -1,23 +1,30 @@
 //! Changes path, method, headers, body and query, in this order.
 
 use super::{
-    advanced_body::AdvancedBody,
-    body,
+    body::BodyEditor,
     fields::HeaderChanges,
     template::{Owner, RequestValues, Template, split_query},
 };
+use crate::{
+    body_changes::BodyChanges,
+    edits::{Changes, Edition, Operations},
+    json_path::Naming,
+    json_types::JsonTypes,
+};
 use http::{HeaderName, HeaderValue, Method};
 use percent_encoding::percent_encode;
+use serde::Deserialize;
 use std::cell::RefCell;
 use troop_plugin_api::{
-    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Scripts, Setup,
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Scripts,
+    Setup,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
-    edits::Changes,
+    config::{named_header, wrong},
     forwarded_request::NOT_IN_PATHS,
     stop::{self, Stop},
 };
+use troop_schema::names_a_secret;
 use troop_web::{Arguments, query::NOT_IN_QUERIES};
 
 pub(crate) struct Transformer {
@@ -30,10 +37,40 @@ pub(crate) struct Transformer {
     header_names: Vec<HeaderName>,
     /// Headers that are renamed to another case, for services that mind it.
     spellings: Vec<String>,
-    body: Changes<Template>,
+    body: BodyEditor,
     query: Changes<Template>,
-    /// Takes the place of `body`.
-    advanced_body: Option<AdvancedBody>,
+    /// Headers and arguments that are named like secrets. In the advanced plugin their values may come from a vault,
+    /// so no log has them.
+    hidden: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Lists {
+    headers: Vec<String>,
+    body: Vec<String>,
+    querystring: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct RequestLine {
+    http_method: Option<String>,
+    replace: Replace,
+}
+
+#[derive(Deserialize)]
+struct Replace {
+    uri: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct AdvancedConfig {
+    allow: Allow,
+    dots_in_keys: Option<bool>,
+}
+
+#[derive(Default, Deserialize)]
+struct Allow {
+    body: Vec<String>,
 }
 
 /// What is left to do after the path, the method and the headers.
@@ -46,62 +83,53 @@ struct Rest {
 
 impl Transformer {
     pub fn configure(
-        plugin: &'static str,
+        plugin: &dyn Plugin,
+        edition: Edition,
         setup: &Setup<'_>,
         scripts: &dyn Scripts,
     ) -> Result<Self, Misconfigured> {
-        let (config, instance) = (setup.config, setup.id);
+        let lists: Operations<Lists> = setup.read(plugin)?;
+        let line: RequestLine = setup.read(plugin)?;
+        let (advanced, types): (AdvancedConfig, JsonTypes) = match edition {
+            Edition::Basic => Default::default(),
+            Edition::Advanced => (setup.read(plugin)?, setup.read(plugin)?),
+        };
         let owner = Owner {
             scripts,
-            plugin,
-            instance,
+            plugin: plugin.name(),
+            instance: setup.id,
         };
         let template = |text: &str| Template::new(text, owner);
-        let changes = |kind| Changes::configure(config, kind, |_, text, _| Ok(template(text)));
-        let headers = changes("headers")?;
-        let header_names = headers.names().map(HeaderName::try_from);
-        let header_names = header_names.collect::<Result<_, _>>();
-        let path = config
-            .get("replace")
-            .and_then(|replace| replace.get("uri")?.as_str());
-        let (path, path_query) = path.map(split_query).unzip();
-        let method = Config(config).get("http_method").and_then(|m| m.as_str());
+        let typed = |text: &str, operation, at| Some((template(text), types.of(operation, at)));
+        let fields = BodyChanges {
+            changes: lists.changes(|of| &of.body, typed),
+            allowed: advanced.allow.body,
+            naming: Naming::of(advanced.dots_in_keys),
+        };
+        let query = lists.changes(|of| &of.querystring, |text, _, _| Some(template(text)));
+        let headers = lists.changes(|of| &of.headers, |text, _, _| Some(template(text)));
+        let header_names = headers.names().map(|name| named_header("headers", name));
+        let header_names = header_names.collect::<Result<Vec<_>, _>>()?;
+        let respelled = headers
+            .renamed()
+            .filter(|(old, new)| old.eq_ignore_ascii_case(new));
+        let spellings = respelled.map(|(_, new)| new.to_owned()).collect();
+        let names = header_names.iter().map(HeaderName::as_str).chain(query.names());
+        let hidden = names.filter(|name| edition == Edition::Advanced && names_a_secret(name));
+        let hidden = hidden.map(str::to_owned).collect();
+        let (path, path_query) = line.replace.uri.as_deref().map(split_query).unzip();
+        let method = line.http_method.as_deref().map(str::parse::<Method>).transpose();
         Ok(Transformer {
             path: path.map(template),
             path_query: path_query.flatten().map(template),
-            method: method
-                .map(|name| name.parse().map_err(|_| wrong("http_method", "not a method")))
-                .transpose()?,
-            spellings: headers.respelled().cloned().collect(),
+            method: method.map_err(|_| wrong("http_method", "not a method"))?,
             headers,
-            header_names: header_names.map_err(|_| wrong("headers", "not a header name"))?,
-            body: changes("body")?,
-            query: changes("querystring")?,
-            advanced_body: None,
+            header_names,
+            spellings,
+            body: BodyEditor { fields, edition },
+            query,
+            hidden,
         })
-    }
-
-    /// With the fields that `request-transformer-advanced` has for the body.
-    pub fn configure_advanced(
-        plugin: &'static str,
-        setup: &Setup<'_>,
-        scripts: &dyn Scripts,
-    ) -> Result<Self, Misconfigured> {
-        let owner = Owner {
-            scripts,
-            plugin,
-            instance: setup.id,
-        };
-        Ok(Transformer {
-            advanced_body: AdvancedBody::configure(setup.config, owner)?,
-            ..Transformer::configure(plugin, setup, scripts)?
-        })
-    }
-
-    /// The headers and query arguments that it changes.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        let headers = self.header_names.iter().map(HeaderName::as_str);
-        headers.chain(self.query.names())
     }
 
     /// Changes path, method and headers, which do not need the body.
@@ -164,8 +192,11 @@ impl Transformer {
             values.borrow().exchange.request.each_header(name, visit);
         };
         let mut fields = HeaderChanges::of(&read, &self.header_names);
-        self.headers
-            .apply(&mut fields, |template| template.render(&mut values.borrow_mut()))?;
+        self.headers.apply(
+            |_| true,
+            &mut fields,
+            |template| template.render(&mut values.borrow_mut()),
+        )?;
         fields.finish()
     }
 
@@ -181,7 +212,7 @@ impl Transformer {
         let mut arguments = Arguments::read(values.exchange.request.query().as_bytes());
         arguments.merge(from_body.unwrap_or_default());
         self.query
-            .apply(&mut arguments, |template| template.render(values))?;
+            .apply(|_| true, &mut arguments, |template| template.render(values))?;
         let parts = [path_query.unwrap_or_default(), arguments.write_query()];
         let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         values.exchange.request.set_query(parts.join("&"));
@@ -205,30 +236,11 @@ impl Transformer {
             };
             String::from_utf8_lossy(content_type.unwrap_or_default()).into_owned()
         };
-        let is_read = match &self.advanced_body {
-            Some(advanced) => advanced.reads(&content_type),
-            None => body::is_known(&content_type),
-        };
-        if !is_read {
-            return Ok(self.finish(&mut values, None, rest)?);
-        }
-        let raw = stop::read_body(values.exchange).await?;
-        let changed = match &self.advanced_body {
-            Some(advanced) => advanced.changed(&content_type, &raw, &mut values)?,
-            None if self.body.is_empty() => None,
-            None => body::changed(&content_type, &raw, |target| {
-                self.body.apply(target, |template| template.render(&mut values))
-            })?,
-        };
-        // What the advanced plugin does not allow in the form must not get into the query.
-        let form = changed.as_ref().filter(|_| self.advanced_body.is_some());
-        let moved = self
-            .moves_form()
-            .then(|| body::form_arguments(&content_type, form.unwrap_or(&raw)))
-            .flatten();
-        if let Some(changed) = changed {
-            values.exchange.request.body().replace(changed);
-        }
+        let form = self.body.run(&content_type, &mut values).await?;
+        let moved = form
+            .filter(|_| self.moves_form())
+            .map(|form| Arguments::read(&form));
+        let moved = moved.filter(|arguments| !arguments.is_empty());
         Ok(self.finish(&mut values, moved, rest)?)
     }
 }
@@ -247,7 +259,8 @@ impl Handler for Transformer {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        if !self.body.is_empty() || self.moves_form() || self.advanced_body.is_some() {
+        self.hidden.iter().for_each(|name| exchange.shared.hide(name));
+        if !self.body.is_empty() || self.moves_form() {
             return AccessResult::later(async move { stop::finish(self.run(exchange).await) });
         }
         let mut values = RequestValues::of(exchange);

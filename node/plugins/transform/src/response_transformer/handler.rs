@@ -1,142 +1,355 @@
-//! Changes response headers, and members of a JSON body.
-//! A JSON body is buffered and sent as a whole. A body larger than [`DOCUMENT_MAX_BYTES`] is sent unchanged,
-//! unless members are to be removed from it or replaced: then the response is aborted.
+//! Changes the headers of a response, and its body if that is JSON or is replaced.
+//! A JSON body is buffered. One that cannot be edited (too large, partial, invalid, in an unknown encoding) is sent
+//! unchanged, unless the changes may be there to hide something in it: then the response fails.
 
-use super::document;
-use crate::json_types::JsonType;
-use bytes::Bytes;
-use http::{HeaderName, HeaderValue, header};
-use serde_json::Value;
-use std::convert::Infallible;
-use troop_plugin_api::{
-    AccessResult, Chunk, Exchange, Handler, Misconfigured, Phases, PluginError, Response, Shared,
+use super::{headers::ResponseHeaders, statuses::Statuses};
+use crate::{
+    body_changes::BodyChanges,
+    edits::{Changes, Edition, Operation, Operations},
+    json_path::Naming,
+    json_types::JsonTypes,
 };
-use troop_plugins_shared::edits::{Changes, Target};
-use troop_schema::Record;
-
-/// Name of the shared value that holds the buffered body. It exists only if the body is to be changed.
-const BUFFER: &str = "response-transformer";
+use bytes::Bytes;
+use flate2::{
+    Compression,
+    bufread::{GzEncoder, ZlibEncoder},
+};
+use http::{HeaderName, HeaderValue, header};
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::Value;
+use std::{convert::Infallible, io::Read as _};
+use troop_plugin_api::{
+    AccessResult, Chunk, Exchange, Handler, JsonScript, Misconfigured, Phases, Plugin, PluginError, Response,
+    Scripts, Setup, Shared,
+};
+use troop_plugins_shared::{
+    body::{Encoding, Unreadable},
+    json_object::JsonNode,
+    media_type::is_json,
+};
+use troop_stdx::budget::Charge;
 
 /// The same limit as for request bodies that plugins read.
-pub(crate) const DOCUMENT_MAX_BYTES: usize = 8 * 1024 * 1024;
+const DOCUMENT_MAX_BYTES: usize = 8 * 1024 * 1024;
 
-pub(super) struct Transformer {
+pub(crate) struct Transformer {
+    /// Also the name of the shared [`Body`], which exists only if the body is to be changed.
+    plugin: &'static str,
+    edition: Edition,
     headers: Changes<String>,
-    json: Changes<Option<Value>>,
+    json: BodyChanges<Value>,
+    conditions: Operations<Condition>,
+    new_body: Option<Bytes>,
+    transform: Transform,
+    /// Those of `transform`, compiled.
+    functions: Vec<JsonScript>,
+}
+
+#[derive(Deserialize)]
+struct Lists {
+    headers: Vec<String>,
+    json: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct Condition {
+    if_status: Statuses,
+}
+
+#[derive(Deserialize)]
+struct AdvancedConfig {
+    replace: Replace,
+    allow: Allow,
+    transform: Transform,
+    dots_in_keys: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Replace {
+    body: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Allow {
+    json: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct Transform {
+    functions: Vec<String>,
+    /// What the functions get; empty for the whole body.
+    json: Vec<String>,
+    if_status: Statuses,
+}
+
+/// The body of one response.
+#[derive(Clone, Default)]
+struct Body {
+    status: u16,
+    is_replaced: bool,
+    is_edited: bool,
+    /// Kong: the basic plugin changes only `application/json`. Other JSON only loses what is to be hidden.
+    only_hides: bool,
+    encoding: Option<Encoding>,
+    buffered: Vec<u8>,
+    /// For what the body unpacks to, which the gateway does not see.
+    charge: Option<Charge>,
 }
 
 impl Transformer {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+    pub fn basic(plugin: &dyn Plugin, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let lists: Operations<Lists> = setup.read(plugin)?;
+        let types: JsonTypes = setup.read(plugin)?;
+        let typed = |text: &str, operation, at| types.of(operation, at).value(text);
         Ok(Transformer {
-            headers: Changes::configure(config, "headers", |_, text, _| Ok(text.to_owned()))?,
-            json: Changes::configure(config, "json", |action, text, at| {
-                Ok(JsonType::of(config, action, at)?.value(text))
-            })?,
+            plugin: plugin.name(),
+            edition: Edition::Basic,
+            headers: lists.changes(|of| &of.headers, |text, _, _| Some(text.to_owned())),
+            json: BodyChanges {
+                changes: lists.changes(|of| &of.json, typed),
+                allowed: Vec::new(),
+                naming: Naming::Literal,
+            },
+            conditions: Operations::default(),
+            new_body: None,
+            transform: Transform::default(),
+            functions: Vec::new(),
         })
     }
-}
 
-fn is_json(response: &Response<'_>) -> bool {
-    let mut json = false;
-    response.each_header("content-type", &mut |value| {
-        json |= String::from_utf8_lossy(value)
-            .to_ascii_lowercase()
-            .contains("application/json")
-    });
-    json
-}
-
-/// The headers of a response. Invalid names are never present and cannot be set.
-pub(crate) struct ResponseHeaders<'r, 'a>(pub &'r mut Response<'a>);
-
-impl Target for ResponseHeaders<'_, '_> {
-    fn has(&self, name: &str) -> bool {
-        let mut found = false;
-        self.0
-            .each_header(&name.to_ascii_lowercase(), &mut |_| found = true);
-        found
+    pub fn advanced(
+        plugin: &dyn Plugin,
+        setup: &Setup<'_>,
+        scripts: &dyn Scripts,
+    ) -> Result<Self, Misconfigured> {
+        let config: AdvancedConfig = setup.read(plugin)?;
+        let compile = |script: &String| scripts.json(plugin.name(), setup.id, script);
+        let mut basic = Transformer::basic(plugin, setup)?;
+        basic.json.allowed = config.allow.json;
+        basic.json.naming = Naming::of(config.dots_in_keys);
+        Ok(Transformer {
+            edition: Edition::Advanced,
+            conditions: setup.read(plugin)?,
+            new_body: config.replace.body.map(Bytes::from),
+            functions: config.transform.functions.iter().map(compile).collect(),
+            transform: config.transform,
+            ..basic
+        })
     }
 
-    fn remove(&mut self, name: &str) {
-        if let Ok(name) = HeaderName::try_from(name) {
-            self.0.remove_header(name);
+    fn applies(&self, operation: Operation, status: u16) -> bool {
+        self.conditions.get(operation).if_status.has(status)
+    }
+
+    fn calls_functions(&self, status: u16) -> bool {
+        !self.functions.is_empty() && self.transform.if_status.has(status)
+    }
+
+    /// Whether the client may not be meant to see all of the body.
+    fn hides(&self, status: u16) -> bool {
+        self.calls_functions(status) || self.json.has(|kind| kind.hides() && self.applies(kind, status))
+    }
+
+    /// Whether a body that cannot be edited may be sent as it is.
+    fn unedited(&self, status: u16, reason: &str) -> Result<(), PluginError> {
+        if self.hides(status) {
+            let message = format!("members cannot be removed or replaced in the JSON body: {reason}");
+            return Err(PluginError::new(message));
         }
+        Ok(())
     }
 
-    fn rename(&mut self, old: &str, new: &str) {
-        let mut values = Vec::new();
-        self.0.each_header(&old.to_ascii_lowercase(), &mut |value| {
-            values.push(value.to_vec())
-        });
-        self.remove(old);
-        self.remove(new);
-        for value in values {
-            if let (Ok(name), Ok(value)) = (HeaderName::try_from(new), HeaderValue::from_bytes(&value)) {
-                self.0.add_header(name, value);
+    fn edited(&self, shared: &Shared, body: &Body, text: Bytes) -> Result<Bytes, PluginError> {
+        let status = body.status;
+        // Clients ignore a byte order mark.
+        let unmarked = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+        let Some(mut document) = JsonNode::read(&text.slice_ref(unmarked)) else {
+            if !text.is_empty() && (status == 206 || self.json.may_hide_in(&text)) {
+                self.unedited(status, "it is not valid")?;
+            }
+            return Ok(text);
+        };
+        let is_wanted = |kind: Operation| self.applies(kind, status) && (kind.hides() || !body.only_hides);
+        let Ok(()) = self.json.apply(is_wanted, &mut document, constant);
+        if self.calls_functions(status) {
+            self.call_functions(shared, &mut document)?;
+        }
+        Ok(document.to_text().into())
+    }
+
+    fn call_functions(&self, shared: &Shared, document: &mut JsonNode) -> Result<(), PluginError> {
+        let names = &self.transform.json;
+        let paths = names.iter().filter_map(|name| self.json.naming.steps(name));
+        let paths: Vec<_> = paths.chain(names.is_empty().then(Vec::new)).collect();
+        let mut failure: Option<PluginError> = None;
+        for function in &self.functions {
+            for path in &paths {
+                document.put(path, &mut |there| {
+                    let value = there.filter(|_| failure.is_none())?.to_text();
+                    function(shared, &value)
+                        .and_then(valid)
+                        .map_err(|error| failure = Some(error))
+                        .ok()
+                });
             }
         }
+        failure.map_or(Ok(()), Err)
     }
 
-    fn set(&mut self, name: &str, value: String) {
-        self.remove(name);
-        self.append(name, value);
+    /// The result has the same encoding, which the head has announced.
+    fn edited_in_encoding(&self, shared: &Shared, mut body: Body, data: Bytes) -> Result<Bytes, PluginError> {
+        let Some(encoding) = body.encoding.filter(|_| !data.is_empty()) else {
+            return self.edited(shared, &body, data);
+        };
+        let unpacked = match encoding.unpack(&data, DOCUMENT_MAX_BYTES, body.charge.take()) {
+            Ok(unpacked) => unpacked,
+            Err(Unreadable::MemoryShort) => return Err(PluginError::new("the node is short of memory")),
+            Err(reason) => return self.unedited(body.status, &reason.to_string()).map(|()| data),
+        };
+        // `unpacked` holds the charge until the end.
+        let (text, mut packed) = (self.edited(shared, &body, unpacked.clone())?, Vec::new());
+        let written = match encoding {
+            Encoding::Gzip => GzEncoder::new(&text[..], Compression::fast()).read_to_end(&mut packed),
+            Encoding::Deflate => ZlibEncoder::new(&text[..], Compression::fast()).read_to_end(&mut packed),
+        };
+        written.map_err(|error| PluginError::caused_by("the body cannot be compressed", error))?;
+        Ok(packed.into())
     }
+}
 
-    fn append(&mut self, name: &str, value: String) {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
-            self.0.add_header(name, value);
-        }
+/// The values of a header in one text, in lower case.
+fn joined(response: &Response<'_>, name: &str) -> String {
+    let mut values = Vec::new();
+    response.each_header(name, &mut |value| {
+        values.push(String::from_utf8_lossy(value).to_ascii_lowercase());
+    });
+    values.join(",")
+}
+
+/// A later function may get a part of what an earlier one returned.
+fn valid(text: Vec<u8>) -> Result<Vec<u8>, PluginError> {
+    match serde_json::from_slice::<IgnoredAny>(&text) {
+        Ok(_) => Ok(text),
+        Err(error) => Err(PluginError::caused_by("the function returned no JSON", error)),
     }
+}
+
+/// The values for responses are no templates.
+fn constant<T: Clone>(value: &T) -> Result<T, Infallible> {
+    Ok(value.clone())
 }
 
 impl Handler for Transformer {
     fn phases(&self) -> Phases {
-        if self.json.is_empty() {
-            Phases::HEADER_FILTER
-        } else {
+        if !self.functions.is_empty() || self.json.has(|_| true) {
             Phases::ACCESS | Phases::HEADER_FILTER | Phases::BODY_FILTER
+        } else if self.new_body.is_some() {
+            Phases::HEADER_FILTER | Phases::BODY_FILTER
+        } else {
+            Phases::HEADER_FILTER
         }
     }
 
-    /// A compressed body cannot be changed: clients would get what is to be removed.
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let request = &mut exchange.request;
         if request.has_header("accept-encoding") {
             request.set_header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         }
+        // A part of a document is no document: clients would get what is to be hidden.
+        if !self.functions.is_empty() || self.json.has(Operation::hides) {
+            // Some servers still know the second name.
+            for name in ["range", "request-range"] {
+                let mut is_removed = false;
+                request.each_header(name, &mut |range| {
+                    // Ranges in other units are pages of a list, each a whole document.
+                    let is_of_bytes = range.to_ascii_lowercase().starts_with(b"bytes");
+                    is_removed |= is_of_bytes || self.edition == Edition::Advanced;
+                });
+                if is_removed {
+                    request.remove_header(HeaderName::from_static(name));
+                }
+            }
+        }
         AccessResult::CONTINUE
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
-        let Ok(()) = self.headers.apply(&mut ResponseHeaders(response), |text| {
-            Ok::<_, Infallible>(text.clone())
+        let status = response.status();
+        let applies = |operation| self.applies(operation, status);
+        let is_replaced = self.new_body.is_some() && applies(Operation::Replace);
+        let may_edit = self.calls_functions(status) || self.json.has(applies);
+        // What is hidden in a whole response is also hidden in a part of it.
+        let needs_whole = status == 206 && !is_replaced && (self.hides(200) || self.hides(206));
+        let received = (may_edit || is_replaced || needs_whole).then(|| {
+            ["content-type", "content-encoding", "content-range"].map(|name| joined(response, name))
         });
-        if !self.json.is_empty() && is_json(response) {
-            shared.put(BUFFER, Vec::<u8>::new());
+        let Ok(()) = self
+            .headers
+            .apply(applies, &mut ResponseHeaders(response), constant);
+        let Some([old_type, encoding, range]) = received else {
+            return Ok(());
+        };
+        let new_type = joined(response, "content-type");
+        let is_basic = self.edition == Edition::Basic;
+        // Kong: the media type may be anywhere in the header.
+        let is_kongs_type = is_basic && new_type.contains("application/json");
+        let has_json = is_kongs_type || old_type.split(',').chain(new_type.split(',')).any(is_json);
+        if needs_whole && (old_type.contains("byteranges") || (has_json && range.starts_with("bytes"))) {
+            return Err(PluginError::new(
+                "members cannot be removed or replaced in a range of a body",
+            ));
+        }
+        let only_hides = is_basic && !is_kongs_type;
+        let mut body = Body {
+            status,
+            is_replaced,
+            is_edited: may_edit && has_json && (!only_hides || self.hides(status)),
+            only_hides,
+            ..Body::default()
+        };
+        if body.is_replaced {
+            response.remove_header(header::CONTENT_ENCODING);
+        } else if body.is_edited {
+            match Encoding::parse(&encoding) {
+                Ok(None) => {}
+                Ok(known) => (body.encoding, body.charge) = (known, response.body_charge()),
+                Err(_) => return self.unedited(status, "it has another encoding than gzip or deflate"),
+            }
+        }
+        if body.is_replaced || body.is_edited {
+            shared.put(self.plugin, body);
         }
         Ok(())
     }
 
     fn body_filter(&self, shared: &mut Shared, chunk: &mut Chunk) -> Result<(), PluginError> {
-        let Some(mut buffered) = shared.take::<Vec<u8>>(BUFFER) else {
+        let Some(mut body) = shared.take::<Body>(self.plugin) else {
             return Ok(());
         };
-        buffered.extend_from_slice(&chunk.data);
-        if buffered.len() > DOCUMENT_MAX_BYTES {
-            // A list has no members.
-            if self.json.hides_values() && !buffered.trim_ascii_start().starts_with(b"[") {
-                return Err(PluginError::new(format!(
-                    "members cannot be removed or replaced in a body of more than {DOCUMENT_MAX_BYTES} bytes"
-                )));
-            }
-            chunk.data = buffered.into();
-        } else if chunk.last {
-            let buffered = Bytes::from(buffered);
-            chunk.data = document::changed(&buffered, &self.json).unwrap_or(buffered);
-        } else {
-            chunk.data = Bytes::new();
-            shared.put(BUFFER, buffered);
+        if body.is_replaced {
+            (chunk.data, chunk.last) = (self.new_body.clone().unwrap_or_default(), true);
         }
+        if !body.is_edited {
+            return Ok(());
+        }
+        body.buffered.extend_from_slice(&chunk.data);
+        let is_too_large = body.buffered.len() > DOCUMENT_MAX_BYTES;
+        if !chunk.last && !is_too_large {
+            chunk.data = Bytes::new();
+            shared.put(self.plugin, body);
+            return Ok(());
+        }
+        let data = Bytes::from(std::mem::take(&mut body.buffered));
+        chunk.data = if is_too_large {
+            // No name of the basic plugin leads into a list.
+            if self.edition == Edition::Advanced || !data.trim_ascii_start().starts_with(b"[") {
+                let reason = format!("it has more than {DOCUMENT_MAX_BYTES} bytes");
+                self.unedited(body.status, &reason)?;
+            }
+            data
+        } else {
+            self.edited_in_encoding(shared, body, data)?
+        };
         Ok(())
     }
 }

@@ -1,8 +1,10 @@
 //! The request that the upstream receives.
 
-use crate::request_transformer::RequestTransformer;
+use crate::{
+    request_transformer::RequestTransformer, request_transformer_advanced::RequestTransformerAdvanced,
+};
 use serde_json::{Value, json};
-use troop_plugins_testing::{TestExchange, TestResult, configured};
+use troop_plugins_testing::{TOO_LARGE, TestExchange, TestResult, configured};
 
 fn run(config: Value, exchange: &TestExchange) -> TestResult {
     let mut full = json!({});
@@ -180,4 +182,78 @@ fn a_value_that_is_copied_keeps_its_bytes() {
     let result = run(config, &exchange);
     assert_eq!(result.path.as_deref(), Some("/p/caf%E9%5C"));
     assert_eq!(result.query.as_deref(), Some("v=caf%E9&w=caf%E9"));
+}
+
+const JSON: &str = "application/json";
+const FORM: &str = "application/x-www-form-urlencoded";
+const PARTS: &str = "multipart/form-data; boundary=b";
+
+fn posted(content_type: &'static str, body: &'static str) -> TestExchange {
+    TestExchange {
+        target: "/x",
+        headers: vec![("content-type", content_type)],
+        body,
+        ..TestExchange::default()
+    }
+}
+
+#[test]
+fn fields_are_changed_in_each_body_format() {
+    let config =
+        json!({"remove": {"body": ["rm"]}, "rename": {"body": ["old:new"]}, "append": {"body": ["app:2"]}});
+    for (content_type, body, expected) in [
+        (FORM, "rm=1&old=2&app=1", "new=2&app=1&app=2"),
+        (FORM, "", "app=2"),
+        (
+            JSON,
+            r#"{"rm":1,"old":2,"app":"1"}"#,
+            r#"{"new":2,"app":["1","2"]}"#,
+        ),
+        (JSON, "", r#"{"app":["2"]}"#),
+        (JSON, r#"{"old":null}"#, r#"{"new":null,"app":["2"]}"#),
+        ("application/vnd.api+json", r#"{"rm":1,"old":2}"#, r#"{"old":2}"#),
+        (
+            "application/json; a=application/x-www-form-urlencoded",
+            r#"{"rm":1}"#,
+            r#"{"app":["2"]}"#,
+        ),
+        (
+            PARTS,
+            "--b\r\nContent-Disposition: form-data; name=\"old\"\r\n\r\n1\r\n--b--\r\n",
+            "--b\r\nContent-Disposition: form-data; name=\"new\"\r\n\r\n1\r\n--b--\r\n",
+        ),
+        (JSON, "[1]", "[1]"),
+        (JSON, "{bad", "{bad"),
+        (JSON, "malformed json body", "malformed json body"),
+        ("text/plain", "rm=1", "rm=1"),
+    ] {
+        let result = run(config.clone(), &posted(content_type, body));
+        assert!(matches!(result.action, Ok(None)), "{body}");
+        assert_eq!(result.body.as_deref().unwrap_or(body), expected);
+    }
+}
+
+#[test]
+fn a_body_from_which_a_field_cannot_be_removed_is_refused() {
+    let basic = RequestTransformer::without_lua();
+    let advanced = RequestTransformerAdvanced::with(&basic.scripts);
+    let config = json!({"remove": {"body": ["role"]}});
+    let handlers = [configured(&basic, config.clone()), configured(&advanced, config)];
+    for (content_type, header, body, status) in [
+        (JSON, None, r#"{"role":1,"a":NaN}"#, 400),
+        (JSON, None, "\u{feff}{\"r\\u006fle\":1}", 400),
+        (JSON, None, TOO_LARGE, 413),
+        (PARTS, None, "no parts", 400),
+        (FORM, Some(("content-encoding", "br")), "packed", 415),
+        ("text/plain", Some(("content-type", JSON)), r#"{"role":1}"#, 400),
+    ] {
+        let mut exchange = posted(content_type, body);
+        exchange.headers.extend(header);
+        for handler in &handlers {
+            let refused = exchange.run(&**handler).refused();
+            assert_eq!(refused.map(|(status, _)| status), Some(status), "{body}");
+        }
+        let added = run(json!({"add": {"body": ["role:a"]}}), &exchange);
+        assert_eq!(added.refused().is_some(), body == TOO_LARGE, "{body}");
+    }
 }

@@ -2,9 +2,13 @@
 
 use crate::response_transformer::ResponseTransformer;
 use bytes::Bytes;
+use flate2::{
+    Compression,
+    bufread::{GzDecoder, GzEncoder},
+};
 use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{io::Read as _, sync::Arc};
 use troop_plugin_api::{Chunk, Edit, Handler, Head, Phases, Response, Shared, Source};
 use troop_plugins_testing::{TestExchange, configured};
 
@@ -213,4 +217,84 @@ fn a_renamed_field_keeps_its_bytes() {
         edits.contains(&Edit::Add(HeaderName::from_static("x-new"), value)),
         "{edits:?}"
     );
+}
+
+const JSON: (&str, &str) = ("content-type", "application/json");
+const SECRET: &str = r#"{"secret":1,"a":2}"#;
+
+/// What the client gets if `secret` is removed; `None` if the response fails.
+fn without_secret(status: u16, headers: &[(&'static str, &'static str)], body: &[u8]) -> Option<Bytes> {
+    let handler = transformer(json!({"remove": {"json": ["secret"]}}));
+    let head = TestExchange {
+        headers: headers.to_vec(),
+        ..TestExchange::default()
+    };
+    let mut shared = Shared::default();
+    let mut response = Response::new(status, Source::Upstream, &head, &head);
+    handler.header_filter(&mut shared, &mut response).ok()?;
+    let mut chunk = Chunk {
+        data: Bytes::copy_from_slice(body),
+        last: true,
+    };
+    handler.body_filter(&mut shared, &mut chunk).ok()?;
+    Some(chunk.data)
+}
+
+#[test]
+fn services_get_no_range_of_bytes_if_members_are_hidden() {
+    for (operation, name, range, edit) in [
+        ("remove", "range", "bytes=1-", Some(None)),
+        ("replace", "request-range", "Bytes=1-", Some(None)),
+        ("remove", "range", "items=0-9", None),
+        ("add", "range", "bytes=1-", None),
+    ] {
+        let exchange = TestExchange {
+            target: "/x",
+            headers: vec![(name, range)],
+            ..TestExchange::default()
+        };
+        let result = exchange.run(&*transformer(json!({operation: {"json": ["a:1"]}})));
+        assert_eq!(result.edit(name), edit, "{operation} {range}");
+    }
+}
+
+#[test]
+fn a_removed_member_leaves_in_no_form_of_the_response() {
+    let edited = Some(r#"{"a":2}"#);
+    for (status, headers, body, expected) in [
+        (206, vec![JSON, ("content-range", "bytes 10-10/18")], "1", None),
+        (
+            206,
+            vec![("content-type", "multipart/byteranges; boundary=b")],
+            SECRET,
+            None,
+        ),
+        (206, vec![JSON], ":1,", None),
+        (206, vec![JSON, ("content-range", "items 0-0/2")], SECRET, edited),
+        (200, vec![JSON, ("content-encoding", "br")], "packed", None),
+        (200, vec![JSON, ("content-encoding", "gzip")], "damaged", None),
+        (
+            200,
+            vec![("content-type", "application/hal+json")],
+            SECRET,
+            edited,
+        ),
+        (200, vec![JSON], "\u{feff}{\"secret\":1,\"a\":2}", edited),
+        (200, vec![JSON], r#"{"secret":1,"a":NaN}"#, None),
+        (200, vec![JSON], r#"callback({"\u0073ecret":1})"#, None),
+        (200, vec![JSON], r#"{"a":NaN}"#, Some(r#"{"a":NaN}"#)),
+    ] {
+        let sent = without_secret(status, &headers, body.as_bytes());
+        assert_eq!(sent, expected.map(Bytes::from), "{headers:?} {body}");
+    }
+}
+
+#[test]
+fn a_member_is_removed_inside_gzip() {
+    let (mut packed, mut text) = (Vec::new(), String::new());
+    let mut encoder = GzEncoder::new(SECRET.as_bytes(), Compression::fast());
+    encoder.read_to_end(&mut packed).expect("gzip");
+    let sent = without_secret(200, &[JSON, ("content-encoding", "gzip")], &packed).expect("a body");
+    GzDecoder::new(&sent[..]).read_to_string(&mut text).expect("gzip");
+    assert_eq!(text, r#"{"a":2}"#);
 }

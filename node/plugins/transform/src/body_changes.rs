@@ -1,0 +1,210 @@
+//! What all four transformers do to the fields of a JSON body.
+
+use crate::{
+    edits::{Change, Changes, Edit, Operation},
+    json_path::Naming,
+};
+use serde_json::Value;
+use troop_plugins_shared::json_object::{JsonNode, paths::Step};
+
+pub(crate) struct BodyChanges<V> {
+    pub changes: Changes<V>,
+    /// Empty if all are allowed.
+    pub allowed: Vec<String>,
+    pub naming: Naming,
+}
+
+impl<V> BodyChanges<V> {
+    pub fn is_restricted(&self) -> bool {
+        !self.allowed.is_empty()
+    }
+
+    /// Whether there is a change of these kinds. A list of allowed fields always counts.
+    pub fn has(&self, is_wanted: impl Fn(Operation) -> bool) -> bool {
+        self.is_restricted() || self.changes.of(is_wanted).next().is_some()
+    }
+
+    /// Whether a more lenient parser may find something in invalid JSON that is to be hidden.
+    pub fn may_hide_in(&self, invalid: &[u8]) -> bool {
+        let text = String::from_utf8_lossy(invalid);
+        // With escapes, or in UTF-16, a name has other bytes.
+        let has_any_name = text.contains(['\\', '\0']);
+        let occurs = |step: &Step<'_>| match step {
+            Step::Member(name) => has_any_name || text.contains(*name),
+            Step::Element(_) | Step::EachElement => true,
+        };
+        let hidden = self.changes.of(Operation::hides);
+        let mut paths = hidden.filter_map(|(_, name, _)| self.naming.steps(name));
+        self.is_restricted() || (text.contains(['{', '[']) && paths.any(|path| path.iter().all(occurs)))
+    }
+
+    /// Applies the changes of some kinds. `render` is called only for values that are written.
+    pub fn apply<E>(
+        &self,
+        is_wanted: impl Fn(Operation) -> bool,
+        document: &mut JsonNode,
+        mut render: impl FnMut(&V) -> Result<Value, E>,
+    ) -> Result<(), E> {
+        for change in self.changes.of(|kind| is_wanted(kind) && !kind.adds()) {
+            self.apply_one(change, document, &mut render)?;
+        }
+        if self.is_restricted() {
+            let paths = self.allowed.iter().filter_map(|name| self.naming.steps(name));
+            let paths: Vec<_> = paths.collect();
+            document.retain(&paths.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        }
+        for change in self.changes.of(|kind| is_wanted(kind) && kind.adds()) {
+            self.apply_one(change, document, &mut render)?;
+        }
+        Ok(())
+    }
+
+    fn apply_one<E>(
+        &self,
+        (operation, name, edit): &Change<V>,
+        document: &mut JsonNode,
+        render: &mut impl FnMut(&V) -> Result<Value, E>,
+    ) -> Result<(), E> {
+        let Some(steps) = self.naming.steps(name) else {
+            return Ok(());
+        };
+        let mut rendered: Option<Result<Value, E>> = None;
+        match edit {
+            Edit::Remove => document.remove(&steps),
+            Edit::Rename(new) => {
+                if let Some(moved) = self.naming.moved(name, new) {
+                    document.visit(&moved.shared, &mut |parent| parent.rename(&moved.from, &moved.to));
+                }
+            }
+            Edit::Write(template) => document.put(&steps, &mut |there| {
+                if !operation.writes(|| there.is_some()) {
+                    return None;
+                }
+                let value = rendered.get_or_insert_with(|| render(template)).as_ref().ok()?;
+                Some(match operation {
+                    Operation::Append => appended(there.map(JsonNode::to_text).as_deref(), value),
+                    _ => value.to_string().into_bytes(),
+                })
+            }),
+        }
+        rendered.transpose().map(drop)
+    }
+}
+
+/// A list of what is there and one more value. Kong: only strings and lists keep what was there.
+fn appended(there: Option<&[u8]>, value: &Value) -> Vec<u8> {
+    let there: &[u8] = match there.map(<[u8]>::trim_ascii) {
+        Some([b'[', list @ .., b']']) => list.trim_ascii(),
+        Some(text @ [b'"', ..]) => text,
+        _ => b"",
+    };
+    let comma: &[u8] = if there.is_empty() { b"" } else { b"," };
+    [b"[", there, comma, value.to_string().as_bytes(), b"]"].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::edits::Operations;
+    use serde_json::json;
+
+    #[track_caller]
+    fn check(text: &str, operation: &str, entries: &[&str], expected: &str) {
+        let mut config =
+            json!({"remove": [], "rename": [], "replace": [], "add": [], "append": [], "allow": []});
+        config[operation] = json!(entries);
+        let lists: Operations<Vec<String>> = serde_json::from_value(config.clone()).expect("lists");
+        let changes = BodyChanges {
+            changes: lists.changes(Vec::as_slice, |text, _, _| Some(text.to_owned())),
+            allowed: serde_json::from_value(config["allow"].take()).expect("a list"),
+            naming: Naming::Paths,
+        };
+        let mut document = JsonNode::read(&text.to_owned().into()).expect("JSON");
+        let applied = changes.apply(|_| true, &mut document, |text| text.parse::<Value>());
+        applied.expect("values");
+        assert_eq!(String::from_utf8_lossy(&document.to_text()), expected);
+    }
+
+    #[test]
+    fn each_place_of_a_path_is_changed_by_itself() {
+        let text = r#"{"a":[{"b":1}, {"c":2} ,3]}"#;
+        check(text, "remove", &["a[*].b"], r#"{"a":[{}, {"c":2} ,3]}"#);
+        check(text, "remove", &["a[2]"], r#"{"a":[{"b":1},3]}"#);
+        check(text, "remove", &["a[*]"], r#"{"a":[]}"#);
+        check(text, "replace", &["a[*].b:7"], r#"{"a":[{"b":7}, {"c":2} ,3]}"#);
+        check(
+            text,
+            "replace",
+            &["a[1].b:7", "a[1]:8"],
+            r#"{"a":[8, {"c":2} ,3]}"#,
+        );
+        check(text, "add", &["a[*].b:7"], r#"{"a":[{"b":1}, {"c":2,"b":7} ,3]}"#);
+        check(text, "append", &["a:7"], r#"{"a":[{"b":1}, {"c":2} ,3,7]}"#);
+        check(
+            text,
+            "rename",
+            &["a[*].b:x", "a:z"],
+            r#"{"z":[{"x":1}, {"c":2} ,3]}"#,
+        );
+        check(
+            text,
+            "rename",
+            &["a[*].b:a[*].x.y"],
+            r#"{"a":[{"x":{"y":1}}, {"c":2} ,3]}"#,
+        );
+        check(" [ ] ", "remove", &["[*].a"], " [ ] ");
+        check(r#"[{"a":1},[],null]"#, "remove", &["[*].a"], "[{},[],null]");
+    }
+
+    #[test]
+    fn a_value_is_appended_to_strings_and_lists() {
+        check(r#"{"a": "x"}"#, "append", &["a:2"], r#"{"a":["x",2]}"#);
+        check(r#"{"a":[ 1.50 ]}"#, "append", &["a:2"], r#"{"a":[1.50,2]}"#);
+        check(r#"{"a":[]}"#, "append", &["a:2"], r#"{"a":[2]}"#);
+        check(r#"{"a":7}"#, "append", &["a:2"], r#"{"a":[2]}"#);
+        check("{}", "append", &["a:2"], r#"{"a":[2]}"#);
+    }
+
+    #[test]
+    fn missing_objects_are_made_only_for_new_values() {
+        check("{}", "add", &["a.b.c:1"], r#"{"a":{"b":{"c":1}}}"#);
+        check("{}", "add", &["a[*].b:1"], "{}");
+        check("{}", "replace", &["a.b:1"], "{}");
+        check("{}", "rename", &["a.b:c.d"], "{}");
+        check(r#"{"a":1}"#, "add", &["a.b:1"], r#"{"a":1}"#);
+    }
+
+    #[test]
+    fn other_values_keep_their_bytes_and_no_namesake_escapes() {
+        check(
+            r#"{"z": 12345678901234567890123, "a": {"x":1,"y": [ 1.10 ]}}"#,
+            "remove",
+            &["a.x"],
+            r#"{"z": 12345678901234567890123, "a": {"y": [ 1.10 ]}}"#,
+        );
+        check(
+            r#"{"a":{"x":1},"\u0061":{"x":2}}"#,
+            "remove",
+            &["a.x"],
+            r#"{"a":{},"\u0061":{}}"#,
+        );
+        check(r#"{"a":1,"a":2}"#, "replace", &["a:3"], r#"{"a":3}"#);
+    }
+
+    #[test]
+    fn only_what_is_allowed_stays() {
+        let text = r#"{"a":{"b":1,"c":2},"d":[{"e":1,"f":2},[{"e":1}],5],"g":1}"#;
+        check(text, "allow", &["a"], r#"{"a":{"b":1,"c":2}}"#);
+        check(text, "allow", &["a.b", "g.h"], r#"{"a":{"b":1}}"#);
+        check(text, "allow", &["d[*].e"], r#"{"d":[{"e":1},[{"e":1}]]}"#);
+        check(text, "allow", &["d.e"], r#"{"d":[{"e":1}]}"#);
+        check(text, "allow", &["d[3]"], r#"{"d":[5]}"#);
+        check(text, "allow", &["[*]"], "{}");
+    }
+
+    #[test]
+    fn a_deep_document_needs_no_deep_recursion() {
+        let text = ["[".repeat(100_000), "]".repeat(100_000)].concat();
+        check(&text, "allow", &["[*].a"], "[[]]");
+    }
+}
