@@ -1,9 +1,10 @@
 //! One request with its response, as the handlers see it.
 
 use crate::{
+    caller::{Caller, Subject},
     consumer_groups::ConsumerGroups,
     edit::Edits,
-    identity::Identity,
+    identity::{Groups, Identity},
     lookup::{Lookup, LookupFuture},
     request::Request,
     shared::Shared,
@@ -222,6 +223,31 @@ impl<'a> Exchange<'a> {
     /// The identity set by an authentication plugin, if any.
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_ref()
+    }
+
+    /// Who is calling, as far as the plugins so far have found out.
+    #[inline]
+    pub fn caller(&self) -> Caller<'_> {
+        Caller {
+            identity: self.identity.as_ref(),
+            shared: &self.shared,
+        }
+    }
+
+    /// Adds a user who is no entity to the caller, beside its identity and the subjects of earlier plugins. It takes an
+    /// `Arc` too, for a subject that is kept with a verified token.
+    pub fn vouch_for(&mut self, subject: impl Into<Arc<Subject>>) {
+        let mut subject: Arc<Subject> = subject.into();
+        if let Some(earlier) = self.shared.take::<Subject>(Shared::SUBJECT) {
+            Arc::make_mut(&mut subject).earlier = Some(Arc::new(earlier));
+        }
+        self.shared.put_arc(Shared::SUBJECT, subject);
+    }
+
+    /// Sets the [groups](Caller::groups) of the caller. Kong: they replace those that an earlier script set.
+    pub fn set_authenticated_groups(&mut self, groups: impl Into<Arc<Groups>>) {
+        self.shared.take::<Groups>(Shared::REQUEST_GROUPS);
+        self.shared.put_arc::<Groups>(Shared::LOGIN_GROUPS, groups.into());
     }
 
     /// The consumer groups that a handler has set, or else those of the authenticated consumer. `None` stands for none.

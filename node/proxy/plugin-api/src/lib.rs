@@ -11,6 +11,7 @@
 
 pub mod action;
 pub mod admin_endpoints;
+pub mod caller;
 pub mod certificates;
 pub mod chain;
 pub mod cluster_event;
@@ -42,6 +43,7 @@ pub mod upstream_failure;
 
 pub use action::{Action, PluginError, Reply, ReplyBody};
 pub use admin_endpoints::{AdminEndpoints, AdminRequest};
+pub use caller::{Caller, Subject};
 pub use certificates::{CertificateRequest, CertificateSource};
 pub use chain::{Scope, runs_before};
 pub use cluster_event::ClusterEvent;

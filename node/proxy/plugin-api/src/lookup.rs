@@ -5,7 +5,7 @@
 //! handler must therefore not keep results beyond the current request.
 
 use crate::{
-    consumer_groups::ConsumerGroups,
+    consumer_groups::{ConsumerGroup, ConsumerGroups},
     identity::{Consumer, Credential, Groups},
 };
 use futures_util::future::LocalBoxFuture;
@@ -91,6 +91,11 @@ pub trait Lookup {
 
     /// The consumer groups that the consumer with this id is in. `None` stands for none.
     fn consumer_groups(&self, _consumer: Uuid) -> LookupFuture<ConsumerGroups> {
+        LookupFuture::now(Ok(None))
+    }
+
+    /// The consumer group with this name.
+    fn consumer_group_by_name(&self, _name: &str) -> LookupFuture<ConsumerGroup> {
         LookupFuture::now(Ok(None))
     }
 

@@ -77,6 +77,9 @@ impl Shared {
     /// `kong.ctx.shared.authenticated_groups`.
     pub const REQUEST_GROUPS: &'static str = "request groups";
 
+    /// Name of the latest [`Subject`](crate::Subject) that a handler has vouched for.
+    pub(crate) const SUBJECT: &'static str = "subject";
+
     /// Name of the consumer groups that a handler has set, an `Arc<ConsumerGroups>`.
     pub(crate) const CONSUMER_GROUPS: &'static str = "consumer groups";
 

@@ -1,0 +1,159 @@
+//! Who is calling: the consumer, the credential, the users that are known elsewhere, and the groups.
+//! Whatever authenticates writes it, with the methods of the [`Exchange`](crate::Exchange). Whatever keeps state or
+//! decides by caller reads it here, so that it works with every way to authenticate.
+
+use crate::{
+    identity::{Consumer, Credential, Groups, Identity},
+    shared::Shared,
+};
+use http::HeaderValue;
+use std::{iter::successors, sync::Arc};
+
+/// A user who is no entity of the gateway: that of a token, a certificate, a directory or an authorizer.
+/// It has no `Debug`, because its details may be tokens.
+#[derive(Clone)]
+pub struct Subject {
+    vouched_by: &'static str,
+    /// The plugin, a colon and the name. So no user can choose a name that is the id of a consumer, or an address.
+    id: Option<Vec<u8>>,
+    details: Vec<Vec<u8>>,
+    /// The one that an earlier plugin vouched for. Most requests have one subject, and it needs no list.
+    pub(crate) earlier: Option<Arc<Subject>>,
+}
+
+impl Subject {
+    /// The user that the plugin `vouched_by` has admitted. The name is the same in all of the user's requests. It is
+    /// empty if the plugin does not know who the user is.
+    pub fn new(vouched_by: &'static str, name: impl AsRef<[u8]>) -> Self {
+        let name = name.as_ref();
+        Subject {
+            vouched_by,
+            id: (!name.is_empty()).then(|| [vouched_by.as_bytes(), b":".as_slice(), name].concat()),
+            details: Vec::new(),
+            earlier: None,
+        }
+    }
+
+    /// Adds something else that the service is told about the user, such as a scope or a tenant. Responses may depend
+    /// on it, so caches tell it apart. Limits do not.
+    #[must_use]
+    pub fn with_detail(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        self.details
+            .push([name.as_bytes(), b":".as_slice(), value.as_ref()].concat());
+        self
+    }
+
+    /// The name of the plugin that admitted the user.
+    pub fn vouched_by(&self) -> &'static str {
+        self.vouched_by
+    }
+
+    /// The name of the user, if the plugin knows it.
+    pub fn name(&self) -> Option<&[u8]> {
+        self.id.as_ref()?.get(self.vouched_by.len() + 1..)
+    }
+}
+
+/// What the plugins so far have found out about the client.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    pub(crate) identity: Option<&'a Identity>,
+    pub(crate) shared: &'a Shared,
+}
+
+impl<'a> Caller<'a> {
+    /// The consumer, which may be the anonymous one.
+    #[inline]
+    pub fn consumer(self) -> Option<&'a Consumer> {
+        Some(&*self.identity?.consumer).filter(|consumer| !consumer.id.is_nil())
+    }
+
+    /// The credential that the client has shown.
+    #[inline]
+    pub fn credential(self) -> Option<&'a Credential> {
+        self.identity?.credential.as_deref()
+    }
+
+    /// The users that plugins have [vouched for](crate::Exchange::vouch_for), the latest first.
+    pub fn subjects(self) -> impl Iterator<Item = &'a Subject> {
+        let latest = self.shared.get::<Subject>(Shared::SUBJECT);
+        successors(latest, |&subject| subject.earlier.as_deref())
+    }
+
+    /// The groups that came with a token, a session, an authorizer or a script.
+    #[inline]
+    pub fn groups(self) -> Option<&'a Groups> {
+        self.shared.authenticated_groups()
+    }
+
+    /// Whether the client has shown a credential, or a plugin has named its user.
+    #[inline]
+    pub fn is_authenticated(self) -> bool {
+        self.credential().is_some() || self.subject_id().is_some()
+    }
+
+    /// What is counted "by consumer": the id of the consumer, or else the [credential key](Self::credential_key).
+    #[inline]
+    pub fn consumer_key(self) -> Option<&'a [u8]> {
+        let own = self
+            .identity
+            .and_then(|identity| given(&identity.consumer.id_text));
+        own.or_else(|| self.credential_key())
+    }
+
+    /// What is counted "by credential": the id of the credential, or else `PLUGIN:NAME` of the latest named subject.
+    #[inline]
+    pub fn credential_key(self) -> Option<&'a [u8]> {
+        let own = self
+            .credential()
+            .and_then(|credential| given(&credential.id_text));
+        own.or_else(|| self.subject_id())
+    }
+
+    /// Whether a plugin has admitted the client, and nothing tells it apart from others that the plugin admits. What is
+    /// kept for such a caller would reach them all.
+    pub fn is_indistinct(self) -> bool {
+        if self.subjects().next().is_none() {
+            return self.identity.is_some() && self.consumer_key().is_none();
+        }
+        self.subject_id().is_none() && self.credential().is_none_or(|own| own.consumer.is_nil())
+    }
+
+    /// Visits all that a response for this caller may depend on, each part with its kind.
+    pub fn each_distinction(self, mut visit: impl FnMut(&'static str, &[u8])) {
+        if let Some(consumer) = self.consumer() {
+            visit("consumer", consumer.id.as_bytes());
+        }
+        // One that no consumer owns stands for a user. Many can share a consumer.
+        if let Some(credential) = self.credential().filter(|own| own.consumer.is_nil()) {
+            visit("credential", credential.id.as_bytes());
+        }
+        for subject in self.subjects() {
+            visit(subject.vouched_by, subject.name().unwrap_or_default());
+            for detail in &subject.details {
+                visit("detail", detail);
+            }
+        }
+        for name in self.groups().into_iter().flat_map(Groups::names) {
+            visit("group", name.as_bytes());
+        }
+        for group in self
+            .shared
+            .consumer_groups()
+            .into_iter()
+            .flat_map(|groups| groups.iter())
+        {
+            visit("consumer group", group.id.as_bytes());
+        }
+    }
+
+    fn subject_id(self) -> Option<&'a [u8]> {
+        self.subjects().find_map(|subject| subject.id.as_deref())
+    }
+}
+
+/// A script may authenticate a client without an id.
+#[inline]
+fn given(id: &HeaderValue) -> Option<&[u8]> {
+    (!id.is_empty()).then(|| id.as_bytes())
+}
