@@ -20,7 +20,7 @@ use troop_plugin_api::{
 use troop_runtime::DiskReads;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Key, ReadView, Store, read};
+use troop_store::{Key, Store, read};
 use uuid::Uuid;
 
 /// A read of the local store takes micro- to milliseconds; longer than this the disk hangs.
@@ -71,10 +71,17 @@ impl ConsumerLookup {
         &self,
         entity: &'static str,
         id: Uuid,
-    ) -> impl Future<Output = Result<Option<Record>, LookupError>> + Send + 'static {
+    ) -> impl Future<Output = Result<Option<Record>, LookupError>> + Send + use<> {
         let found = Arc::clone(&self.store_reader).record(entity, id);
         let what = "a record";
         async move { found.await.map_err(|reason| LookupError { what, reason }) }
+    }
+
+    fn consumer_by(&self, key: LookupKey<'_>, selector: impl FnOnce() -> Selector) -> LookupFuture<Consumer> {
+        self.get(key, pick_consumer, "a consumer", || {
+            let selector = selector();
+            move |reader: &StoreReader| reader.consumer(&selector)
+        })
     }
 
     /// From the cache, or from the store and then cached. `fetch` is only called on a miss.
@@ -116,20 +123,18 @@ impl StoreReader {
     }
 
     async fn record(self: Arc<Self>, entity: &'static str, id: Uuid) -> Result<Option<Record>, String> {
-        StoreReader::run(self, move |store_reader| {
-            read(&*store_reader.store, |view| {
-                find(view, &store_reader.catalog, entity, &Selector::Id(id))
-            })
-            .map_err(|e| e.to_string())
-        })
-        .await
+        StoreReader::run(self, move |reader| reader.find(entity, &Selector::Id(id))).await
     }
 
-    fn consumer(
-        &self,
-        find: impl FnOnce(&dyn ReadView, &Catalog) -> Result<Option<Record>, CatalogError>,
-    ) -> Result<CachedEntity, String> {
-        let found = read(&*self.store, |view| find(view, &self.catalog)).map_err(|e| e.to_string())?;
+    fn find(&self, entity: &str, selector: &Selector) -> Result<Option<Record>, String> {
+        let found = read(&*self.store, |view| {
+            self.catalog.find(view, entity, selector, now_ms())
+        });
+        Ok(found.map_err(|e| e.to_string())?.map(|found| found.record))
+    }
+
+    fn consumer(&self, selector: &Selector) -> Result<CachedEntity, String> {
+        let found = self.find("consumers", selector)?;
         Ok(CachedEntity::Consumer(
             found.as_ref().and_then(consumer).map(Arc::new),
         ))
@@ -224,6 +229,13 @@ fn pick_consumer_groups(cached: CachedEntity) -> Option<Arc<ConsumerGroups>> {
     }
 }
 
+fn pick_consumer_group(cached: CachedEntity) -> Option<Arc<ConsumerGroup>> {
+    match cached {
+        CachedEntity::ConsumerGroup(group) => group,
+        _ => None,
+    }
+}
+
 fn pick_record(cached: CachedEntity) -> Option<Arc<Record>> {
     match cached {
         CachedEntity::Record(record) => record,
@@ -270,50 +282,22 @@ impl Lookup for ConsumerLookup {
         self.get(key, pick_credential, "a credential", || {
             let selector = match value.parse() {
                 Ok(id) if field == "id" => Selector::Id(id),
-                _ => Selector::Unique {
-                    field,
-                    value: value.to_owned(),
-                },
+                _ => unique(field, value),
             };
             move |store_reader: &StoreReader| store_reader.credential(entity, &selector)
         })
     }
 
     fn consumer(&self, id: Uuid) -> LookupFuture<Consumer> {
-        self.get(LookupKey::Consumer(id), pick_consumer, "a consumer", || {
-            move |store_reader: &StoreReader| {
-                store_reader.consumer(|view, catalog| find(view, catalog, "consumers", &Selector::Id(id)))
-            }
-        })
+        self.consumer_by(LookupKey::Consumer(id), || Selector::Id(id))
     }
 
     fn consumer_by_username(&self, username: &str) -> LookupFuture<Consumer> {
-        self.get(LookupKey::Username(username), pick_consumer, "a consumer", || {
-            let selector = Selector::Unique {
-                field: "username",
-                value: username.to_owned(),
-            };
-            move |store_reader: &StoreReader| {
-                store_reader.consumer(|view, catalog| find(view, catalog, "consumers", &selector))
-            }
-        })
+        self.consumer_by(LookupKey::Username(username), || unique("username", username))
     }
 
     fn consumer_by_custom_id(&self, custom_id: &str) -> LookupFuture<Consumer> {
-        self.get(
-            LookupKey::CustomId(custom_id),
-            pick_consumer,
-            "a consumer",
-            || {
-                let selector = Selector::Unique {
-                    field: "custom_id",
-                    value: custom_id.to_owned(),
-                };
-                move |store_reader: &StoreReader| {
-                    store_reader.consumer(|view, catalog| find(view, catalog, "consumers", &selector))
-                }
-            },
-        )
+        self.consumer_by(LookupKey::CustomId(custom_id), || unique("custom_id", custom_id))
     }
 
     fn groups(&self, consumer: Uuid) -> LookupFuture<Groups> {
@@ -334,20 +318,28 @@ impl Lookup for ConsumerLookup {
         )
     }
 
+    fn consumer_group_by_name(&self, name: &str) -> LookupFuture<ConsumerGroup> {
+        let key = LookupKey::ConsumerGroupName(name);
+        self.get(key, pick_consumer_group, "a consumer group", || {
+            let name = name.to_owned();
+            move |reader: &StoreReader| {
+                let found = reader.find("consumer_groups", &unique("name", &name))?;
+                let id = found.and_then(|record| record.get("id")?.as_str()?.parse::<Uuid>().ok());
+                let group = id.map(|id| Arc::new(ConsumerGroup::new(id, name)));
+                Ok(CachedEntity::ConsumerGroup(group))
+            }
+        })
+    }
+
     fn has_upstream(&self, name: &str) -> Option<bool> {
         self.upstreams.as_ref().map(|has_upstream| has_upstream(name))
     }
 
     fn record(&self, entity: &'static str, id: Uuid) -> LookupFuture<Record> {
-        let store_reader = Arc::clone(&self.store_reader);
-        LookupFuture::Later(Box::pin(async move {
-            let found = store_reader.record(entity, id).await;
-            let found = found.map_err(|reason| LookupError {
-                what: "a record",
-                reason,
-            })?;
-            Ok(found.map(Arc::new))
-        }))
+        let found = self.read_record(entity, id);
+        LookupFuture::Later(Box::pin(
+            async move { found.await.map(|found| found.map(Arc::new)) },
+        ))
     }
 
     fn cached_record(&self, entity: &'static str, id: Uuid) -> LookupFuture<Record> {
@@ -356,12 +348,8 @@ impl Lookup for ConsumerLookup {
         }
         self.get(LookupKey::Record(entity, id), pick_record, "a record", || {
             move |reader: &StoreReader| {
-                let found = read(&*reader.store, |view| {
-                    find(view, &reader.catalog, entity, &Selector::Id(id))
-                });
-                Ok(CachedEntity::Record(
-                    found.map_err(|e| e.to_string())?.map(Arc::new),
-                ))
+                let found = reader.find(entity, &Selector::Id(id))?;
+                Ok(CachedEntity::Record(found.map(Arc::new)))
             }
         })
     }
@@ -389,15 +377,9 @@ impl Lookup for ConsumerLookup {
     }
 }
 
-fn find(
-    view: &dyn ReadView,
-    catalog: &Catalog,
-    entity: &str,
-    selector: &Selector,
-) -> Result<Option<Record>, CatalogError> {
-    Ok(catalog
-        .find(view, entity, selector, now_ms())?
-        .map(|found| found.record))
+fn unique(field: &'static str, value: &str) -> Selector {
+    let value = value.to_owned();
+    Selector::Unique { field, value }
 }
 
 #[cfg(test)]

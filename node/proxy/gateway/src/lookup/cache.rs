@@ -11,7 +11,7 @@ use rustc_hash::FxBuildHasher;
 use serde_json::Value;
 use siphasher::sip128::SipHasher24;
 use std::{hash::BuildHasher, sync::Arc};
-use troop_plugin_api::{Consumer, ConsumerGroups, Credential, Groups};
+use troop_plugin_api::{Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups};
 use troop_schema::{MEMBERSHIPS, Record};
 use troop_store::EventBody;
 use uuid::Uuid;
@@ -39,6 +39,7 @@ pub(crate) enum LookupKey<'a> {
     CustomId(&'a str),
     Groups(Uuid),
     ConsumerGroups(Uuid),
+    ConsumerGroupName(&'a str),
     /// A credential by a unique field.
     Credential {
         schema: &'a str,
@@ -62,6 +63,7 @@ pub(crate) enum CachedEntity {
     Credential(Option<Arc<Credential>>, Expiry),
     Groups(Arc<Groups>),
     ConsumerGroups(Arc<ConsumerGroups>),
+    ConsumerGroup(Option<Arc<ConsumerGroup>>),
 }
 
 /// When a credential expires, in milliseconds since 1970.
@@ -109,6 +111,7 @@ impl LookupCache {
             LookupKey::Consumer(id) => CacheKey(id.as_u128() ^ self.id_masks[0]),
             LookupKey::Groups(consumer) => CacheKey(consumer.as_u128() ^ self.id_masks[1]),
             LookupKey::ConsumerGroups(consumer) => CacheKey(consumer.as_u128() ^ self.id_masks[2]),
+            LookupKey::ConsumerGroupName(name) => self.hashed("consumer_groups", "name", name),
             LookupKey::Username(name) => self.hashed("consumers", "username", name),
             LookupKey::CustomId(id) => self.hashed("consumers", "custom_id", id),
             LookupKey::Credential { schema, field, value } => self.hashed(schema, field, value),
@@ -218,7 +221,6 @@ impl LookupCache {
             {
                 self.invalidate_all();
             }
-            return;
         }
         if schema == "consumers"
             && let Ok(id) = Uuid::from_slice(id)
@@ -243,6 +245,12 @@ fn each_lookup_key(schema: &str, bytes: &[u8], mut visit: impl FnMut(LookupKey<'
         }
         if let Some(id) = record.get("custom_id").and_then(Value::as_str) {
             visit(LookupKey::CustomId(id));
+        }
+        return;
+    }
+    if schema == "consumer_groups" {
+        if let Some(name) = record.get("name").and_then(Value::as_str) {
+            visit(LookupKey::ConsumerGroupName(name));
         }
         return;
     }
