@@ -26,6 +26,20 @@ services:
 "#;
 
 #[test]
+fn the_limit_of_a_group_holds_beside_one_before_authentication() {
+    let group = "consumer_groups:
+- name: gold
+  consumers: [{username: ann}]
+  plugins: [{name: rate-limiting, config: {year: 2}}]
+";
+    let (node, _origin) = start(&(FILE.replace("year: 2", "year: 100") + group));
+    for status in [200, 200, 429] {
+        node.fetch("/limited?apikey=ann").expecting(status);
+    }
+    node.fetch("/limited").expecting(401);
+}
+
+#[test]
 fn a_limit_before_authentication_counts_refused_clients() {
     let (node, _origin) = start(FILE);
     node.fetch("/limited").expecting(401);

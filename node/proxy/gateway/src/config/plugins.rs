@@ -132,6 +132,8 @@ pub(crate) struct PluginInstances {
 
 #[derive(Clone)]
 pub(crate) struct PluginEntry {
+    /// Of the instance. One whose `access` an `ordering` has moved has two entries.
+    pub id: Uuid,
     pub position: Position,
     pub phases: Phases,
     pub handler: Arc<dyn Handler>,
@@ -502,6 +504,7 @@ impl PluginInstances {
                 continue;
             };
             let entry = PluginEntry {
+                id: instance.id,
                 position: instance.position,
                 phases: instance.handler.phases(),
                 handler: self.handler_of(instance),
@@ -557,6 +560,7 @@ impl PluginInstances {
             let problem =
                 format!("the `ordering` of the plugins of this route makes {plugin} run before itself");
             entries.push(PluginEntry {
+                id: Uuid::nil(),
                 position: Position::new(i32::MAX, plugin),
                 phases: Phases::ACCESS,
                 handler: Arc::new(UnusableInstance {
@@ -579,12 +583,12 @@ impl PluginInstances {
                 plugin: own.plugin,
                 ..positions[moved.before]
             };
-            let handler = Arc::clone(&entry.handler);
-            entries.push(PluginEntry {
+            let access = PluginEntry {
                 position,
                 phases: Phases::ACCESS,
-                handler,
-            });
+                ..entry.clone()
+            };
+            entries.push(access);
         }
     }
 

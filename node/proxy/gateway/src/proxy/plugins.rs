@@ -156,10 +156,20 @@ impl PluginChain {
     /// The entries up to `position` from this chain, those after it from `rest`.
     fn spliced(&self, position: Position, rest: &PluginChain) -> PluginChain {
         let head = &self.entries[..self.index_after(position)];
-        let tail = &rest.entries[rest.index_after(position)..];
+        let (passed, tail) = rest.entries.split_at(rest.index_after(position));
+        let mut entries = [head, tail].concat();
+        // An `ordering` may have moved `access` of a plugin to where the caller was unknown. The instance for the caller
+        // has missed that turn, and runs at the place of its priority.
+        for entry in &mut entries[head.len()..] {
+            let id = entry.id;
+            let is_its_access = |other: &PluginEntry| other.id == id && other.phases.has(Phases::ACCESS);
+            if passed.iter().any(is_its_access) && !head.iter().any(is_its_access) {
+                entry.phases = entry.phases | Phases::ACCESS;
+            }
+        }
         PluginChain {
             depends_on_groups: rest.depends_on_groups,
-            ..PluginChain::new([head, tail].concat(), self.route_tag, self.compresses)
+            ..PluginChain::new(entries, self.route_tag, self.compresses)
         }
     }
 
@@ -392,6 +402,7 @@ mod tests {
 
     fn chain(numbers: &[i32]) -> PluginChain {
         let entry = |number: &i32| PluginEntry {
+            id: Uuid::nil(),
             position: position(*number),
             phases: Phases::LOG,
             handler: Arc::new(TestPlugin(Phases::LOG)),
