@@ -1,9 +1,9 @@
 //! The request headers in which an external authorizer tells the service about the client. The service gets the
-//! authorizer's values or none, never the client's.
+//! authorizer's values or none, never the client's. Other plugins learn the caller from the same headers.
 
 use http::{HeaderName, HeaderValue, header};
 use serde_json::json;
-use troop_plugin_api::{Exchange, Misconfigured};
+use troop_plugin_api::{Exchange, Groups, Misconfigured, Shared, Subject};
 use troop_plugins_shared::{
     config::{is_header_name, wrong},
     response_headers::is_about_content,
@@ -12,6 +12,19 @@ use troop_schema::{Field, Masking, names_a_secret};
 
 /// The authorizer needs to see them, also if it then replaces them.
 const CREDENTIALS: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
+
+/// The last words of headers that name the user, as in `X-Auth-Request-User` and `Remote-User`; the most stable first.
+/// Any other header may be the same for many users, or new for each request, which would get around every limit.
+const USER_WORDS: [&str; 8] = [
+    "user-id",
+    "userid",
+    "sub",
+    "subject",
+    "user",
+    "username",
+    "email",
+    "user-name",
+];
 
 pub(crate) struct AuthorizerHeaders {
     /// For [`Handler::identity_headers`](troop_plugin_api::Handler::identity_headers).
@@ -62,16 +75,48 @@ impl AuthorizerHeaders {
         }
     }
 
-    /// Replaces the values of the listed headers, and of all that the authorizer gave.
-    pub fn set(&self, exchange: &mut Exchange<'_>, given: &[(HeaderName, HeaderValue)]) {
+    /// Replaces the values of the listed headers, and of all that the authorizer gave, and vouches for the caller.
+    pub fn admit(
+        &self,
+        plugin: &'static str,
+        exchange: &mut Exchange<'_>,
+        given: &[(HeaderName, HeaderValue)],
+    ) {
         for name in self.names.iter().chain(given.iter().map(|(name, _)| name)) {
             exchange.request.remove_header(name);
         }
+        let user = USER_WORDS.iter().find_map(|word| ending_with(given, word).next());
+        let mut subject = Subject::new(plugin, user.unwrap_or_default());
         for (name, value) in given {
+            subject = subject.with_detail(name.as_str(), value);
             exchange.request.add_header(name, value);
             if is_credential(name.as_str()) || names_a_secret(name.as_str()) {
                 exchange.shared.hide(name.as_str());
             }
         }
+        exchange.vouch_for(subject);
+        set_groups(exchange, given);
     }
+}
+
+/// Not instead of those of a token or of the anonymous consumer: a list that denies one of these would admit the client.
+fn set_groups(exchange: &mut Exchange<'_>, given: &[(HeaderName, HeaderValue)]) {
+    let listed = ending_with(given, "groups").flat_map(|list| list.split(|byte| *byte == b','));
+    let names: Vec<String> = listed
+        .map(|name| String::from_utf8_lossy(name).trim().to_owned())
+        .collect();
+    let caller = exchange.caller();
+    let is_anonymous = caller.consumer().is_some() && caller.credential().is_none();
+    if !names.is_empty() && caller.groups().is_none() && !is_anonymous {
+        exchange.shared.put(Shared::REQUEST_GROUPS, Groups::new(names));
+    }
+}
+
+/// The values, unless empty, of the headers whose names end with this word.
+fn ending_with<'a>(given: &'a [(HeaderName, HeaderValue)], word: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    given.iter().filter_map(move |(name, value)| {
+        let start = name.as_str().strip_suffix(word)?;
+        let is_word = start.is_empty() || start.ends_with(['-', '_']);
+        (is_word && !value.is_empty()).then_some(value.as_bytes())
+    })
 }

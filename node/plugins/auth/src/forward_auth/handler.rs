@@ -246,7 +246,7 @@ impl Authorizer {
             .filter(|(name, _)| is_passed(*name))
             .map(owned)
             .collect();
-        self.response_headers.set(exchange, &given);
+        self.response_headers.admit("forward-auth", exchange, &given);
         for cookie in headers.get_all(header::SET_COOKIE) {
             let name = cookie
                 .as_bytes()

@@ -60,7 +60,7 @@ impl Policy {
         }
         Ok(match decision::read(response.body()).map_err(failed)? {
             Decision::Allow(headers) => {
-                self.headers.set(exchange, &headers);
+                self.headers.admit("opa", exchange, &headers);
                 Action::Continue
             }
             Decision::Deny(reply) => reply.into(),

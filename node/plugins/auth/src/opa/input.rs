@@ -40,8 +40,7 @@ pub(super) async fn of(exchange: &mut Exchange<'_>, contents: Contents) -> Resul
     if contents.captures {
         input["request"]["http"]["uri_captures"] = captures(&(exchange.info.captures)());
     }
-    let consumer = exchange.identity().map(|identity| &identity.consumer);
-    if let Some(consumer) = consumer.filter(|consumer| contents.consumer && !consumer.id.is_nil()) {
+    if let Some(consumer) = exchange.caller().consumer().filter(|_| contents.consumer) {
         input["consumer"] = of_consumer(consumer);
     }
     for (name, entity, matched) in [

@@ -171,8 +171,17 @@ fn identity_of(consumer: Option<&Table>, credential: Option<&Table>) -> Result<O
     };
     let own = consumer.map(id_of).transpose()?.filter(|(id, _)| !id.is_nil());
     let id = own.as_ref().map(|(id, _)| *id).unwrap_or_default();
+    // A credential that is no entity of the consumer stands for a user, and many users can share a consumer.
+    let owner = credential
+        .map(|table| table.raw_get::<Value>("consumer"))
+        .transpose()?;
+    let owner = if matches!(owner, Some(Value::Table(_))) {
+        id
+    } else {
+        Uuid::nil()
+    };
     let credential = credential.map(id_of).transpose()?.map(|(own, id_text)| {
-        let mut credential = Credential::new(own, id, Record::new());
+        let mut credential = Credential::new(own, owner, Record::new());
         credential.id_text = id_text;
         Arc::new(credential)
     });
