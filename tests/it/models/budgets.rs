@@ -10,6 +10,7 @@ use std::time::Duration;
 use troop_tests::{
     admin::merged,
     deadline::{DEADLINE, eventually, wait_for_time_left},
+    http_server::HttpServer,
     node::Node,
     wire::Connection,
 };
@@ -63,6 +64,25 @@ pub fn open_call(node: &Node, provider: &Provider, route: &str, streams: bool) -
         .expect("a request");
     provider.wait_for_requests(before + 1);
     client
+}
+
+#[test]
+fn each_user_of_an_authorizer_has_an_account() {
+    let (node, provider) = (Node::single(&[]), Provider::start(Behaviour::Answers));
+    let authorizer = HttpServer::start(|request| {
+        let user = request.header("Name").unwrap_or_default().to_owned();
+        (200, vec![("X-User", user)], String::new())
+    });
+    let auth = json!({"url": format!("http://{}/", authorizer.address()), "response_headers": ["X-User"]});
+    let plugins = [
+        provider.proxy(),
+        budget("monthly", 90, json!({})),
+        ("forward-auth", auth),
+    ];
+    route(&node, "a", &plugins);
+    for user in ["bea", "carl"] {
+        assert_eq!(served(&node, &chat("a", json!({})).header("Name", user), 5), 3);
+    }
 }
 
 #[test]

@@ -211,15 +211,17 @@ impl Condition {
     fn find(&self, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Option<Vec<u8>> {
         match &self.subject {
             Subject::Consumer(key) => {
-                let consumer = &exchange.identity()?.consumer;
-                let (id, username) = (Some(&consumer.id_text), consumer.username.as_ref());
+                let caller = exchange.caller();
+                let (id, username) = (caller.consumer_key(), caller.username());
+                // A script may authenticate a client without an id. Its limits hold all the same.
+                let id = id.or(exchange.identity().map(|_| b"".as_slice()));
                 let names = match key.as_deref() {
                     None => [id, username],
                     Some("id") => [id, None],
                     Some("username") => [username, None],
-                    Some(_) => [consumer.custom_id.as_ref(), None],
+                    Some(_) => [caller.custom_id(), None],
                 };
-                let mut names = names.into_iter().flatten().map(|name| name.as_bytes());
+                let mut names = names.into_iter().flatten();
                 names.find(|name| self.takes(name)).map(<[u8]>::to_vec)
             }
             Subject::Group(_) => {

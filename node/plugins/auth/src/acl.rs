@@ -2,7 +2,6 @@
 
 mod handler;
 
-use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
@@ -24,11 +23,7 @@ impl Plugin for Acl {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let check = handler::GroupCheck::configure(setup.read(self)?)?;
-        Ok(match setup.config.get(handler::INCLUDE_CONSUMER_GROUPS) {
-            Some(Value::Bool(true)) => Arc::new(handler::WithConsumerGroups(check)),
-            _ => Arc::new(check),
-        })
+        Ok(Arc::new(handler::GroupCheck::configure(setup.read(self)?)?))
     }
 }
 
@@ -59,7 +54,7 @@ fn schema() -> PluginSchema {
                 ),
             ),
             (
-                handler::INCLUDE_CONSUMER_GROUPS,
+                "include_consumer_groups",
                 Field::boolean().default(false).unlisted().describe(
                     "Whether `allow` and `deny` may also name the consumer groups that the consumer is in.",
                 ),

@@ -192,7 +192,7 @@ pub(crate) fn set_or_remove(request: &mut Request<'_>, name: HeaderName, value: 
 /// Kong: with `anonymous` set, several authentication plugins are alternatives; without, all of them must
 /// succeed.
 pub(crate) fn is_satisfied(exchange: &Exchange<'_>, anonymous: Option<&str>) -> bool {
-    anonymous.is_some() && exchange.identity().is_some_and(|i| i.credential.is_some())
+    anonymous.is_some() && exchange.caller().credential().is_some()
 }
 
 /// Continues as the configured anonymous consumer.

@@ -64,14 +64,10 @@ impl LimitBy {
 
     /// Kong: if the value is unknown, the client's address is used.
     pub fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>) -> Identifier<'a> {
-        let identity = exchange.identity();
         let found = match self {
             LimitBy::Address => None,
-            LimitBy::Consumer => identity.and_then(|known| given(&known.consumer.id_text)),
-            LimitBy::Credential => {
-                let credential = identity.and_then(|known| known.credential.as_deref());
-                credential.and_then(|credential| given(&credential.id_text))
-            }
+            LimitBy::Consumer => exchange.caller().consumer_key(),
+            LimitBy::Credential => exchange.caller().credential_key(),
             LimitBy::Service => {
                 if let Some(service) = exchange.info.service {
                     return Identifier::written(service.id.as_hyphenated());
@@ -87,11 +83,6 @@ impl LimitBy {
             Identifier::Borrowed,
         )
     }
-}
-
-/// A script may authenticate a client without an id.
-fn given(id: &HeaderValue) -> Option<&[u8]> {
-    (!id.is_empty()).then(|| id.as_bytes())
 }
 
 /// Kong: the normal form of the requested path counts, as for routes. So `//login` does not get around the limit of

@@ -80,6 +80,24 @@ impl<'a> Caller<'a> {
         successors(latest, |&subject| subject.earlier.as_deref())
     }
 
+    /// The user name of the consumer. That of a subject counts only if no plugin has found an identity, so that nobody
+    /// passes for a consumer by having its name elsewhere.
+    pub fn username(self) -> Option<&'a [u8]> {
+        match self.identity {
+            Some(identity) => identity.consumer.username.as_ref().map(HeaderValue::as_bytes),
+            None => self.subjects().find_map(Subject::name),
+        }
+    }
+
+    /// The custom id of the consumer.
+    pub fn custom_id(self) -> Option<&'a [u8]> {
+        self.identity?
+            .consumer
+            .custom_id
+            .as_ref()
+            .map(HeaderValue::as_bytes)
+    }
+
     /// The groups that came with a token, a session, an authorizer or a script.
     #[inline]
     pub fn groups(self) -> Option<&'a Groups> {

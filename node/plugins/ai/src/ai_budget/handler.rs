@@ -152,11 +152,11 @@ impl BudgetGuard {
         Ok(Action::Continue)
     }
 
-    /// Clients without a consumer or a group share one account. Addresses would be free for the taking.
+    /// Clients that are unknown or have no group share one account. Addresses would be free for the taking.
     fn owners(&self, budget: &Budget, exchange: &Exchange<'_>, groups: &ConsumerGroups) -> Vec<String> {
         let owners: Vec<String> = match (budget.per, self.group) {
             (Per::All, _) => Vec::new(),
-            (Per::Consumer, _) => consumer_id(exchange).into_iter().collect(),
+            (Per::Consumer, _) => Vec::from_iter(exchange.caller().consumer_key().map(owner_text)),
             (Per::ConsumerGroup, Some(group)) => vec![group.to_string()],
             (Per::ConsumerGroup, None) => {
                 let included = groups.iter().filter(|group| budget.conditions.include(group));
@@ -171,15 +171,10 @@ impl BudgetGuard {
     }
 }
 
-/// A script or an identity provider may give any text, or only a credential.
-fn consumer_id(exchange: &Exchange<'_>) -> Option<String> {
-    let identity = exchange.identity()?;
-    let of_credential = identity.credential.as_ref().map(|credential| &credential.id_text);
-    let mut ids = [Some(&identity.consumer.id_text), of_credential]
-        .into_iter()
-        .flatten();
-    let id = String::from_utf8_lossy(ids.find(|id| !id.is_empty())?.as_bytes());
-    Some(id[..id.floor_char_boundary(TEXT_MAX_BYTES)].to_owned())
+/// A script or an authorizer may give any text.
+fn owner_text(key: &[u8]) -> String {
+    let id = String::from_utf8_lossy(key);
+    id[..id.floor_char_boundary(TEXT_MAX_BYTES)].to_owned()
 }
 
 impl Handler for BudgetGuard {

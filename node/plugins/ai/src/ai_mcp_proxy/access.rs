@@ -1,8 +1,9 @@
 //! Access lists for tools, and the names under which a client appears in them.
 
+use crate::conditions;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use troop_plugin_api::{Exchange, PluginError};
+use troop_plugin_api::{Exchange, Groups, PluginError};
 use uuid::Uuid;
 
 #[derive(Clone, Default, Deserialize)]
@@ -83,27 +84,19 @@ impl Acl {
 
 impl Subjects {
     pub async fn of(self, exchange: &Exchange<'_>) -> Result<Subject, PluginError> {
-        let mut subject = Subject::default();
-        if let Some(identity) = exchange.identity() {
-            let consumer = &identity.consumer;
-            let (name, kind) = match self.identifier {
-                ConsumerIdentifier::ConsumerId => (Some(&consumer.id_text), "consumer_id"),
-                ConsumerIdentifier::CustomId => (consumer.custom_id.as_ref(), "custom_id"),
-                ConsumerIdentifier::Username => (consumer.username.as_ref(), "username"),
-            };
-            let name = name.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
-            subject.consumer = Some(consumer.id);
-            subject.names.extend(name.map(|name| (name, kind)));
-        }
-        if self.includes_groups {
-            let groups = exchange.consumer_groups().await;
-            let groups =
-                groups.map_err(|error| PluginError::caused_by("consumer group lookup failed", error))?;
-            for group in groups.iter().flat_map(|groups| groups.iter()) {
-                subject.names.push((group.name.clone(), "consumer_group"));
-            }
-        }
-        Ok(subject)
+        let caller = exchange.caller();
+        let (name, kind) = match self.identifier {
+            ConsumerIdentifier::ConsumerId => (caller.consumer_key(), "consumer_id"),
+            ConsumerIdentifier::CustomId => (caller.custom_id(), "custom_id"),
+            ConsumerIdentifier::Username => (caller.username(), "username"),
+        };
+        let mut names = Vec::from_iter(name.map(|name| (String::from_utf8_lossy(name).into_owned(), kind)));
+        let groups = conditions::groups(exchange, self.includes_groups).await?;
+        names.extend(groups.iter().map(|group| (group.name.clone(), "consumer_group")));
+        let of_token = caller.groups().into_iter().flat_map(Groups::names);
+        names.extend(of_token.map(|name| (name.clone(), "authenticated_group")));
+        let consumer = caller.consumer().map(|consumer| consumer.id);
+        Ok(Subject { consumer, names })
     }
 }
 

@@ -1,18 +1,16 @@
 //! Checks the groups of the consumer.
-//! Groups may also come from a token, a session or a script. They count for clients without a consumer or without a
-//! credential, and with `always_use_authenticated_groups` for all. Consumer groups count beside either, if configured.
+//! Groups may also come from a token, a session, an authorizer or a script. They count for clients without a consumer or
+//! without a credential, and with `always_use_authenticated_groups` for all.
+//! Consumer groups count beside either, if configured.
 
 use crate::authentication::GROUPS_HEADER;
 use http::HeaderName;
 use serde::Deserialize;
-use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Groups, Handler, LookupError, Misconfigured, Phases, PluginError, Reply,
+    AccessResult, Action, Caller, Exchange, Groups, Handler, LookupError, Misconfigured, Phases, PluginError,
+    Reply,
 };
 use troop_plugins_shared::config::wrong;
-use uuid::Uuid;
-
-pub(super) const INCLUDE_CONSUMER_GROUPS: &str = "include_consumer_groups";
 
 const CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
 
@@ -22,10 +20,8 @@ pub(super) struct GroupCheck {
     list: List,
     hide_header: bool,
     prefers_token: bool,
+    includes_consumer_groups: bool,
 }
-
-/// The same check, in which the names of consumer groups count too.
-pub(super) struct WithConsumerGroups(pub GroupCheck);
 
 enum List {
     Allow(Vec<String>),
@@ -38,6 +34,7 @@ pub(super) struct Config {
     deny: Option<Vec<String>>,
     hide_groups_header: bool,
     always_use_authenticated_groups: bool,
+    include_consumer_groups: Option<bool>,
 }
 
 impl GroupCheck {
@@ -52,60 +49,53 @@ impl GroupCheck {
             list,
             hide_header: config.hide_groups_header,
             prefers_token: config.always_use_authenticated_groups,
+            includes_consumer_groups: config.include_consumer_groups == Some(true),
         })
     }
 
-    /// Reads the groups from the store.
-    async fn run(
-        &self,
-        exchange: &mut Exchange<'_>,
-        consumer: Uuid,
-        is_proven: bool,
-    ) -> Result<Action, PluginError> {
-        let groups = exchange.lookup().groups(consumer).await;
-        let groups = groups.map_err(|e| PluginError::caused_by("consumer group lookup failed", e))?;
-        Ok(self.check(exchange, is_proven, &groups.unwrap_or_default(), false))
+    /// With groups that may have to be read from the store.
+    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let failed = |error: LookupError| PluginError::caused_by("consumer group lookup failed", error);
+        let caller = exchange.caller();
+        let of_token = self.groups_of_token(caller);
+        let is_of_token = of_token.is_some();
+        let mut names = match (of_token, caller.consumer()) {
+            (Some(groups), _) => Some(groups.names().to_vec()),
+            (None, Some(consumer)) => {
+                let stored = exchange.lookup().groups(consumer.id).await.map_err(failed)?;
+                Some(stored.unwrap_or_default().names().to_vec())
+            }
+            (None, None) => None,
+        };
+        if self.includes_consumer_groups {
+            let found = exchange.consumer_groups().await.map_err(failed)?;
+            for group in found.iter().flat_map(|groups| groups.iter()) {
+                let names = names.get_or_insert_default();
+                if !names.contains(&group.name) {
+                    names.push(group.name.clone());
+                }
+            }
+        }
+        Ok(match names {
+            Some(names) => self.check(exchange, &Groups::new(names), is_of_token),
+            // Kong: a client without a consumer and without groups of a token is refused, even by a list that denies.
+            None => refusal(caller.is_authenticated()),
+        })
     }
 
-    fn check(
-        &self,
-        exchange: &mut Exchange<'_>,
-        is_proven: bool,
-        groups: &Groups,
-        is_of_token: bool,
-    ) -> Action {
+    fn check(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) -> Action {
         if !self.admits(groups) {
             // Kong: an anonymous consumer without any group gets a 401, not a 403.
-            let is_unknown = groups.is_empty() && !is_proven && !is_of_token;
-            return if is_unknown {
-                Reply::error(401, "Unauthorized")
-            } else {
-                forbidden()
-            }
-            .into();
+            return refusal(is_of_token || !groups.is_empty() || exchange.caller().is_authenticated());
         }
         self.set_upstream_headers(exchange, groups, is_of_token);
         Action::Continue
     }
 
-    /// The groups that count: those of a token, or else those in the store.
-    async fn own_groups(&self, exchange: &Exchange<'_>) -> Result<(Arc<Groups>, bool), LookupError> {
-        let (consumer, is_proven) = client(exchange);
-        match self.groups_of_token(exchange, consumer, is_proven) {
-            Some(groups) => Ok((Arc::new(groups), true)),
-            None => Ok((
-                exchange.lookup().groups(consumer).await?.unwrap_or_default(),
-                false,
-            )),
-        }
-    }
-
     #[inline]
-    fn groups_of_token(&self, exchange: &Exchange<'_>, consumer: Uuid, is_proven: bool) -> Option<Groups> {
-        let counts = self.prefers_token || consumer.is_nil() || !is_proven;
-        counts
-            .then(|| exchange.shared.authenticated_groups().cloned())
-            .flatten()
+    fn groups_of_token<'a>(&self, caller: Caller<'a>) -> Option<&'a Groups> {
+        let counts = self.prefers_token || caller.consumer().is_none() || caller.credential().is_none();
+        if counts { caller.groups() } else { None }
     }
 
     fn admits(&self, groups: &Groups) -> bool {
@@ -124,19 +114,11 @@ impl GroupCheck {
     }
 }
 
-/// The id of the consumer, nil without one, and whether the client has shown a credential.
-#[inline]
-fn client(exchange: &Exchange<'_>) -> (Uuid, bool) {
-    let identity = exchange.identity();
-    let consumer = identity.map(|identity| identity.consumer.id).unwrap_or_default();
-    (
-        consumer,
-        identity.is_some_and(|identity| identity.credential.is_some()),
-    )
-}
-
-fn forbidden() -> Reply {
-    Reply::error(403, "You cannot consume this service")
+fn refusal(is_known: bool) -> Action {
+    match is_known {
+        true => Reply::error(403, "You cannot consume this service").into(),
+        false => Reply::error(401, "Unauthorized").into(),
+    }
 }
 
 impl Handler for GroupCheck {
@@ -149,58 +131,17 @@ impl Handler for GroupCheck {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let (consumer, is_proven) = client(exchange);
-        if let Some(groups) = self.groups_of_token(exchange, consumer, is_proven) {
-            return AccessResult::Done(Ok(self.check(exchange, is_proven, &groups, true)));
+        // The groups are nearly always at hand: then there is no future.
+        if !self.includes_consumer_groups {
+            if let Some(groups) = self.groups_of_token(exchange.caller()).cloned() {
+                return AccessResult::Done(Ok(self.check(exchange, &groups, true)));
+            }
+            let consumer = exchange.caller().consumer();
+            let cached = consumer.and_then(|own| exchange.lookup().groups(own.id).cached());
+            if let Some(groups) = cached {
+                return AccessResult::Done(Ok(self.check(exchange, &groups, false)));
+            }
         }
-        if consumer.is_nil() && !is_proven {
-            return AccessResult::Done(Ok(Reply::error(401, "Unauthorized").into()));
-        }
-        // Kong: a client without a consumer and without groups of a token is refused, even by a list that denies.
-        if consumer.is_nil() {
-            return AccessResult::Done(Ok(forbidden().into()));
-        }
-        // Nearly always cached: then there is no future.
-        if let Some(groups) = exchange.lookup().groups(consumer).cached() {
-            return AccessResult::Done(Ok(self.check(exchange, is_proven, &groups, false)));
-        }
-        AccessResult::later(self.run(exchange, consumer, is_proven))
-    }
-}
-
-impl WithConsumerGroups {
-    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let failed = |error: LookupError| PluginError::caused_by("consumer group lookup failed", error);
-        let found = exchange.consumer_groups().await.map_err(failed)?;
-        let Some(consumer_groups) = found.filter(|groups| !groups.is_empty()) else {
-            return match self.0.access(exchange) {
-                AccessResult::Done(result) => result,
-                AccessResult::Later(result) => result.await,
-            };
-        };
-        let (own, is_of_token) = self.0.own_groups(exchange).await.map_err(failed)?;
-        let mut names = own.names().to_vec();
-        let further = consumer_groups
-            .iter()
-            .filter(|group| !own.names().contains(&group.name));
-        names.extend(further.map(|group| group.name.clone()));
-        let (_, is_proven) = client(exchange);
-        Ok(self
-            .0
-            .check(exchange, is_proven, &Groups::new(names), is_of_token))
-    }
-}
-
-impl Handler for WithConsumerGroups {
-    fn identity_headers(&self) -> &[HeaderName] {
-        &IDENTITY_HEADERS
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         AccessResult::later(self.run(exchange))
     }
 }

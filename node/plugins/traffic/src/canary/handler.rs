@@ -119,13 +119,11 @@ impl Release {
     /// Whether the client is in one of `groups`; `None` if nobody knows who it is.
     async fn is_listed(&self, exchange: &Exchange<'_>) -> Result<Option<bool>, LookupError> {
         let listed = self.config.groups.as_deref().unwrap_or_default();
-        let by_token = exchange
-            .shared
-            .authenticated_groups()
-            .map(|own| own.has_any(listed));
-        match consumer(exchange) {
-            Some(id) if by_token != Some(true) => {
-                let own = exchange.lookup().groups(id).await?;
+        let caller = exchange.caller();
+        let by_token = caller.groups().map(|own| own.has_any(listed));
+        match caller.consumer() {
+            Some(consumer) if by_token != Some(true) => {
+                let own = exchange.lookup().groups(consumer.id).await?;
                 Ok(Some(own.is_some_and(|own| own.has_any(listed))))
             }
             _ => Ok(by_token),
@@ -171,7 +169,8 @@ impl Release {
                 IpAddr::V6(address) => of(&address.octets()),
             })
         };
-        let of_consumer = || consumer(exchange).map(|id| of(id.as_bytes())).or_else(of_address);
+        let consumer = exchange.caller().consumer();
+        let of_consumer = || consumer.map(|own| of(own.id.as_bytes())).or_else(of_address);
         match self.config.hash {
             Selection::Header => header(&exchange.request, self.config.hash_header.as_deref())
                 .map(of)
@@ -192,11 +191,6 @@ fn grown(elapsed_s: f64, duration_s: f64, buckets: u64) -> u64 {
     } else {
         (elapsed_s * buckets as f64 / duration_s) as u64
     }
-}
-
-fn consumer(exchange: &Exchange<'_>) -> Option<Uuid> {
-    let id = exchange.identity()?.consumer.id;
-    (!id.is_nil()).then_some(id)
 }
 
 fn header<'r>(request: &'r Request<'_>, name: Option<&str>) -> Option<&'r [u8]> {
