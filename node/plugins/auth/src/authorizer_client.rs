@@ -1,11 +1,12 @@
 //! The connection to an external authorizer: its fields, and the client that they make.
 
+use serde::Deserialize;
 use std::sync::Arc;
 use troop_client::{HttpClient, Trust};
-use troop_plugin_api::{Misconfigured, Setup};
+use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     client_certificate::ClientCertificate,
-    config::{Config, flag, wrong},
+    config::{Milliseconds, flag, wrong},
 };
 use troop_schema::{Field, typedef};
 
@@ -42,18 +43,26 @@ pub(crate) fn fields() -> [(&'static str, Field); 4] {
     ]
 }
 
-pub(crate) fn configure(setup: &Setup<'_>) -> Result<HttpClient, Misconfigured> {
-    let config = Config(setup.config);
-    let trust = match (config.flag("ssl_verify")?, config.text("ssl_trusted_certificate")) {
+#[derive(Deserialize)]
+struct Config {
+    timeout: Option<Milliseconds>,
+    ssl_verify: bool,
+    ssl_trusted_certificate: Option<String>,
+    client_certificate_id: Option<String>,
+}
+
+pub(crate) fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<HttpClient, Misconfigured> {
+    let config: Config = setup.read(plugin)?;
+    let trust = match (config.ssl_verify, config.ssl_trusted_certificate.as_deref()) {
         (false, _) => Trust::Nothing,
         (true, Some(pem)) => Trust::Own(pem),
         (true, None) => Trust::System,
     };
-    let timeout = config.milliseconds("timeout", TIMEOUT_MS.into())?;
+    let timeout = Milliseconds::or(config.timeout, TIMEOUT_MS.into());
     let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
     let client = client.map_err(|reason| wrong("ssl_trusted_certificate", reason))?;
     let client = client.keeping_idle_up_to(IDLE_MAX);
-    Ok(match config.text("client_certificate_id") {
+    Ok(match &config.client_certificate_id {
         None => client,
         Some(id) => client.identified_by(ClientCertificate {
             id: id

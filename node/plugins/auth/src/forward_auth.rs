@@ -34,7 +34,7 @@ impl Plugin for ForwardAuth {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let client = authorizer_client::configure(setup)?;
+        let client = authorizer_client::configure(setup, self)?;
         Ok(Arc::new(handler::Authorizer::configure(
             setup.read(self)?,
             client,

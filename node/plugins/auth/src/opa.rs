@@ -29,7 +29,7 @@ impl Plugin for Opa {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let client = authorizer_client::configure(setup)?;
+        let client = authorizer_client::configure(setup, self)?;
         let policy = handler::Policy::configure(setup.read(self)?, setup.read(self)?, client)?;
         Ok(Arc::new(policy))
     }

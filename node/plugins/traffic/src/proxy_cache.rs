@@ -65,7 +65,7 @@ impl Plugin for ProxyCache {
         self.state
             .records
             .get_or_init(|| setup.background_tasks.records());
-        let handler = handler::CacheHandler::configure(setup.config, &cache)?;
+        let handler = handler::CacheHandler::new(setup.read(self)?, setup.read(self)?, &cache);
         cache.register(setup.id, &handler.instance);
         Ok(Arc::new(handler))
     }

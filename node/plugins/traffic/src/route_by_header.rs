@@ -44,6 +44,6 @@ impl Plugin for RouteByHeader {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        Ok(Arc::new(handler::Rules::new(setup.read(self)?)))
+        Ok(Arc::new(setup.read::<handler::Rules>(self)?))
     }
 }

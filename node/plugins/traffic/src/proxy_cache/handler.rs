@@ -13,17 +13,16 @@ use super::{
     storing::{Form, Storing},
 };
 use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 use troop_plugin_api::{
-    AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Misconfigured, Phases, PluginError, Reply,
-    ReplyBody, Response, ScriptValue, Shared, Source,
+    AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Phases, PluginError, Reply, ReplyBody,
+    Response, ScriptValue, Shared, Source,
 };
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
 use troop_stdx::clock::now_ms;
 
 /// Names of the shared values: the result of the lookup, and the response that is being stored.
@@ -32,6 +31,9 @@ const STORING: &str = "proxy-cache response";
 /// Name of the [`StoredHead`] that the service sent.
 const UNFILTERED: &str = "proxy-cache head";
 
+/// For a `cache_ttl` of null.
+const TTL_DEFAULT_S: u64 = 300;
+
 const CACHE_STATUS: HeaderName = HeaderName::from_static("x-cache-status");
 const CACHE_KEY: HeaderName = HeaderName::from_static("x-cache-key");
 
@@ -39,16 +41,30 @@ pub(super) struct CacheHandler {
     cache: Arc<ResponseCache>,
     /// Exists as long as the instance.
     pub instance: Arc<()>,
-    statuses: Vec<u16>,
-    methods: Vec<String>,
+    config: Config,
     types: Vec<MediaType>,
-    ttl_s: u64,
-    storage_ttl_s: Option<u64>,
-    obeys_cache_control: bool,
     rules: KeyRules,
-    shows_age: bool,
-    shows_status: bool,
-    shows_key: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    response_code: Vec<u16>,
+    request_method: Vec<String>,
+    content_type: Vec<String>,
+    cache_ttl: Option<u64>,
+    /// The schema admits a negative one, which counts as none.
+    storage_ttl: Option<i64>,
+    cache_control: bool,
+    response_headers: ShownHeaders,
+}
+
+#[derive(Deserialize)]
+struct ShownHeaders {
+    age: Option<bool>,
+    #[serde(rename = "X-Cache-Status")]
+    status: Option<bool>,
+    #[serde(rename = "X-Cache-Key")]
+    key: Option<bool>,
 }
 
 /// There was no usable response.
@@ -79,35 +95,16 @@ struct Wanted {
 }
 
 impl CacheHandler {
-    pub fn configure(config: &Record, cache: &Arc<ResponseCache>) -> Result<Self, Misconfigured> {
-        let shown = Config(config).get("response_headers");
-        let is_shown = |name: &str| shown.and_then(|shown| shown.get(name)) != Some(&Value::Bool(false));
-        let statuses = Config(config).get("response_code").and_then(Value::as_array);
-        let statuses = statuses.ok_or_else(|| wrong("response_code", "missing"))?;
-        let seconds = |field: &str| Config(config).get(field).and_then(Value::as_u64);
-        let config = Config(config);
-        Ok(CacheHandler {
+    pub fn new(config: Config, rules: KeyRules, cache: &Arc<ResponseCache>) -> Self {
+        let types = config.content_type.iter();
+        CacheHandler {
             cache: Arc::clone(cache),
             instance: Arc::default(),
-            statuses: statuses
-                .iter()
-                .filter_map(|status| u16::try_from(status.as_u64()?).ok())
-                .collect(),
-            methods: config.strings("request_method")?,
             // Kong: what is not a content type covers none.
-            types: config
-                .strings("content_type")?
-                .iter()
-                .filter_map(|text| MediaType::read(text))
-                .collect(),
-            ttl_s: seconds("cache_ttl").unwrap_or(300),
-            storage_ttl_s: seconds("storage_ttl"),
-            obeys_cache_control: config.flag("cache_control")?,
-            rules: KeyRules::configure(&config)?,
-            shows_age: is_shown("age"),
-            shows_status: is_shown("X-Cache-Status"),
-            shows_key: is_shown("X-Cache-Key"),
-        })
+            types: types.filter_map(|text| MediaType::read(text)).collect(),
+            config,
+            rules: rules.normalized(),
+        }
     }
 
     /// `first` is `None` in `access`, and what was wanted then when all plugins have run.
@@ -115,7 +112,11 @@ impl CacheHandler {
         let first_key = first.as_ref().map(|first| first.key);
         let request = exchange.request.edited();
         let directives = self.directives(&request);
-        let is_cacheable = self.methods.iter().any(|method| method == request.method())
+        let is_cacheable = self
+            .config
+            .request_method
+            .iter()
+            .any(|method| method == request.method())
             && !directives.no_store
             && !directives.no_cache;
         if !is_cacheable {
@@ -147,7 +148,7 @@ impl CacheHandler {
         // RFC 9111 §5.2.1.7
         if directives.only_if_cached && is_final {
             let mut reply = Reply::empty(504);
-            if self.shows_key || is_debug(&request) {
+            if is_shown(self.config.response_headers.key, &request) {
                 reply.headers.push((CACHE_KEY, key_text(&key)));
             }
             return reply.into();
@@ -172,7 +173,7 @@ impl CacheHandler {
     }
 
     fn directives(&self, head: &dyn Head) -> Directives {
-        if self.obeys_cache_control {
+        if self.config.cache_control {
             Directives::of(head)
         } else {
             Directives::default()
@@ -182,14 +183,14 @@ impl CacheHandler {
     fn reply(&self, found: &StoredResponse, key: &CacheKey, request: &dyn Head, now_ms: u64) -> Reply {
         let mut headers = Vec::with_capacity(found.headers.len() + 3);
         headers.extend_from_slice(&found.headers);
-        let is_debug = is_debug(request);
-        if self.shows_age || is_debug {
+        let shown = &self.config.response_headers;
+        if is_shown(shown.age, request) {
             headers.push((header::AGE, HeaderValue::from(age(found, now_ms))));
         }
-        if self.shows_status || is_debug {
+        if is_shown(shown.status, request) {
             headers.push((CACHE_STATUS, HeaderValue::from_static("Hit")));
         }
-        if self.shows_key || is_debug {
+        if is_shown(shown.key, request) {
             headers.push((CACHE_KEY, key_text(key)));
         }
         Reply {
@@ -216,7 +217,7 @@ impl CacheHandler {
         let is_whole = !matches!(response.status(), 206 | 304) && !matches!(sent.status, 206 | 304);
         if response.source() != Source::Upstream
             || !is_whole
-            || !self.statuses.contains(&response.status())
+            || !self.config.response_code.contains(&response.status())
             || !self.types.iter().any(|own| own.covers(&content_type))
             || head.first("set-cookie").is_some()
         {
@@ -228,7 +229,7 @@ impl CacheHandler {
         }
         // RFC 9111 §3.5. The key has the consumer, but not a credential that the service checks.
         let is_for_all = directives.public || directives.must_revalidate || directives.s_maxage_s.is_some();
-        let is_private = self.obeys_cache_control && !is_for_all;
+        let is_private = self.config.cache_control && !is_for_all;
         let credential = response
             .identity()
             .and_then(|identity| identity.credential.as_ref());
@@ -237,14 +238,15 @@ impl CacheHandler {
             return None;
         }
         let by_credentials = is_private && request.first("authorization").is_some();
-        let fresh_for_s = if self.obeys_cache_control {
+        let fresh_for_s = if self.config.cache_control {
             directives.lifetime_s(head, now_ms / 1_000)
         } else {
-            self.ttl_s
+            self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S)
         };
         if fresh_for_s == 0 {
             return None;
         }
+        let storage_ttl_s = self.config.storage_ttl.and_then(|ttl| u64::try_from(ttl).ok());
         let stored = StoredResponse {
             status: sent.status,
             headers: Vec::new(),
@@ -256,8 +258,7 @@ impl CacheHandler {
             stored_at_ms: now_ms,
             initial_age_s: age_s(head),
             fresh_for_s,
-            removed_at_ms: now_ms
-                .saturating_add(self.storage_ttl_s.unwrap_or(fresh_for_s).saturating_mul(1_000)),
+            removed_at_ms: now_ms.saturating_add(storage_ttl_s.unwrap_or(fresh_for_s).saturating_mul(1_000)),
             must_revalidate: directives.must_revalidate,
         };
         // The plugins that run before a hit write their headers anew.
@@ -351,8 +352,8 @@ fn is_usable(found: &StoredResponse, directives: &Directives, now_ms: u64) -> bo
         && stale_s <= stale_max_s.unwrap_or(0)
 }
 
-fn is_debug(request: &dyn Head) -> bool {
-    request.first("kong-debug").is_some()
+fn is_shown(configured: Option<bool>, request: &dyn Head) -> bool {
+    configured != Some(false) || request.first("kong-debug").is_some()
 }
 
 impl Handler for CacheHandler {
@@ -387,11 +388,13 @@ impl Handler for CacheHandler {
         let Some(lookup) = shared.take::<Lookup>(LOOKUP) else {
             return Ok(());
         };
-        let is_debug = is_debug(&response.edited_request());
+        let shown = &self.config.response_headers;
+        let [shows_status, shows_key] =
+            [shown.status, shown.key].map(|own| is_shown(own, &response.edited_request()));
         let wanted = lookup.wanted.as_ref();
         let sent = shared.take::<StoredHead>(UNFILTERED);
         let storable = wanted.and_then(|wanted| Some((wanted.key, self.storable(response, wanted, sent?)?)));
-        if self.shows_status || is_debug {
+        if shows_status {
             let status = if storable.is_some() {
                 lookup.status
             } else {
@@ -399,9 +402,7 @@ impl Handler for CacheHandler {
             };
             response.set_header(CACHE_STATUS, HeaderValue::from_static(status));
         }
-        if let Some(wanted) = wanted
-            && (self.shows_key || is_debug)
-        {
+        if shows_key && let Some(wanted) = wanted {
             response.set_header(CACHE_KEY, key_text(&wanted.key));
         }
         let Some((key, forms)) = storable else {

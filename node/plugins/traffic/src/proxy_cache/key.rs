@@ -4,9 +4,8 @@
 use super::cache::CacheKey;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::HeaderValue;
-use serde_json::Value;
-use troop_plugin_api::{ClientAddr, Destination, Exchange, Head, Misconfigured, is_same_field};
-use troop_plugins_shared::config::Config;
+use serde::Deserialize;
+use troop_plugin_api::{ClientAddr, Destination, Exchange, Head, is_same_field};
 use troop_web::query;
 
 /// What distinguishes most requests fits into this.
@@ -28,11 +27,12 @@ const FORWARDED: [&str; 5] = [
 const USER: [&str; 2] = ["x-authenticated-userid", "x-authenticated-scope"];
 
 /// What of a request counts for its key.
+#[derive(Deserialize)]
 pub(super) struct KeyRules {
-    ignores_case: bool,
+    ignore_uri_case: bool,
     /// `None` for all.
-    query_arguments: Option<Vec<String>>,
-    headers: Vec<String>,
+    vary_query_params: Option<Vec<String>>,
+    vary_headers: Vec<String>,
 }
 
 /// Each part has its length before it, so that parts cannot be moved into each other.
@@ -53,19 +53,16 @@ impl Parts {
 }
 
 impl KeyRules {
-    pub fn configure(config: &Config<'_>) -> Result<Self, Misconfigured> {
-        let headers = config.optional_strings("vary_headers")?.unwrap_or_default();
-        let mut headers: Vec<_> = headers.iter().map(|name| name.to_ascii_lowercase()).collect();
-        headers.sort_unstable();
-        Ok(KeyRules {
-            ignores_case: config.get("ignore_uri_case") == Some(&Value::Bool(true)),
-            query_arguments: config.optional_strings("vary_query_params")?,
-            headers,
-        })
+    pub fn normalized(mut self) -> Self {
+        for name in &mut self.vary_headers {
+            name.make_ascii_lowercase();
+        }
+        self.vary_headers.sort_unstable();
+        self
     }
 
     pub fn has_headers(&self) -> bool {
-        !self.headers.is_empty()
+        !self.vary_headers.is_empty()
     }
 
     pub fn key(&self, exchange: &Exchange<'_>) -> CacheKey {
@@ -75,7 +72,7 @@ impl KeyRules {
         self.add_edits(&mut parts, exchange);
         self.add_query(&mut parts, exchange.request.query());
         let (request, forwarded) = (exchange.request.edited(), Forwarded::of(exchange));
-        for name in &self.headers {
+        for name in &self.vary_headers {
             parts.add(forwarded.header(&request, name));
         }
         let mut key = CacheKey::default();
@@ -93,7 +90,7 @@ impl KeyRules {
         if info.peer.is_trusted {
             for name in FORWARDED {
                 request.each_header(name, &mut |value| {
-                    if self.ignores_case {
+                    if self.ignore_uri_case {
                         parts.add(value.to_ascii_lowercase());
                     } else {
                         parts.add(value);
@@ -132,7 +129,7 @@ impl KeyRules {
     }
 
     fn add_path(&self, parts: &mut Parts, path: &str) {
-        if self.ignores_case {
+        if self.ignore_uri_case {
             parts.add(path.to_lowercase());
         } else {
             parts.add(path);
@@ -143,7 +140,7 @@ impl KeyRules {
         // As bytes: as text, all values that are not UTF-8 would look alike.
         let mut arguments: Vec<_> = query::pairs(text.as_bytes())
             .map(|(name, value)| (query::decode(name), value.map(query::decode)))
-            .filter(|(name, _)| match &self.query_arguments {
+            .filter(|(name, _)| match &self.vary_query_params {
                 Some(names) => names.iter().any(|own| own.as_bytes() == &**name),
                 None => true,
             })
