@@ -55,3 +55,35 @@ fn the_groups_of_a_login_count_for_mcp_tools() {
         }
     }
 }
+
+#[test]
+fn each_named_user_has_its_own_cached_responses_and_others_have_none() {
+    let (gateway, server) = (Gateway::start(), authorizer());
+    let address = server.address();
+    let opa = json!({"opa_host": address.ip().to_string(), "opa_port": address.port(), "opa_path": "/a"});
+    let script = "local name = kong.request.get_header('name')
+        kong.client.authenticate(name and { id = 'app' }, { id = name })";
+    for (plugin, config) in [
+        ("forward-auth", forward_auth(&server)),
+        ("opa", opa),
+        ("pre-function", in_access(script)),
+    ] {
+        gateway.route(
+            plugin,
+            &json!({plugin: config, "proxy-cache": {"strategy": "memory"}}),
+        );
+        for (user, status) in [
+            (Some("bea"), "Miss"),
+            (Some("carl"), "Miss"),
+            (Some("bea"), "Hit"),
+            (None, "Bypass"),
+        ] {
+            let response = gateway.get(&format!("/{plugin}"), user.map(|user| ("Name", user)).as_slice());
+            assert_eq!(
+                response.header("X-Cache-Status"),
+                Some(status),
+                "{plugin} {user:?}"
+            );
+        }
+    }
+}

@@ -43,6 +43,15 @@ impl Subject {
         self
     }
 
+    /// Whether it has a [detail](Self::with_detail) of this name.
+    pub fn has_detail(&self, name: &str) -> bool {
+        let mut rests = self
+            .details
+            .iter()
+            .filter_map(|own| own.strip_prefix(name.as_bytes()));
+        rests.any(|rest| rest.starts_with(b":"))
+    }
+
     /// The name of the plugin that admitted the user.
     pub fn vouched_by(&self) -> &'static str {
         self.vouched_by

@@ -87,6 +87,7 @@ impl Lookup {
 struct Wanted {
     key: CacheKey,
     forwarded: Forwarded,
+    is_authenticated: bool,
     /// Whether later plugins changed the key.
     is_edited_later: bool,
     /// The response headers that plugins had written at the first lookup, and at this one.
@@ -112,14 +113,7 @@ impl CacheHandler {
         let first_key = first.as_ref().map(|first| first.key);
         let request = exchange.request.edited();
         let directives = self.directives(&request);
-        let is_cacheable = self
-            .config
-            .request_method
-            .iter()
-            .any(|method| method == request.method())
-            && !directives.no_store
-            && !directives.no_cache;
-        if !is_cacheable {
+        if !self.is_cacheable(exchange, &directives) {
             exchange.shared.put(LOOKUP, Lookup::BYPASS);
             return Action::Continue;
         }
@@ -158,6 +152,7 @@ impl CacheHandler {
             wanted: Some(Wanted {
                 key,
                 forwarded,
+                is_authenticated: exchange.caller().credential_key().is_some(),
                 is_edited_later: first_key.is_some_and(|first| first != key),
                 first_edits: first.map(|first| first.edits).unwrap_or_default(),
                 edits: exchange.response_headers.clone(),
@@ -165,6 +160,14 @@ impl CacheHandler {
         };
         exchange.shared.put(LOOKUP, lookup);
         Action::Continue
+    }
+
+    fn is_cacheable(&self, exchange: &Exchange<'_>, directives: &Directives) -> bool {
+        let method = exchange.request.method();
+        self.config.request_method.iter().any(|own| own == method)
+            && !directives.no_store
+            && !directives.no_cache
+            && self.rules.tell_apart(exchange)
     }
 
     /// Whether it is sent without the plugins that run after the cache.
@@ -227,14 +230,10 @@ impl CacheHandler {
         if directives.private || directives.no_store || directives.no_cache {
             return None;
         }
-        // RFC 9111 §3.5. The key has the consumer, but not a credential that the service checks.
+        // RFC 9111 §3.5. The key has the caller, but not a credential that the service checks.
         let is_for_all = directives.public || directives.must_revalidate || directives.s_maxage_s.is_some();
         let is_private = self.config.cache_control && !is_for_all;
-        let credential = response
-            .identity()
-            .and_then(|identity| identity.credential.as_ref());
-        let is_known = credential.is_some_and(|credential| !credential.id.is_nil());
-        if is_private && !is_known && response.request().first("authorization").is_some() {
+        if is_private && !wanted.is_authenticated && response.request().first("authorization").is_some() {
             return None;
         }
         let by_credentials = is_private && request.first("authorization").is_some();

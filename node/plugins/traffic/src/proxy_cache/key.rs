@@ -23,7 +23,7 @@ const FORWARDED: [&str; 5] = [
     "x-forwarded-prefix",
 ];
 
-/// One consumer can be an application with many users. `oauth2` tells them apart only in these.
+/// One consumer can be an application with many users. Scripts may tell them apart only in these, as Kong's `oauth2` does.
 const USER: [&str; 2] = ["x-authenticated-userid", "x-authenticated-scope"];
 
 /// What of a request counts for its key.
@@ -63,6 +63,17 @@ impl KeyRules {
 
     pub fn has_headers(&self) -> bool {
         !self.vary_headers.is_empty()
+    }
+
+    /// Whether no other caller has the same keys. `vary_headers` can say what stands for one who has no name: a
+    /// credential, or a header of the authorizer.
+    pub fn tell_apart(&self, exchange: &Exchange<'_>) -> bool {
+        let caller = exchange.caller();
+        let stands_for_caller = |name: &String| match name.as_str() {
+            "authorization" | "cookie" => exchange.request.has_header(name),
+            _ => caller.subjects().any(|subject| subject.has_detail(name)),
+        };
+        !caller.is_indistinct() || self.vary_headers.iter().any(stands_for_caller)
     }
 
     pub fn key(&self, exchange: &Exchange<'_>) -> CacheKey {
@@ -156,12 +167,10 @@ impl KeyRules {
 }
 
 fn add_client(parts: &mut Parts, exchange: &Exchange<'_>) {
-    if let Some(identity) = exchange.identity() {
-        parts.add(identity.consumer.id);
-        // One that no consumer owns stands for a user, such as the subject of a token. Many can share a consumer.
-        let user = identity.credential.as_ref().filter(|own| own.consumer.is_nil());
-        parts.add(user.map(|own| own.id).unwrap_or_default());
-    }
+    exchange.caller().each_distinction(|kind, value| {
+        parts.add(kind);
+        parts.add(value);
+    });
     parts.end_list();
     let request = &exchange.request;
     for name in USER {
