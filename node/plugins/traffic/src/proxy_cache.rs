@@ -6,6 +6,7 @@ mod endpoints;
 mod handler;
 mod key;
 mod media_type;
+mod request_body;
 mod stored_head;
 mod storing;
 
@@ -115,7 +116,7 @@ fn schema() -> PluginSchema {
                 Field::array(Field::string().one_of(["HEAD", "GET", "POST", "PATCH", "PUT"]))
                     .required()
                     .default(json!(["GET", "HEAD"]))
-                    .describe("Methods of requests whose responses are stored. The request body is not compared."),
+                    .describe("Methods of requests whose responses are stored. The request body is part of the key."),
             ),
             (
                 "content_type",

@@ -9,6 +9,7 @@ use super::{
     cache_control::{Directives, age_s},
     key::{Forwarded, KeyRules},
     media_type::MediaType,
+    request_body::RequestBody,
     stored_head::StoredHead,
     storing::{Form, Storing},
 };
@@ -28,6 +29,8 @@ use troop_stdx::clock::now_ms;
 /// Names of the shared values: the result of the lookup, and the response that is being stored.
 const LOOKUP: &str = PLUGIN;
 const STORING: &str = "proxy-cache response";
+/// Name of the [`RequestBody`], between the two lookups.
+const BODY: &str = "proxy-cache request";
 /// Name of the [`StoredHead`] that the service sent.
 const UNFILTERED: &str = "proxy-cache head";
 
@@ -75,13 +78,6 @@ struct Lookup {
     wanted: Option<Wanted>,
 }
 
-impl Lookup {
-    const BYPASS: Lookup = Lookup {
-        status: "Bypass",
-        wanted: None,
-    };
-}
-
 /// The response that was looked for.
 #[derive(Clone)]
 struct Wanted {
@@ -108,16 +104,29 @@ impl CacheHandler {
         }
     }
 
+    async fn look_up_with_body(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let Some(body) = RequestBody::read(exchange).await? else {
+            return Ok(bypass(exchange));
+        };
+        let action = self.look_up(exchange, Some(&body), None);
+        exchange.shared.put(BODY, body);
+        Ok(action)
+    }
+
     /// `first` is `None` in `access`, and what was wanted then when all plugins have run.
-    fn look_up(&self, exchange: &mut Exchange<'_>, first: Option<Wanted>) -> Action {
+    fn look_up(
+        &self,
+        exchange: &mut Exchange<'_>,
+        body: Option<&RequestBody>,
+        first: Option<Wanted>,
+    ) -> Action {
         let first_key = first.as_ref().map(|first| first.key);
         let request = exchange.request.edited();
         let directives = self.directives(&request);
         if !self.is_cacheable(exchange, &directives) {
-            exchange.shared.put(LOOKUP, Lookup::BYPASS);
-            return Action::Continue;
+            return bypass(exchange);
         }
-        let (key, forwarded, now_ms) = (self.rules.key(exchange), Forwarded::of(exchange), now_ms());
+        let (key, forwarded, now_ms) = (self.rules.key(exchange, body), Forwarded::of(exchange), now_ms());
         let is_final = first_key.is_some();
         let found = if is_final {
             self.cache
@@ -291,6 +300,15 @@ impl CacheHandler {
     }
 }
 
+fn bypass(exchange: &mut Exchange<'_>) -> Action {
+    let lookup = Lookup {
+        status: "Bypass",
+        wanted: None,
+    };
+    exchange.shared.put(LOOKUP, lookup);
+    Action::Continue
+}
+
 /// The request headers that `Vary` names, and `Authorization` if the response goes `by_credentials`. `None` if no other
 /// request can get the same response.
 fn varies_by(
@@ -361,7 +379,13 @@ impl Handler for CacheHandler {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::Done(Ok(self.look_up(exchange, None)))
+        let request = &exchange.request;
+        if RequestBody::is_expected(request)
+            && self.is_cacheable(exchange, &self.directives(&request.edited()))
+        {
+            return AccessResult::later(self.look_up_with_body(exchange));
+        }
+        AccessResult::Done(Ok(self.look_up(exchange, None, None)))
     }
 
     fn after_access(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
@@ -369,8 +393,12 @@ impl Handler for CacheHandler {
         if !exchange.shared.get::<Lookup>(LOOKUP).is_some_and(is_wanted) {
             return Ok(Action::Continue);
         }
+        let body = exchange.shared.take::<RequestBody>(BODY);
+        if body.as_ref().is_some_and(|body| !body.is_unchanged(exchange)) {
+            return Ok(bypass(exchange));
+        }
         let first = exchange.shared.take::<Lookup>(LOOKUP);
-        Ok(self.look_up(exchange, first.and_then(|first| first.wanted)))
+        Ok(self.look_up(exchange, body.as_ref(), first.and_then(|first| first.wanted)))
     }
 
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {

@@ -1,7 +1,7 @@
 //! What distinguishes requests: the client, and the request as the service gets it.
 //! Requests that the service can tell apart by a part of the key never have the same one.
 
-use super::cache::CacheKey;
+use super::{cache::CacheKey, request_body::RequestBody};
 use aws_lc_rs::digest::{SHA256, digest};
 use http::HeaderValue;
 use serde::Deserialize;
@@ -76,7 +76,7 @@ impl KeyRules {
         !caller.is_indistinct() || self.vary_headers.iter().any(stands_for_caller)
     }
 
-    pub fn key(&self, exchange: &Exchange<'_>) -> CacheKey {
+    pub fn key(&self, exchange: &Exchange<'_>, body: Option<&RequestBody>) -> CacheKey {
         let mut parts = Parts(Vec::with_capacity(KEY_TEXT_BYTES));
         add_client(&mut parts, exchange);
         self.add_address(&mut parts, exchange);
@@ -85,6 +85,11 @@ impl KeyRules {
         let (request, forwarded) = (exchange.request.edited(), Forwarded::of(exchange));
         for name in &self.vary_headers {
             parts.add(forwarded.header(&request, name));
+        }
+        if let Some(body) = body {
+            parts.add(body.digest);
+            parts.add(forwarded.header(&request, "content-type"));
+            parts.add(forwarded.header(&request, "content-encoding"));
         }
         let mut key = CacheKey::default();
         key.copy_from_slice(digest(&SHA256, &parts.0).as_ref());

@@ -7,7 +7,7 @@ use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use troop_plugin_api::{AdminRequest, Credential, Handler, Identity, Plugin as _, ReplyBody};
-use troop_plugins_testing::{TestExchange, TestResult, configured, consumer};
+use troop_plugins_testing::{TOO_LARGE, TestExchange, TestResult, configured, consumer};
 use troop_schema::Record;
 use uuid::Uuid;
 
@@ -311,4 +311,24 @@ fn a_message_removes_one_response_or_all() {
     check(&cache, &exchange("/x", vec![], vec![]), "Miss");
     plugin.receive(None);
     check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+}
+
+#[test]
+fn the_body_distinguishes_requests() {
+    let cache = cache(&ProxyCache::default(), json!({"request_method": ["GET", "POST"]}));
+    for (method, headers) in [("POST", vec![]), ("GET", vec![("transfer-encoding", "chunked")])] {
+        for (body, status) in [
+            ("one", "Miss"),
+            ("two", "Miss"),
+            ("one", "Hit"),
+            (TOO_LARGE, "Bypass"),
+        ] {
+            let request = TestExchange {
+                method: Some(method),
+                body,
+                ..exchange("/x", headers.clone(), vec![])
+            };
+            check(&cache, &request, status);
+        }
+    }
 }
