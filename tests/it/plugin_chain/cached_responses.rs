@@ -236,6 +236,19 @@ fn credentials_that_only_the_service_checks_are_not_shared() {
     }
 }
 
+#[test]
+fn the_versions_of_a_canary_are_stored_apart() {
+    let (gateway, service) = (Gateway::start(), service("X-None", &[]));
+    gateway.route_to(service.address(), "a", &json!({"proxy-cache": cache(json!({}))}));
+    check(&gateway, "/a", &[], ("Miss", "/ -"));
+    let canary = json!({"percentage": 0, "upstream_uri": "/new", "canary_by_header_name": "Canary"});
+    gateway.plugins("/routes/a/plugins", &json!({"canary": canary}));
+    for status in ["Miss", "Hit"] {
+        check(&gateway, "/a", &[], (status, "/ -"));
+        check(&gateway, "/a", &[("Canary", "always")], (status, "/new -"));
+    }
+}
+
 fn document() -> HttpServer {
     HttpServer::start(|_| {
         let headers = [

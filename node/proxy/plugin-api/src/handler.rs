@@ -75,6 +75,11 @@ pub trait Handler: Send + Sync {
         true
     }
 
+    /// Whether `access` sends some requests elsewhere than others. A cache that runs earlier then waits for its choice.
+    fn reroutes(&self) -> bool {
+        false
+    }
+
     /// Whether the clients of its routes are asked for a certificate.
     fn certificate_request(&self) -> Option<&CertificateRequest> {
         None

@@ -65,6 +65,10 @@ impl Shared {
     /// changed it. Filters then get that as a response of the upstream.
     pub const REPLAYED: &'static str = "replayed response";
 
+    /// Name of a `()` that the gateway stores for a handler of `after_access`, such as a cache, if a later one
+    /// [reroutes](crate::Handler::reroutes).
+    pub const REROUTED_LATER: &'static str = "rerouted later";
+
     /// Name of an `Arc<AtomicBool>` that a cache stores while the filters change a response that it may keep. It is set
     /// when a script asks for [`Shared::PROXY_CACHE_HIT`]: such a script may skip hits, so its changes must be kept.
     pub const ASKED_FOR_HIT: &'static str = "asked for a hit";

@@ -59,6 +59,10 @@ pub(super) struct Release {
 }
 
 impl Handler for Release {
+    fn reroutes(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

@@ -2,12 +2,12 @@
 //! Only whole responses of services are stored, as they were before the filters, which run again for each hit.
 //!
 //! Plugins with a lower priority may still change the request. So a response that depends on headers, or whose
-//! request they changed, is looked up after them. Kong: other responses are sent without them.
+//! request they changed or may reroute, is looked up after them. Kong: other responses are sent without them.
 
 use super::{
     cache::{CacheKey, PLUGIN, ResponseCache, StoredResponse, key_text},
     cache_control::{Directives, age_s},
-    key::{Forwarded, KeyRules},
+    key::{Forwarded, KeyRules, is_rerouted_later},
     media_type::MediaType,
     request_body::RequestBody,
     stored_head::StoredHead,
@@ -84,7 +84,7 @@ struct Wanted {
     key: CacheKey,
     forwarded: Forwarded,
     is_authenticated: bool,
-    /// Whether later plugins changed the key.
+    /// Whether later plugins changed the key, or may change that of an equal request.
     is_edited_later: bool,
     /// The response headers that plugins had written at the first lookup, and at this one.
     first_edits: Edits,
@@ -162,7 +162,7 @@ impl CacheHandler {
                 key,
                 forwarded,
                 is_authenticated: exchange.caller().credential_key().is_some(),
-                is_edited_later: first_key.is_some_and(|first| first != key),
+                is_edited_later: first_key.is_some_and(|first| first != key || is_rerouted_later(exchange)),
                 first_edits: first.map(|first| first.edits).unwrap_or_default(),
                 edits: exchange.response_headers.clone(),
             }),

@@ -5,7 +5,7 @@ use super::{cache::CacheKey, request_body::RequestBody};
 use aws_lc_rs::digest::{SHA256, digest};
 use http::HeaderValue;
 use serde::Deserialize;
-use troop_plugin_api::{ClientAddr, Destination, Exchange, Head, is_same_field};
+use troop_plugin_api::{ClientAddr, Destination, Exchange, Head, Shared, is_same_field};
 use troop_web::query;
 
 /// What distinguishes most requests fits into this.
@@ -123,6 +123,10 @@ impl KeyRules {
     /// What plugins send instead, and where to.
     fn add_edits(&self, parts: &mut Parts, exchange: &Exchange<'_>) {
         let edits = exchange.request.edits();
+        // A route with `backends` has several services.
+        parts.add(exchange.info.service.map(|own| own.id).unwrap_or_default());
+        // What was stored before a canary was added must not be sent without it.
+        parts.add([u8::from(is_rerouted_later(exchange))]);
         parts.add(exchange.request.method());
         self.add_path(parts, edits.path.as_deref().unwrap_or_default());
         parts.add(edits.host.as_ref().map(HeaderValue::as_bytes).unwrap_or_default());
@@ -169,6 +173,10 @@ impl KeyRules {
         }
         parts.end_list();
     }
+}
+
+pub(super) fn is_rerouted_later(exchange: &Exchange<'_>) -> bool {
+    exchange.shared.get::<()>(Shared::REROUTED_LATER).is_some()
 }
 
 fn add_client(parts: &mut Parts, exchange: &Exchange<'_>) {

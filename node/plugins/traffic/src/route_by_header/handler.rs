@@ -39,6 +39,10 @@ impl Rule {
 }
 
 impl Handler for Rules {
+    fn reroutes(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

@@ -28,6 +28,10 @@ pub(super) struct Templates {
 }
 
 impl Handler for Templates {
+    fn reroutes(&self) -> bool {
+        true
+    }
+
     fn phases(&self) -> Phases {
         Phases::ACCESS
     }

@@ -215,6 +215,10 @@ impl OpenStep<'_> {
 }
 
 impl Handler for RecordedHandler {
+    fn reroutes(&self) -> bool {
+        self.handler.reroutes()
+    }
+
     fn phases(&self) -> Phases {
         self.handler.phases()
     }

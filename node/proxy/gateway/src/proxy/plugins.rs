@@ -12,7 +12,7 @@ use crate::{
 };
 use rustc_hash::FxHashMap;
 use std::{cell::RefCell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc};
-use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope};
+use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, Shared};
 use troop_runtime::Activity;
 use uuid::Uuid;
 
@@ -33,6 +33,8 @@ pub(crate) struct PluginChain {
     pub identity_headers: IdentityHeaders,
     /// Whether members of some consumer group get another chain on this route. Only then groups are looked up.
     depends_on_groups: bool,
+    /// See [`Shared::REROUTED_LATER`].
+    reroutes_late: bool,
     compresses: bool,
     /// Whether plugins or compression need response bodies. One flag, so that requests pay for neither if it is off.
     pub handles_body: bool,
@@ -45,7 +47,13 @@ impl PluginChain {
         let phases = entries.iter().fold(Phases::NONE, |all, entry| all | entry.phases);
         let secrets = entries.iter().flat_map(|entry| entry.handler.secrets());
         let secrets: Vec<String> = secrets.cloned().collect();
+        let reroutes_late = entries
+            .iter()
+            .filter(|entry| entry.phases.has(Phases::ACCESS))
+            .skip_while(|entry| !entry.handler.phases().has(Phases::AFTER_ACCESS))
+            .any(|entry| entry.handler.reroutes());
         PluginChain {
+            reroutes_late,
             activity: Activity::of_thread(),
             route_tag,
             identity_headers: IdentityHeaders::of(&entries, &secrets),
@@ -128,9 +136,13 @@ impl PluginChain {
         })
     }
 
-    /// Removes the identity headers that no plugin reads. `false` if the client has certainly sent none at all.
+    /// Prepares the exchange for this chain, and removes the identity headers that no plugin reads. `false` if the
+    /// client has certainly sent none at all.
     #[inline]
-    fn remove_forged(&self, received: &HeaderTable, exchange: &mut Exchange<'_>) -> bool {
+    fn take_over(&self, received: &HeaderTable, exchange: &mut Exchange<'_>) -> bool {
+        if self.reroutes_late {
+            exchange.shared.put(Shared::REROUTED_LATER, ());
+        }
         let may_be_forged = self.identity_headers.may_be_in(received);
         if may_be_forged {
             self.identity_headers.remove_before(&mut exchange.request);
@@ -308,7 +320,7 @@ impl PluginChains {
                 }
             }
         }
-        let mut may_be_forged = chain.remove_forged(received, exchange);
+        let mut may_be_forged = chain.take_over(received, exchange);
         let mut authenticated = scope.consumer;
         let mut at = 0;
         let result = loop {
@@ -353,7 +365,7 @@ impl PluginChains {
                         Ok(next) => chain = chain.continued_by(entry.position, next),
                         Err(failure) => break Err((GROUPS, failure)),
                     }
-                    may_be_forged = chain.remove_forged(received, exchange);
+                    may_be_forged = chain.take_over(received, exchange);
                 }
             } else if consumer != authenticated {
                 authenticated = consumer;
@@ -362,7 +374,7 @@ impl PluginChains {
                     scope.consumer = consumer;
                     let next = self.get(instances, scope);
                     chain = chain.continued_by(entry.position, next);
-                    may_be_forged = chain.remove_forged(received, exchange);
+                    may_be_forged = chain.take_over(received, exchange);
                 }
             }
             match result {
