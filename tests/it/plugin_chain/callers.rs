@@ -87,3 +87,21 @@ fn each_named_user_has_its_own_cached_responses_and_others_have_none() {
         }
     }
 }
+
+#[test]
+fn policies_and_lists_of_tools_refuse_a_body_that_they_cannot_unpack() {
+    let (gateway, server) = (Gateway::start(), authorizer());
+    let opa = json!({
+        "opa_host": server.address().ip().to_string(), "opa_port": server.address().port(), "opa_path": "/a",
+        "include_body_in_opa_input": true,
+    });
+    let mcp = json!({"mode": "passthrough-listener", "default_acl": [{"deny": ["staff"]}]});
+    let ping = json!({"jsonrpc": "2.0", "id": 1, "method": "ping"});
+    for (plugin, config) in [("opa", opa), ("ai-mcp-proxy", mcp)] {
+        gateway.route(plugin, &json!({plugin: config}));
+        for (encoding, status) in [("identity", 200), ("br", 415), ("gzip", 400)] {
+            let request = Request::new("POST", &format!("/{plugin}")).header("Content-Encoding", encoding);
+            gateway.node.proxy(&request.json(&ping)).expecting(status);
+        }
+    }
+}

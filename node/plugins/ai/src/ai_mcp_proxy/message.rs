@@ -5,8 +5,9 @@ use http::{HeaderValue, header};
 use serde_json::{Value, json};
 use troop_plugin_api::{Exchange, Reply, Request};
 use troop_plugins_shared::{
+    body::{self, Unreadable},
     media_type,
-    stop::{Stop, read_body},
+    stop::Stop,
     unambiguous_json,
 };
 
@@ -157,16 +158,24 @@ pub(super) fn declares_more(request: &Request<'_>, max_bytes: usize) -> bool {
     length.is_some_and(|length| length > max_bytes)
 }
 
-pub(super) async fn read(exchange: &mut Exchange<'_>, max_bytes: usize) -> Result<Bytes, Stop> {
+/// A body that is only passed on need not be understood.
+pub(super) async fn read(
+    exchange: &mut Exchange<'_>,
+    max_bytes: usize,
+    must_understand: bool,
+) -> Result<Bytes, Unreadable> {
     if !declares_more(&exchange.request, max_bytes) {
         exchange.request.body().limit(max_bytes as u64);
-        let body = read_body(exchange).await?;
-        // An earlier plugin may have read or replaced it.
+        let body = match must_understand {
+            true => body::decoded(exchange).await?,
+            false => body::whole(exchange).await?,
+        };
+        // It may have been unpacked, or an earlier plugin may have read or replaced it.
         if body.len() <= max_bytes {
             return Ok(body);
         }
     }
-    Err(Reply::error(413, "Payload too large").into())
+    Err(Unreadable::TooLarge)
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Phases, PluginError, ReplyBody, Response, Shared,
 };
 use troop_plugins_shared::{
+    body::reserve_parsed,
     log_fields, media_type,
     stop::{Stop, finish},
 };
@@ -81,7 +82,8 @@ impl Passthrough {
     }
 
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let body = message::read(exchange, self.body_max_bytes).await?;
+        let body = message::read(exchange, self.body_max_bytes, self.has_acls).await?;
+        let _charge = reserve_parsed(exchange, &body)?;
         let mut state = State::default();
         // A resumed stream repeats responses.
         let mut may_list = exchange.request.method() == "GET";

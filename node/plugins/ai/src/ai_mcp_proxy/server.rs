@@ -18,6 +18,7 @@ use troop_plugin_api::{
     gateway::{self, Gateway, Offer, Subrequest},
 };
 use troop_plugins_shared::{
+    body::reserve_parsed,
     forwarded_request,
     stop::{Stop, finish},
 };
@@ -131,7 +132,8 @@ impl Server {
         if exchange.request.method() != "POST" {
             return Err(message::method_not_allowed("POST"));
         }
-        let body = message::read(exchange, self.body_max_bytes).await?;
+        let body = message::read(exchange, self.body_max_bytes, true).await?;
+        let _charge = reserve_parsed(exchange, &body)?;
         let message = Message::parse(&exchange.request, &body)?;
         let log = self.logging.begin(exchange, &message, &body);
         let reply = if message.id().is_null() || message.method().is_none() {

@@ -15,10 +15,11 @@ use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
 use troop_plugins_shared::{
+    body::{self, Unreadable},
     config::wrong,
     forwarded_request,
     response_headers::is_about_content,
-    stop::{Stop, finish, read_body},
+    stop::{Stop, finish},
 };
 use troop_web::query;
 
@@ -161,10 +162,10 @@ impl Authorizer {
             return Ok(Bytes::new());
         };
         exchange.request.body().limit(max_bytes);
-        let body = read_body(exchange).await?;
+        let body = body::whole(exchange).await?;
         // An earlier plugin may have read it.
         if body.len() as u64 > max_bytes {
-            return Err(Reply::error(413, "Payload too large").into());
+            return Err(Unreadable::TooLarge.into());
         }
         Ok(body)
     }

@@ -6,10 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use troop_plugin_api::{Consumer, Exchange, PluginError, Reply, UriCapture};
 use troop_plugins_shared::{
-    form::query_object,
-    forwarded_request, headers_json, large_bodies,
-    media_type::is_json,
-    stop::{Stop, read_body},
+    body, form::query_object, forwarded_request, headers_json, large_bodies, media_type::is_json, stop::Stop,
     unambiguous_json,
 };
 
@@ -32,6 +29,18 @@ pub(super) struct Contents {
 
 /// The body of the call.
 pub(super) async fn of(exchange: &mut Exchange<'_>, contents: Contents) -> Result<Bytes, Stop> {
+    // First, so that the headers describe the decoded body.
+    let mut is_parsed = false;
+    exchange.request.each_header("content-type", &mut |value| {
+        is_parsed |= contents.parsed_body && is_json(&String::from_utf8_lossy(value));
+    });
+    let body = match contents.body || is_parsed {
+        true => body::decoded(exchange).await?,
+        false => Bytes::new(),
+    };
+    let _charge = is_parsed
+        .then(|| body::reserve_parsed(exchange, &body))
+        .transpose()?;
     let mut document = json!({"input": {
         "client_ip": exchange.info.client.address.to_string(),
         "request": {"http": head(exchange)},
@@ -58,14 +67,6 @@ pub(super) async fn of(exchange: &mut Exchange<'_>, contents: Contents) -> Resul
             input[name] = without_nulls(&record);
         }
     }
-    let mut is_parsed = false;
-    exchange.request.each_header("content-type", &mut |value| {
-        is_parsed |= contents.parsed_body && is_json(&String::from_utf8_lossy(value));
-    });
-    let body = match contents.body || is_parsed {
-        true => read_body(exchange).await?,
-        false => Bytes::new(),
-    };
     let written = large_bodies::process(body, move |body| {
         let http = &mut document["input"]["request"]["http"];
         if contents.body {
