@@ -66,7 +66,7 @@ impl TokenLimiter {
         let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
         let rules = rules::rules(options, &counters)?;
         Ok(TokenLimiter {
-            identifiers: Identifiers::configure(&config, group)?,
+            identifiers: Identifiers::configure(setup.config, group)?,
             needs_groups: rules.iter().any(|rule| rule.conditions.need_groups()),
             limits: Arc::new(Limits {
                 counters,

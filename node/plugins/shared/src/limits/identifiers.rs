@@ -2,16 +2,28 @@
 //! For each part that a request lacks, the client's address stands.
 
 use super::{Identifier, LimitBy};
-use crate::config::{Config, wrong};
-use http::HeaderValue;
-use troop_plugin_api::{Consumer, Exchange, Misconfigured, PluginError};
+use crate::config::{read_part, wrong};
+use serde::Deserialize;
+use troop_plugin_api::{Exchange, Misconfigured, PluginError};
+use troop_schema::Record;
 use uuid::Uuid;
+
+/// Not every plugin has all of them.
+#[derive(Deserialize)]
+struct Fields {
+    identifier: Option<String>,
+    compound_identifier: Option<Vec<String>>,
+    counter_key: Option<String>,
+    header_name: Option<String>,
+    path: Option<String>,
+}
 
 enum Part {
     Basic(LimitBy),
     Route,
-    /// A name of the consumer instead of its id.
-    Name(fn(&Consumer) -> Option<&HeaderValue>),
+    /// Names of the consumer instead of its id.
+    Username,
+    CustomId,
     /// That of the instance, or else the first one of the consumer.
     Group(Option<Uuid>),
 }
@@ -20,26 +32,20 @@ pub struct Identifiers(Vec<Part>);
 
 impl Identifiers {
     /// `group` is the consumer group that the instance is limited to.
-    pub fn configure(config: &Config<'_>, group: Option<Uuid>) -> Result<Self, Misconfigured> {
-        let compound = match config.if_present("compound_identifier") {
-            Some(config) => config.optional_strings("compound_identifier")?,
-            None => None,
-        };
-        let single = || vec![config.text("identifier").unwrap_or("consumer").to_owned()];
-        let names = compound.filter(|names| !names.is_empty()).unwrap_or_else(single);
-        let counter_key = config
-            .if_present("counter_key")
-            .and_then(|config| config.text("counter_key"));
+    pub fn configure(config: &Record, group: Option<Uuid>) -> Result<Self, Misconfigured> {
+        let fields: Fields = read_part(config)?;
+        let single = fields.identifier.unwrap_or_else(|| "consumer".to_owned());
+        let compound = fields.compound_identifier.filter(|names| !names.is_empty());
+        let names = compound.unwrap_or_else(|| vec![single]);
+        let (counter_key, path) = (fields.counter_key.as_deref(), fields.path.as_deref());
         let part = |name: &String| {
             Ok(match (name.as_str(), counter_key) {
                 ("route", _) => Part::Route,
                 ("consumer-group", _) => Part::Group(group),
-                ("consumer", Some("consumer.username")) => Part::Name(|consumer| consumer.username.as_ref()),
-                ("consumer", Some("consumer.custom_id")) => {
-                    Part::Name(|consumer| consumer.custom_id.as_ref())
-                }
-                ("path", _) if config.text("path").is_none() => return Err(wrong("path", "missing")),
-                (name, _) => Part::Basic(LimitBy::named(Some(name), config)?),
+                ("consumer", Some("consumer.username")) => Part::Username,
+                ("consumer", Some("consumer.custom_id")) => Part::CustomId,
+                ("path", _) if path.is_none() => return Err(wrong("path", "missing")),
+                (name, _) => Part::Basic(LimitBy::new(Some(name), fields.header_name.as_deref(), path)?),
             })
         };
         Ok(Identifiers(names.iter().map(part).collect::<Result<_, _>>()?))
@@ -88,14 +94,15 @@ impl Identifiers {
 impl Part {
     #[inline]
     fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>, first_group: Option<Uuid>) -> Identifier<'a> {
+        let named = |name: Option<&'a [u8]>| match name {
+            Some(name) => Identifier::Borrowed(name),
+            None => LimitBy::Consumer.identifier(exchange),
+        };
         let id = match self {
             Part::Basic(by) => return by.identifier(exchange),
-            Part::Name(name) => {
-                return match exchange.identity().and_then(|identity| name(&identity.consumer)) {
-                    Some(name) => Identifier::Borrowed(name.as_bytes()),
-                    None => LimitBy::Consumer.identifier(exchange),
-                };
-            }
+            // The user of an authorizer must not reach the counter of a consumer with the same name.
+            Part::Username => return named(exchange.identity().and(exchange.caller().username())),
+            Part::CustomId => return named(exchange.caller().custom_id()),
             Part::Route => exchange.info.route.map(|route| route.id),
             Part::Group(own) => own.or(first_group),
         };

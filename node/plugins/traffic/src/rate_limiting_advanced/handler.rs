@@ -82,7 +82,7 @@ impl Limiter {
             }
         });
         let limits = limits.collect();
-        let identifiers = Identifiers::configure(&config, group)?;
+        let identifiers = Identifiers::configure(setup.config, group)?;
         let throttling = options.throttling.as_ref().and_then(Throttling::new);
         Ok(Limiter {
             may_wait: identifiers.need_groups() || throttling.is_some(),
