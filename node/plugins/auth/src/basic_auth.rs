@@ -2,6 +2,7 @@
 
 mod handler;
 
+use crate::credential_check::CredentialCheck as _;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
@@ -23,7 +24,7 @@ impl Plugin for BasicAuth {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::PasswordCheck::configure(setup.config)?))
+        setup.read::<handler::PasswordCheck>(self)?.into_handler(setup)
     }
 }
 

@@ -3,6 +3,7 @@
 mod handler;
 mod signature;
 
+use crate::credential_check::CredentialCheck as _;
 use handler::ALGORITHMS;
 use serde_json::json;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ impl Plugin for HmacAuth {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::SignatureCheck::configure(setup.config)?))
+        setup.read::<handler::SignatureCheck>(self)?.into_handler(setup)
     }
 }
 

@@ -5,6 +5,7 @@ mod handler;
 mod key;
 mod verified_tokens;
 
+use crate::credential_check::CredentialCheck as _;
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -27,7 +28,7 @@ impl Plugin for Jwt {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::TokenCheck::configure(setup.config)?))
+        handler::TokenCheck::configure(setup.read(self)?, setup.read(self)?)?.into_handler(setup)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod handler;
 
+use crate::credential_check::CredentialCheck as _;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -24,7 +25,7 @@ impl Plugin for KeyAuth {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::KeyCheck::configure(setup.config)?))
+        setup.read::<handler::KeyCheck>(self)?.into_handler(setup)
     }
 }
 

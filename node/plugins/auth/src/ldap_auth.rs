@@ -4,6 +4,7 @@ mod bind;
 mod handler;
 mod result_cache;
 
+use crate::credential_check::CredentialCheck as _;
 use result_cache::ResultCache;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -30,8 +31,7 @@ impl Plugin for LdapAuth {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let handler = handler::PasswordCheck::configure(setup.config, &self.results)?;
-        Ok(Arc::new(handler))
+        handler::PasswordCheck::configure(setup.read(self)?, &self.results)?.into_handler(setup)
     }
 }
 

@@ -2,29 +2,26 @@
 //! The digest covers the password and the consumer's id. Kong: SHA-1, in hexadecimal, so credentials can be
 //! imported from Kong.
 
-use crate::authentication::{AuthError, admit_owner, find_credential, finish, header_value, is_satisfied};
+use crate::{
+    authentication::{AuthError, admit_owner, find_credential, header_value},
+    credential_check::{CredentialCheck, refused},
+};
 use base64::Engine as _;
 use http::{
-    HeaderName, HeaderValue,
-    header::{AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE},
+    HeaderName,
+    header::{AUTHORIZATION, PROXY_AUTHORIZATION},
 };
+use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
-    PluginError, Reply,
-};
-use troop_plugins_shared::{
-    base64_engines::BASE64,
-    config::{Config, wrong},
-};
-use troop_schema::{Record, password};
+use troop_plugin_api::{Credential, Exchange};
+use troop_plugins_shared::base64_engines::BASE64;
+use troop_schema::password;
 
 const CREDENTIALS: &str = "basicauth_credentials";
 
+#[derive(Deserialize)]
 pub(super) struct PasswordCheck {
-    hide: bool,
-    anonymous: Option<String>,
-    challenge: HeaderValue,
+    hide_credentials: bool,
 }
 
 struct Credentials {
@@ -32,21 +29,9 @@ struct Credentials {
     password: String,
 }
 
-impl PasswordCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let realm = config.text("realm").unwrap_or("service");
-        Ok(PasswordCheck {
-            hide: config.flag("hide_credentials")?,
-            anonymous: config.text("anonymous").map(str::to_owned),
-            challenge: HeaderValue::try_from(format!("Basic realm=\"{realm}\""))
-                .map_err(|_| wrong("realm", "not a valid header value"))?,
-        })
-    }
-
-    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let outcome = self.authenticate(exchange).await;
-        finish(exchange, outcome, self.anonymous.as_deref()).await
+impl CredentialCheck for PasswordCheck {
+    fn scheme(&self) -> Option<&str> {
+        Some("Basic")
     }
 
     /// Kong: `Proxy-Authorization` counts first; `Authorization` counts if the user name in the first is
@@ -70,13 +55,14 @@ impl PasswordCheck {
             }
             break;
         }
-        let reply = Reply::error(401, "Unauthorized");
-        Err(reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into())
+        Err(refused("Unauthorized"))
     }
+}
 
+impl PasswordCheck {
     fn take(&self, exchange: &mut Exchange<'_>, field: HeaderName) -> Option<Credentials> {
         let credentials = Credentials::read(&exchange.request.header(field.as_str())?)?;
-        if self.hide {
+        if self.hide_credentials {
             exchange.request.remove_header(field);
         }
         Some(credentials)
@@ -102,23 +88,6 @@ impl Credentials {
         let stored = credential.text("password").unwrap_or_default();
         let credentials = password::of_consumer(&self.password, &credential.consumer.to_string());
         credentials.as_bytes().ct_eq(stored.as_bytes()).into()
-    }
-}
-
-impl Handler for PasswordCheck {
-    fn identity_headers(&self) -> &[HeaderName] {
-        &CONSUMER_HEADERS
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        if is_satisfied(exchange, self.anonymous.as_deref()) {
-            return AccessResult::CONTINUE;
-        }
-        AccessResult::later(self.run(exchange))
     }
 }
 

@@ -2,7 +2,10 @@
 //! remembered, so wrong ones cannot hold up the users who are known. Without a free thread the client gets a 503.
 
 use super::users::{User, Users};
-use crate::authentication::{AuthError, admit_without_consumer, finish, is_satisfied};
+use crate::{
+    authentication::{AuthError, admit_without_consumer, finish, is_satisfied},
+    credential_check::challenge,
+};
 use base64::Engine as _;
 use http::{
     HeaderName, HeaderValue,
@@ -59,8 +62,7 @@ impl FileCheck {
             users: Users::parse(&config.htpasswd).map_err(|reason| wrong("htpasswd", &reason))?,
             verified: Arc::clone(verified),
             turn: Semaphore::new(1),
-            challenge: HeaderValue::try_from(format!("Basic realm=\"{realm}\""))
-                .map_err(|_| wrong("realm", "not a valid header value"))?,
+            challenge: challenge("Basic", Some(&realm), "")?,
             hide: config.hide_credentials,
             anonymous: config.anonymous,
         })

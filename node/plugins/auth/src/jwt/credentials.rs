@@ -2,63 +2,56 @@
 //! The same token in several places counts once. Two different tokens are an error.
 
 use http::HeaderName;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use std::borrow::Cow;
-use troop_plugin_api::{Misconfigured, Request};
-use troop_plugins_shared::{
-    config::{Config, wrong},
-    header_names::hyphenated,
-};
+use troop_plugin_api::Request;
+use troop_plugins_shared::header_names::hyphenated;
 use troop_web::{cookie, query};
 
+#[derive(Deserialize)]
 pub(super) struct TokenSources {
-    arguments: Vec<String>,
-    cookies: Vec<String>,
-    headers: Vec<HeaderName>,
+    uri_param_names: Vec<String>,
+    cookie_names: Vec<String>,
+    #[serde(deserialize_with = "with_other_spellings")]
+    header_names: Vec<HeaderName>,
+}
+
+fn with_other_spellings<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<HeaderName>, D::Error> {
+    let names = Vec::<String>::deserialize(field)?;
+    let other_spellings = names.iter().filter_map(|name| hyphenated(name));
+    let headers = names
+        .iter()
+        .map(|name| name.parse::<HeaderName>().map_err(D::Error::custom));
+    headers.chain(other_spellings.map(Ok)).collect()
 }
 
 impl TokenSources {
-    pub fn configure(config: &Config<'_>) -> Result<Self, Misconfigured> {
-        let headers = config.optional_strings("header_names")?.unwrap_or_default();
-        let other_spellings = headers.iter().filter_map(|name| hyphenated(name));
-        let headers = headers
-            .iter()
-            .map(|name| HeaderName::try_from(name.as_str()))
-            .chain(other_spellings.map(Ok));
-        Ok(TokenSources {
-            arguments: config.optional_strings("uri_param_names")?.unwrap_or_default(),
-            cookies: config.optional_strings("cookie_names")?.unwrap_or_default(),
-            headers: headers
-                .collect::<Result<_, _>>()
-                .map_err(|_| wrong("header_names", "not a header name"))?,
-        })
-    }
-
     /// Those of the query arguments and headers.
     pub fn names(&self) -> Vec<String> {
-        let headers = self.headers.iter().map(HeaderName::to_string);
-        self.arguments.iter().cloned().chain(headers).collect()
+        let headers = self.header_names.iter().map(HeaderName::to_string);
+        self.uri_param_names.iter().cloned().chain(headers).collect()
     }
 
     /// The token in the request.
     pub fn find<'r>(&self, request: &'r Request<'_>) -> Found<'r> {
         let mut found = Found::None;
-        if !self.arguments.is_empty() {
+        if !self.uri_param_names.is_empty() {
             for (name, value) in query::pairs(request.query().as_bytes()) {
                 let Some(value) = value else { continue };
                 let name = query::decode_lossy(name);
-                if self.arguments.iter().any(|own| *own == name) {
+                if self.uri_param_names.iter().any(|own| *own == name) {
                     found.add(query::decode_lossy(value));
                 }
             }
         }
-        if !self.cookies.is_empty() {
+        if !self.cookie_names.is_empty() {
             request.each_header("cookie", &mut |line| {
                 cookie::pairs_lossy(line)
-                    .filter(|(name, _)| self.cookies.iter().any(|own| own == name))
+                    .filter(|(name, _)| self.cookie_names.iter().any(|own| own == name))
                     .for_each(|(_, value)| found.add(Cow::Owned(value.into_owned())));
             });
         }
-        for name in &self.headers {
+        for name in &self.header_names {
             if let Some(token) = request.first_header(name.as_str()).and_then(bearer) {
                 found.add(Cow::Borrowed(token));
             }

@@ -1,75 +1,58 @@
 //! Finds the token and its credential, then checks signature and claims.
 
 use super::{
-    credentials::{self, Found},
+    credentials::{Found, TokenSources},
     key,
     verified_tokens::{self, VerifiedToken},
 };
-use crate::authentication::{
-    AuthError, admit_cached, admit_owner, find_credential, finish, header_value, is_satisfied,
+use crate::{
+    authentication::{AuthError, admit_cached, admit_owner, find_credential, header_value},
+    credential_check::{CredentialCheck, challenge},
 };
-use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
+use http::{HeaderValue, header::WWW_AUTHENTICATE};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_jose::Token;
-use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
-    PluginError, Reply, Shared,
-};
-use troop_plugins_shared::config::{Config, wrong};
-use troop_schema::Record;
+use troop_plugin_api::{Credential, Exchange, Misconfigured, Reply, Shared};
 use troop_stdx::clock::now_s;
 
 const CREDENTIALS: &str = "jwt_secrets";
 
 type Verified = (Arc<VerifiedToken>, Arc<Credential>);
 
+#[derive(Deserialize)]
+pub(super) struct Config {
+    key_claim_name: Option<String>,
+    realm: Option<String>,
+    secret_is_base64: bool,
+    claims_to_verify: Vec<String>,
+    maximum_expiration: Option<f64>,
+}
+
 pub(super) struct TokenCheck {
-    sources: credentials::TokenSources,
-    secrets: Vec<String>,
+    sources: TokenSources,
     /// The claim that names the `key` of the credential.
     claim: String,
     secret_is_base64: bool,
     checks_expiry: bool,
     checks_start: bool,
     lifetime_max_s: Option<f64>,
-    anonymous: Option<String>,
-    on_preflight: bool,
     /// `WWW-Authenticate` for requests without a token, and for those with an invalid one.
     challenge: HeaderValue,
     challenge_invalid: HeaderValue,
 }
 
-impl TokenCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let challenge = match config.text("realm") {
-            Some(realm) => format!("Bearer realm=\"{realm}\""),
-            None => "Bearer".to_owned(),
-        };
-        let header = |text: String| {
-            HeaderValue::try_from(text).map_err(|_| wrong("realm", "not a valid header value"))
-        };
-        let checked = config.optional_strings("claims_to_verify")?.unwrap_or_default();
-        let checks = |claim: &str| checked.iter().any(|c| c == claim);
-        let sources = credentials::TokenSources::configure(&config)?;
-        Ok(TokenCheck {
-            secrets: sources.names(),
-            sources,
-            claim: config.text("key_claim_name").unwrap_or("iss").to_owned(),
-            secret_is_base64: config.flag("secret_is_base64")?,
-            checks_expiry: checks("exp"),
-            checks_start: checks("nbf"),
-            lifetime_max_s: config.number("maximum_expiration").filter(|max| *max > 0.0),
-            anonymous: config.text("anonymous").map(str::to_owned),
-            on_preflight: config.flag("run_on_preflight")?,
-            challenge_invalid: header(format!("{challenge} error=\"invalid_token\""))?,
-            challenge: header(challenge)?,
-        })
+impl CredentialCheck for TokenCheck {
+    fn scheme(&self) -> Option<&str> {
+        None
     }
 
-    /// Whether the token is valid, was verified before, and has a credential and a consumer that are cached. Everything
-    /// else is left to [`run`](Self::run).
+    fn secrets(&self) -> Vec<String> {
+        self.sources.names()
+    }
+
+    /// Whether the token is valid, was verified before, and has a credential and a consumer that are cached.
     fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
         let token = match self.sources.find(&exchange.request) {
             Found::One(text) => self.verified(&text),
@@ -94,17 +77,6 @@ impl TokenCheck {
         is_admitted
     }
 
-    /// The token, if it was verified with the settings of this instance.
-    fn verified(&self, text: &str) -> Option<Arc<VerifiedToken>> {
-        verified_tokens::get(text)
-            .filter(|token| token.claim == self.claim && token.secret_is_base64 == self.secret_is_base64)
-    }
-
-    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let outcome = self.authenticate(exchange).await;
-        finish(exchange, outcome, self.anonymous.as_deref()).await
-    }
-
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         let text = match self.sources.find(&exchange.request) {
             Found::None => {
@@ -126,6 +98,28 @@ impl TokenCheck {
         }
         let message = format!("Could not find consumer for '{}={}'", self.claim, token.issuer);
         Err(Reply::json(401, &json!({ "message": message })).into())
+    }
+}
+
+impl TokenCheck {
+    pub fn configure(config: Config, sources: TokenSources) -> Result<Self, Misconfigured> {
+        let checks = |claim: &str| config.claims_to_verify.iter().any(|own| own == claim);
+        Ok(TokenCheck {
+            sources,
+            checks_expiry: checks("exp"),
+            checks_start: checks("nbf"),
+            claim: config.key_claim_name.unwrap_or_else(|| "iss".to_owned()),
+            secret_is_base64: config.secret_is_base64,
+            lifetime_max_s: config.maximum_expiration.filter(|max| *max > 0.0),
+            challenge: challenge("Bearer", config.realm.as_deref(), "")?,
+            challenge_invalid: challenge("Bearer", config.realm.as_deref(), " error=\"invalid_token\"")?,
+        })
+    }
+
+    /// The token, if it was verified with the settings of this instance.
+    fn verified(&self, text: &str) -> Option<Arc<VerifiedToken>> {
+        verified_tokens::get(text)
+            .filter(|token| token.claim == self.claim && token.secret_is_base64 == self.secret_is_base64)
     }
 
     /// The token and its credential, if that has verified it before.
@@ -234,31 +228,6 @@ impl TokenCheck {
         reply
             .with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone())
             .into()
-    }
-}
-
-impl Handler for TokenCheck {
-    fn secrets(&self) -> &[String] {
-        &self.secrets
-    }
-
-    fn identity_headers(&self) -> &[HeaderName] {
-        &CONSUMER_HEADERS
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let preflight = exchange.request.method() == "OPTIONS";
-        if (preflight && !self.on_preflight) || is_satisfied(exchange, self.anonymous.as_deref()) {
-            return AccessResult::CONTINUE;
-        }
-        if self.admit_cached(exchange) {
-            return AccessResult::CONTINUE;
-        }
-        AccessResult::later(self.run(exchange))
     }
 }
 

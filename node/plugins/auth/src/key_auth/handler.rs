@@ -2,34 +2,32 @@
 //! Each configured name is tried in turn: header, then query, then body. The first value found decides. With
 //! `hide_credentials` the key is removed from the request.
 
-use crate::authentication::{AuthError, admit_cached, admit_owner, find_credential, finish, is_satisfied};
-use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
-use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+use crate::{
+    authentication::{AuthError, admit_cached, admit_owner, find_credential},
+    credential_check::{CredentialCheck, refused},
 };
+use http::{HeaderName, header::InvalidHeaderName};
+use serde::Deserialize;
+use troop_plugin_api::Exchange;
 use troop_plugins_shared::{
-    config::{Config, wrong},
     form::{Field, FormBody},
     header_names::hyphenated,
 };
-use troop_schema::Record;
 use troop_web::{Arguments, query};
 
 const CREDENTIALS: &str = "keyauth_credentials";
 
+#[derive(Deserialize)]
 pub(super) struct KeyCheck {
-    names: Vec<KeyName>,
-    /// The same names, for [`Handler::secrets`].
-    secrets: Vec<String>,
-    in_header: bool,
-    in_query: bool,
-    in_body: bool,
-    hide: bool,
-    on_preflight: bool,
-    anonymous: Option<String>,
-    challenge: HeaderValue,
+    key_names: Vec<KeyName>,
+    key_in_header: bool,
+    key_in_query: bool,
+    key_in_body: bool,
+    hide_credentials: bool,
 }
 
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
 struct KeyName {
     /// As configured: names in queries and bodies are case-sensitive.
     text: String,
@@ -38,40 +36,25 @@ struct KeyName {
     hyphenated: Option<HeaderName>,
 }
 
-impl KeyCheck {
-    pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let names = config.strings("key_names")?;
-        let challenge = match config.text("realm") {
-            Some(realm) => format!("Key realm=\"{realm}\""),
-            None => "Key".to_owned(),
-        };
-        let other_spellings = names
-            .iter()
-            .filter_map(|name| Some(hyphenated(name)?.to_string()));
-        Ok(KeyCheck {
-            secrets: names.iter().cloned().chain(other_spellings).collect(),
-            names: names.into_iter().map(KeyName::new).collect::<Result<_, _>>()?,
-            in_header: config.flag("key_in_header")?,
-            in_query: config.flag("key_in_query")?,
-            in_body: config.flag("key_in_body")?,
-            hide: config.flag("hide_credentials")?,
-            on_preflight: config.flag("run_on_preflight")?,
-            anonymous: config.text("anonymous").map(str::to_owned),
-            challenge: HeaderValue::try_from(challenge)
-                .map_err(|_| wrong("realm", "not a valid header value"))?,
-        })
+impl CredentialCheck for KeyCheck {
+    fn scheme(&self) -> Option<&str> {
+        Some("Key")
     }
 
-    /// Whether the first configured name has a key that is cached. Everything else is left to
-    /// [`run`](Self::run).
+    fn secrets(&self) -> Vec<String> {
+        let names = self.key_names.iter().map(|name| name.text.clone());
+        let other_spellings = self.key_names.iter().filter_map(|name| name.hyphenated.as_ref());
+        names.chain(other_spellings.map(HeaderName::to_string)).collect()
+    }
+
+    /// Whether the first configured name has a key that is cached.
     fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
-        let (Some(name), false) = (self.names.first(), self.in_body || self.hide) else {
+        let (Some(name), false) = (self.key_names.first(), self.key_in_body || self.hide_credentials) else {
             return false;
         };
         let (lookup, mut values, mut credential) = (exchange.lookup(), 0, None);
         let mut look_up = |key: &str| credential = lookup.credential(CREDENTIALS, "key", key).cached();
-        if self.in_header {
+        if self.key_in_header {
             exchange
                 .request
                 .each_header(name.header_in(exchange), &mut |value| {
@@ -82,7 +65,7 @@ impl KeyCheck {
                 });
         }
         if values == 0
-            && self.in_query
+            && self.key_in_query
             && let Field::Text(key) = in_query(exchange.request.query(), &name.text)
         {
             look_up(&key);
@@ -90,59 +73,51 @@ impl KeyCheck {
         values <= 1 && credential.is_some_and(|credential| admit_cached(exchange, credential, None))
     }
 
-    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let outcome = self.authenticate(exchange).await;
-        finish(exchange, outcome, self.anonymous.as_deref()).await
-    }
-
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         let key = self.take_key(exchange).await?;
         let Some(credential) = find_credential(exchange, CREDENTIALS, "key", &key).await? else {
-            return Err(self.refused("Unauthorized"));
+            return Err(refused("Unauthorized"));
         };
         let identifier = credential.id_text.clone();
         if admit_owner(exchange, credential, identifier).await? {
             Ok(())
         } else {
-            Err(self.refused("Unauthorized"))
+            Err(refused("Unauthorized"))
         }
     }
+}
 
-    fn refused(&self, message: &'static str) -> AuthError {
-        let reply = Reply::error(401, message);
-        reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into()
-    }
-
+impl KeyCheck {
     /// The key in the request. It is removed if configured.
     async fn take_key(&self, exchange: &mut Exchange<'_>) -> Result<String, AuthError> {
-        let form = if self.in_body {
+        let form = if self.key_in_body {
             // Kong: a body that cannot be parsed has no key, and the request is refused with that message.
             FormBody::of_request(exchange).await
         } else {
             None
         };
-        for name in &self.names {
+        for name in &self.key_names {
             match self.find_key(name, exchange, form.as_ref()) {
                 Field::Absent => {}
-                Field::Several => return Err(self.refused("Duplicate API key found")),
+                Field::Several => return Err(refused("Duplicate API key found")),
                 Field::Text(key) => {
-                    if self.hide {
+                    if self.hide_credentials {
                         self.hide(name, exchange, form);
                     }
                     return if key.is_empty() {
-                        Err(self.refused(NO_KEY))
+                        Err(refused(NO_KEY))
                     } else {
                         Ok(key)
                     };
                 }
             }
         }
-        Err(self.refused(NO_KEY))
+        Err(refused(NO_KEY))
     }
 
     fn find_key(&self, name: &KeyName, exchange: &Exchange<'_>, form: Option<&FormBody>) -> Field {
         let mut found = Field::Absent;
-        if self.in_header {
+        if self.key_in_header {
             exchange
                 .request
                 .each_header(name.header_in(exchange), &mut |value| {
@@ -152,7 +127,7 @@ impl KeyCheck {
                     };
                 });
         }
-        if found == Field::Absent && self.in_query {
+        if found == Field::Absent && self.key_in_query {
             found = in_query(exchange.request.query(), &name.text);
         }
         match (found, form) {
@@ -185,17 +160,19 @@ impl KeyCheck {
 
 const NO_KEY: &str = "No API key found in request";
 
-impl KeyName {
-    fn new(text: String) -> Result<Self, Misconfigured> {
-        let header =
-            HeaderName::try_from(text.as_str()).map_err(|_| wrong("key_names", "not a header name"))?;
+impl TryFrom<String> for KeyName {
+    type Error = InvalidHeaderName;
+
+    fn try_from(text: String) -> Result<Self, InvalidHeaderName> {
         Ok(KeyName {
+            header: text.parse()?,
             hyphenated: hyphenated(&text),
             text,
-            header,
         })
     }
+}
 
+impl KeyName {
     #[inline]
     fn header_in(&self, exchange: &Exchange<'_>) -> &str {
         match &self.hyphenated {
@@ -231,31 +208,6 @@ fn in_query(query: &str, name: &str) -> Field {
         (Some(only), None) => only.value.map_or(Field::Absent, Field::Text),
         (None, _) => Field::Absent,
         (Some(_), Some(_)) => Field::Several,
-    }
-}
-
-impl Handler for KeyCheck {
-    fn secrets(&self) -> &[String] {
-        &self.secrets
-    }
-
-    fn identity_headers(&self) -> &[HeaderName] {
-        &CONSUMER_HEADERS
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let preflight = exchange.request.method() == "OPTIONS";
-        if (preflight && !self.on_preflight) || is_satisfied(exchange, self.anonymous.as_deref()) {
-            return AccessResult::CONTINUE;
-        }
-        if self.admit_cached(exchange) {
-            return AccessResult::CONTINUE;
-        }
-        AccessResult::later(self.run(exchange))
     }
 }
 

@@ -5,28 +5,44 @@ use super::{
     bind::{Directory, Encryption, LdapError, escape},
     result_cache::ResultCache,
 };
-use crate::authentication::{AuthError, admit_without_consumer, finish, is_satisfied};
+use crate::{
+    authentication::{AuthError, admit_without_consumer},
+    credential_check::{CredentialCheck, refused},
+};
 use base64::Engine as _;
 use http::{
     HeaderName, HeaderValue,
-    header::{AUTHORIZATION, PROXY_AUTHORIZATION, WWW_AUTHENTICATE},
+    header::{AUTHORIZATION, PROXY_AUTHORIZATION},
 };
+use serde::Deserialize;
 use serde_json::json;
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::timeout;
-use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
-    PluginError, Reply,
-};
+use troop_plugin_api::{Credential, Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::{
     base64_engines::BASE64,
-    config::{Config, wrong},
+    config::{Milliseconds, wrong},
 };
-use troop_schema::Record;
 use uuid::Uuid;
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    ldap_host: String,
+    ldap_port: u16,
+    ldaps: bool,
+    start_tls: bool,
+    verify_ldap_host: bool,
+    base_dn: String,
+    attribute: String,
+    cache_ttl: f64,
+    timeout: Option<Milliseconds>,
+    keepalive: Option<Milliseconds>,
+    header_type: Option<String>,
+    hide_credentials: bool,
+}
 
 pub(super) struct PasswordCheck {
     directory: Directory,
@@ -36,9 +52,7 @@ pub(super) struct PasswordCheck {
     attribute: String,
     base_dn: String,
     scheme: String,
-    challenge: HeaderValue,
     hide: bool,
-    anonymous: Option<String>,
 }
 
 struct Credentials {
@@ -46,53 +60,11 @@ struct Credentials {
     password: String,
 }
 
-impl PasswordCheck {
-    pub fn configure(config: &Record, results: &Arc<ResultCache>) -> Result<Self, Misconfigured> {
-        let config = Config(config);
-        let text = |field| config.text(field).ok_or_else(|| wrong(field, "missing"));
-        let encryption = match (config.flag("ldaps")?, config.flag("start_tls")?) {
-            (true, _) => Encryption::Ldaps,
-            (false, true) => Encryption::StartTls,
-            (false, false) => Encryption::None,
-        };
-        let scheme = config.text("header_type").unwrap_or("ldap");
+impl CredentialCheck for PasswordCheck {
+    fn scheme(&self) -> Option<&str> {
         // Kong: only its own scheme is in capitals.
-        let shown = if scheme.eq_ignore_ascii_case("ldap") {
-            "LDAP"
-        } else {
-            scheme
-        };
-        let challenge = match config.text("realm") {
-            Some(realm) => format!("{shown} realm=\"{realm}\""),
-            None => shown.to_owned(),
-        };
-        let life = config.number("cache_ttl").unwrap_or(60.0);
-        Ok(PasswordCheck {
-            directory: Directory {
-                host: text("ldap_host")?.to_owned(),
-                port: config.integer("ldap_port")?,
-                encryption,
-                verify: config.flag("verify_ldap_host")?,
-                timeout: config.milliseconds("timeout", 10_000.0)?,
-                keepalive: config.milliseconds("keepalive", 60_000.0)?,
-                idle: Mutex::default(),
-            },
-            results: Arc::clone(results),
-            life: Duration::try_from_secs_f64(life.max(0.0))
-                .map_err(|_| wrong("cache_ttl", "out of range"))?,
-            attribute: text("attribute")?.to_owned(),
-            base_dn: text("base_dn")?.to_owned(),
-            scheme: scheme.to_owned(),
-            challenge: HeaderValue::try_from(challenge)
-                .map_err(|_| wrong("realm", "not a valid header value"))?,
-            hide: config.flag("hide_credentials")?,
-            anonymous: config.text("anonymous").map(str::to_owned),
-        })
-    }
-
-    async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let outcome = self.authenticate(exchange).await;
-        finish(exchange, outcome, self.anonymous.as_deref()).await
+        let is_own = self.scheme.eq_ignore_ascii_case("ldap");
+        Some(if is_own { "LDAP" } else { self.scheme.as_str() })
     }
 
     /// Kong: `Proxy-Authorization` counts first.
@@ -107,8 +79,35 @@ impl PasswordCheck {
                 return Ok(());
             }
         }
-        let reply = Reply::error(401, "Unauthorized");
-        Err(reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into())
+        Err(refused("Unauthorized"))
+    }
+}
+
+impl PasswordCheck {
+    pub fn configure(config: Config, results: &Arc<ResultCache>) -> Result<Self, Misconfigured> {
+        let encryption = match (config.ldaps, config.start_tls) {
+            (true, _) => Encryption::Ldaps,
+            (false, true) => Encryption::StartTls,
+            (false, false) => Encryption::None,
+        };
+        Ok(PasswordCheck {
+            directory: Directory {
+                host: config.ldap_host,
+                port: config.ldap_port,
+                encryption,
+                verify: config.verify_ldap_host,
+                timeout: Milliseconds::or(config.timeout, 10_000),
+                keepalive: Milliseconds::or(config.keepalive, 60_000),
+                idle: Mutex::default(),
+            },
+            results: Arc::clone(results),
+            life: Duration::try_from_secs_f64(config.cache_ttl.max(0.0))
+                .map_err(|_| wrong("cache_ttl", "out of range"))?,
+            attribute: config.attribute,
+            base_dn: config.base_dn,
+            scheme: config.header_type.unwrap_or_else(|| "ldap".to_owned()),
+            hide: config.hide_credentials,
+        })
     }
 
     fn read(&self, exchange: &Exchange<'_>, name: &HeaderName) -> Option<Credentials> {
@@ -162,23 +161,6 @@ impl PasswordCheck {
         );
         let identifier = HeaderValue::from_bytes(username.as_bytes()).ok();
         admit_without_consumer(exchange, Arc::new(credential), identifier);
-    }
-}
-
-impl Handler for PasswordCheck {
-    fn identity_headers(&self) -> &[HeaderName] {
-        &CONSUMER_HEADERS
-    }
-
-    fn phases(&self) -> Phases {
-        Phases::ACCESS
-    }
-
-    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        if is_satisfied(exchange, self.anonymous.as_deref()) {
-            return AccessResult::CONTINUE;
-        }
-        AccessResult::later(self.run(exchange))
     }
 }
 

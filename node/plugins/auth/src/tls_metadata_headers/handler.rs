@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases};
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::config::named_header;
 use troop_schema::pki::distinguished_name;
 use troop_web::query;
 
@@ -28,23 +28,20 @@ pub(super) struct CertificateHeaders {
 
 impl CertificateHeaders {
     pub fn configure(config: Config) -> Result<Self, Misconfigured> {
-        let name = |field: &'static str, text: &str| {
-            HeaderName::try_from(text).map_err(|_| wrong(field, "not a header name"))
-        };
         Ok(CertificateHeaders {
             injects: config.inject_client_cert_details,
             names: [
-                name("client_cert_header_name", &config.client_cert_header_name)?,
-                name(
+                named_header("client_cert_header_name", &config.client_cert_header_name)?,
+                named_header(
                     "client_cert_fingerprint_header_name",
                     &config.client_cert_fingerprint_header_name,
                 )?,
-                name("client_serial_header_name", &config.client_serial_header_name)?,
-                name(
+                named_header("client_serial_header_name", &config.client_serial_header_name)?,
+                named_header(
                     "client_cert_issuer_dn_header_name",
                     &config.client_cert_issuer_dn_header_name,
                 )?,
-                name(
+                named_header(
                     "client_cert_subject_dn_header_name",
                     &config.client_cert_subject_dn_header_name,
                 )?,

@@ -1,0 +1,101 @@
+//! The handler of the plugins that do nothing but check a credential of the request. It decides when the check is
+//! skipped, and what a refused client gets: a challenge, or the anonymous consumer.
+
+use crate::authentication::{AuthError, finish, is_satisfied};
+use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
+use serde::Deserialize;
+use std::sync::Arc;
+use troop_plugin_api::{
+    AccessResult, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, Reply, Setup,
+};
+use troop_plugins_shared::config::{read_part, wrong};
+
+pub(crate) trait CredentialCheck: Send + Sync + Sized + 'static {
+    /// For `WWW-Authenticate` of 401 responses. `None` if the check sets the header itself.
+    fn scheme(&self) -> Option<&str>;
+
+    async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError>;
+
+    /// Whether the client was admitted by what is cached. That saves a future.
+    fn admit_cached(&self, _exchange: &mut Exchange<'_>) -> bool {
+        false
+    }
+
+    /// See [`Handler::secrets`].
+    fn secrets(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn into_handler(self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let config: Config = read_part(setup.config)?;
+        let realm = config.realm.as_deref();
+        Ok(Arc::new(Authenticator {
+            challenge: self
+                .scheme()
+                .map(|scheme| challenge(scheme, realm, ""))
+                .transpose()?,
+            secrets: self.secrets(),
+            check: self,
+            config,
+        }))
+    }
+}
+
+/// A value of `WWW-Authenticate`, with `rest` after the realm.
+pub(crate) fn challenge(scheme: &str, realm: Option<&str>, rest: &str) -> Result<HeaderValue, Misconfigured> {
+    let text = match realm {
+        Some(realm) => format!("{scheme} realm=\"{realm}\"{rest}"),
+        None => format!("{scheme}{rest}"),
+    };
+    HeaderValue::try_from(text).map_err(|_| wrong("realm", "not a valid header value"))
+}
+
+pub(crate) fn refused(message: &'static str) -> AuthError {
+    Reply::error(401, message).into()
+}
+
+#[derive(Deserialize)]
+struct Config {
+    anonymous: Option<String>,
+    realm: Option<String>,
+    /// Plugins without the field check all requests.
+    run_on_preflight: Option<bool>,
+}
+
+struct Authenticator<C> {
+    check: C,
+    config: Config,
+    challenge: Option<HeaderValue>,
+    secrets: Vec<String>,
+}
+
+impl<C: CredentialCheck> Handler for Authenticator<C> {
+    fn secrets(&self) -> &[String] {
+        &self.secrets
+    }
+
+    fn identity_headers(&self) -> &[HeaderName] {
+        &CONSUMER_HEADERS
+    }
+
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let anonymous = self.config.anonymous.as_deref();
+        let is_exempt = self.config.run_on_preflight == Some(false) && exchange.request.method() == "OPTIONS";
+        if is_exempt || is_satisfied(exchange, anonymous) || self.check.admit_cached(exchange) {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(async move {
+            let mut outcome = self.check.authenticate(exchange).await;
+            if let (Err(AuthError::Client(reply)), Some(challenge)) = (&mut outcome, &self.challenge)
+                && reply.status == 401
+            {
+                reply.headers.push((WWW_AUTHENTICATE, challenge.clone()));
+            }
+            finish(exchange, outcome, anonymous).await
+        })
+    }
+}
