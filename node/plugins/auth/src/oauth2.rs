@@ -32,7 +32,7 @@ impl Plugin for OAuth2 {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::OAuth2Handler::configure(setup)?))
+        Ok(Arc::new(handler::OAuth2Handler::new(setup.read(self)?, setup)))
     }
 }
 

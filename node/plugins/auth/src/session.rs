@@ -25,7 +25,7 @@ impl Plugin for SessionPlugin {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::SessionHandler::configure(setup)?))
+        Ok(Arc::new(handler::SessionHandler::configure(self, setup)?))
     }
 }
 

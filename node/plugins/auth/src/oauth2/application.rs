@@ -140,7 +140,7 @@ pub(super) fn scope(parameters: &Parameters, settings: &Settings) -> Result<Opti
             }
             Ok(Some(given.join(" ")).filter(|scope| !scope.is_empty()))
         }
-        (_, Field::Absent) if settings.needs_scope => {
+        (_, Field::Absent) if settings.mandatory_scope => {
             Err(refused("invalid_scope", "You must specify a scope").into())
         }
         _ => Ok(None),

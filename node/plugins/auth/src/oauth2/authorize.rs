@@ -85,8 +85,8 @@ impl Authorization<'_> {
     async fn issue(&self, application: &Application, is_implicit: bool) -> Result<Members, Failure> {
         let (settings, parameters) = (self.settings, self.parameters);
         let scope = scope(parameters, settings)?;
-        let is_code = parameters.is("response_type", "code") && settings.authorization_code;
-        let is_token = is_implicit && settings.implicit;
+        let is_code = parameters.is("response_type", "code") && settings.enable_authorization_code;
+        let is_token = is_implicit && settings.enable_implicit_grant;
         if !is_code && !is_token {
             return Err(refused("unsupported_response_type", "Invalid response_type").into());
         }

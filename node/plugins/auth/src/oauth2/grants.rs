@@ -98,10 +98,10 @@ async fn issue(
 
 fn grant(settings: &Settings, parameters: &Parameters) -> Result<Grant, OAuthError> {
     match parameters.text("grant_type").as_deref() {
-        Some("authorization_code") if settings.authorization_code => Ok(Grant::Code),
+        Some("authorization_code") if settings.enable_authorization_code => Ok(Grant::Code),
         Some("refresh_token") => Ok(Grant::Refresh),
-        Some("client_credentials") if settings.client_credentials => Ok(Grant::Client),
-        Some("password") if settings.password => Ok(Grant::Password),
+        Some("client_credentials") if settings.enable_client_credentials => Ok(Grant::Client),
+        Some("password") if settings.enable_password_grant => Ok(Grant::Password),
         _ => Err(refused("unsupported_grant_type", "Invalid grant_type")),
     }
 }
@@ -197,7 +197,7 @@ impl Exchanging<'_> {
         }
         self.check_scope(&token)?;
         let scope = self.narrowed_scope(text(&token, "scope"))?;
-        let keeps = self.settings.reuses_refresh_token;
+        let keeps = self.settings.reuse_refresh_token;
         if !keeps && !records.delete(TOKENS, id(&token)).await.map_err(failed)? {
             return Err(invalid().into());
         }

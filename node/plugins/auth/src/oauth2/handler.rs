@@ -18,10 +18,10 @@ use crate::{
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, BodyError, Consumer, Credential, Exchange, Handler, Misconfigured, Phases,
-    PluginError, Reply, Scheme, Setup,
+    AccessResult, Action, BodyError, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reply,
+    Scheme, Setup,
 };
-use troop_plugins_shared::form::FormBody;
+use troop_plugins_shared::form::{Field, FormBody};
 use troop_web::{Arguments, query};
 use uuid::Uuid;
 
@@ -77,17 +77,17 @@ enum Place {
 }
 
 impl OAuth2Handler {
-    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let settings = Settings::configure(setup)?;
+    pub fn new(mut settings: Settings, setup: &Setup<'_>) -> Self {
+        settings.id = setup.id;
         let secrets = SECRETS.into_iter().chain([settings.header.as_str()]);
-        Ok(OAuth2Handler {
+        OAuth2Handler {
             secrets: secrets.map(str::to_owned).collect(),
             identity_headers: consumer_headers_and([SCOPE, USER]),
             tokens: TokenStore {
                 records: setup.background_tasks.records(),
             },
             settings,
-        })
+        }
     }
 
     async fn respond(&self, endpoint: Endpoint, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
@@ -118,7 +118,7 @@ impl OAuth2Handler {
 
     fn is_https(&self, exchange: &Exchange<'_>) -> bool {
         exchange.info.scheme == Scheme::Https
-            || self.settings.accepts_forwarded_https && forwarded_https(exchange) == Some(true)
+            || self.settings.accept_http_if_already_terminated && forwarded_https(exchange) == Some(true)
     }
 
     /// Authenticates the client if everything about its token is cached; else returns `false`.
@@ -126,7 +126,7 @@ impl OAuth2Handler {
         let Some(value) = exchange
             .request
             .header(self.settings.header.as_str())
-            .filter(|_| !self.settings.hide)
+            .filter(|_| !self.settings.hide_credentials)
         else {
             return false;
         };
@@ -175,7 +175,7 @@ impl OAuth2Handler {
             let error = refused("invalid_request", "The access token is missing");
             return Err(refuse(&error, false));
         };
-        if self.settings.hide {
+        if self.settings.hide_credentials {
             self.hide(place, exchange).await;
         }
         let invalid = || refuse(&invalid_token(), true);
@@ -187,7 +187,7 @@ impl OAuth2Handler {
         let is_for_all = token
             .as_ref()
             .is_some_and(|token| reference(token.record(), "service").is_none());
-        if is_for_all && !self.settings.is_global && service.is_some() {
+        if is_for_all && !self.settings.global_credentials && service.is_some() {
             return Err(self.global_token_refused().into());
         }
         let token = token
@@ -224,7 +224,7 @@ impl OAuth2Handler {
         arguments.remove(ACCESS_TOKEN);
         exchange.request.set_query(arguments.write_query());
         if let Some(form) = read_form(exchange).await
-            && form.field(ACCESS_TOKEN) != troop_plugins_shared::form::Field::Absent
+            && form.field(ACCESS_TOKEN) != Field::Absent
         {
             exchange.request.body().replace(form.without(ACCESS_TOKEN));
         }
@@ -264,7 +264,7 @@ async fn read_token(settings: &Settings, exchange: &mut Exchange<'_>) -> Option<
     let found = match found {
         Some(token) => Some(token),
         None => match read_form(exchange).await?.field(ACCESS_TOKEN) {
-            troop_plugins_shared::form::Field::Text(token) => Some(token),
+            Field::Text(token) => Some(token),
             _ => None,
         },
     };

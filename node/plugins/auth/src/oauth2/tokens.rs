@@ -63,7 +63,7 @@ pub(super) fn text<'a>(record: &'a Record, field: &str) -> Option<&'a str> {
 impl TokenStore {
     /// The service for which new codes and tokens are valid; `None` for all.
     pub fn service(settings: &Settings, service: Option<Uuid>) -> Option<Uuid> {
-        service.filter(|_| !settings.is_global)
+        service.filter(|_| !settings.global_credentials)
     }
 
     /// A token that this node did not know a moment ago.
@@ -79,7 +79,7 @@ impl TokenStore {
 
     /// Makes a token, and returns what the application gets.
     pub async fn issue(&self, settings: &Settings, request: TokenRequest) -> Result<Members, PluginError> {
-        let expires_in_s = settings.expires_in_s;
+        let expires_in_s = settings.token_expiration.0;
         let record = match &request.renewed {
             Some(renewed) => {
                 let changes = json!({
@@ -116,10 +116,10 @@ impl TokenStore {
 }
 
 fn new_record(settings: &Settings, request: &TokenRequest) -> Record {
-    let expires_in_s = settings.expires_in_s;
+    let expires_in_s = settings.token_expiration.0;
     let has_refresh_token = request.has_refresh_token && expires_in_s > 0;
     // Kong: a refresh token ends on time, and its access token with it. Without one, the record ends with its token.
-    let life_s = match (expires_in_s, has_refresh_token, settings.refresh_ttl_s) {
+    let life_s = match (expires_in_s, has_refresh_token, settings.refresh_token_ttl.0) {
         (0, _, _) | (_, true, 0) => None,
         (_, true, refresh_ttl_s) => Some(refresh_ttl_s),
         (expires_in_s, false, _) => Some(expires_in_s),
@@ -142,7 +142,7 @@ fn new_record(settings: &Settings, request: &TokenRequest) -> Record {
 pub(super) fn fits_service(settings: &Settings, record: &Record, service: Option<Uuid>) -> bool {
     match reference(record, "service") {
         Some(own) => Some(own) == service,
-        None => settings.is_global || service.is_none(),
+        None => settings.global_credentials || service.is_none(),
     }
 }
 

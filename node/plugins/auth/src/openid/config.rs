@@ -2,6 +2,7 @@
 
 use super::{presented::Places, subject::HeaderSource};
 use http::HeaderName;
+use serde::Deserialize;
 use std::time::Duration;
 use troop_client::{HttpClient, Trust};
 use troop_plugin_api::Misconfigured;
@@ -10,6 +11,17 @@ use troop_schema::Field;
 
 /// Discovery documents and key sets have some KiB.
 pub(crate) const RESPONSE_MAX_BYTES: usize = 1024 * 1024;
+
+/// Whole seconds of a field that may have a fraction. Null and negative numbers are 0.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(from = "Option<f64>")]
+pub(crate) struct Seconds(pub u64);
+
+impl From<Option<f64>> for Seconds {
+    fn from(seconds: Option<f64>) -> Self {
+        Seconds(seconds.unwrap_or(0.0) as u64)
+    }
+}
 
 /// A list for which a single text may stand.
 pub(crate) fn texts() -> Field {

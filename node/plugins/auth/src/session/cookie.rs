@@ -1,13 +1,23 @@
 //! The `Set-Cookie` headers of a session, in Kong's format.
 
 use http::HeaderValue;
-use serde_json::Value;
+use serde::Deserialize;
 use std::time::{Duration, SystemTime};
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugins_shared::config::wrong;
 
 /// Browsers keep no cookie for more than 400 days, and a date has four digits for the year.
 const EXPIRES_MAX_S: u64 = 400 * 24 * 60 * 60;
+
+/// Those of all cookies of an instance.
+#[derive(Deserialize)]
+pub(super) struct Attributes {
+    cookie_domain: Option<String>,
+    cookie_path: Option<String>,
+    cookie_same_site: Option<String>,
+    cookie_secure: Option<bool>,
+    cookie_http_only: Option<bool>,
+}
 
 /// Name and attributes of a cookie.
 pub(super) struct CookieFormat {
@@ -17,29 +27,28 @@ pub(super) struct CookieFormat {
 }
 
 impl CookieFormat {
-    /// The cookie whose name is in `field`. All have the same attributes.
-    pub fn configure(config: &Config<'_>, field: &'static str) -> Result<Self, Misconfigured> {
-        let is_on = |field: &str| config.get(field) != Some(&Value::Bool(false));
+    pub fn new(
+        config: &Attributes,
+        field: &'static str,
+        name: Option<String>,
+    ) -> Result<Self, Misconfigured> {
         let mut attributes = String::new();
-        if let Some(domain) = config.text("cookie_domain") {
+        if let Some(domain) = config.cookie_domain.as_deref() {
             attributes += &format!("; Domain={domain}");
         }
-        attributes += &format!("; Path={}", config.text("cookie_path").unwrap_or("/"));
-        match config.text("cookie_same_site") {
+        attributes += &format!("; Path={}", config.cookie_path.as_deref().unwrap_or("/"));
+        match config.cookie_same_site.as_deref() {
             None | Some("Default") => {}
             Some(same_site) => attributes += &format!("; SameSite={same_site}"),
         }
-        if is_on("cookie_secure") {
+        if config.cookie_secure != Some(false) {
             attributes += "; Secure";
         }
-        if is_on("cookie_http_only") {
+        if config.cookie_http_only != Some(false) {
             attributes += "; HttpOnly";
         }
-        let name = config.text(field).ok_or_else(|| wrong(field, "missing"))?;
-        let format = CookieFormat {
-            name: name.to_owned(),
-            attributes,
-        };
+        let name = name.ok_or_else(|| wrong(field, "missing"))?;
+        let format = CookieFormat { name, attributes };
         format
             .value("", None)
             .ok_or_else(|| wrong(field, "the cookie is not a valid header"))?;

@@ -3,8 +3,8 @@
 //! The cookie is encrypted. With the storage `kong` it names a record, so a session can be deleted.
 
 use super::{
-    cookie::CookieFormat,
-    ticket::{Login, Stale, StoredLogin, Ticket, Timeouts, seconds},
+    cookie::{Attributes, CookieFormat},
+    ticket::{Login, Stale, StoredLogin, Ticket, Timeouts},
 };
 use crate::{
     authentication::{GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and},
@@ -14,6 +14,7 @@ use crate::{
     },
 };
 use http::{HeaderName, HeaderValue, header::COOKIE};
+use serde::Deserialize;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -22,10 +23,10 @@ use tokio::{
 };
 use troop_plugin_api::{
     AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
-    Phases, PluginError, Reply, Response, ScriptValue, Setup, Shared,
+    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared,
 };
 use troop_plugins_shared::{
-    config::{Config, wrong},
+    config::{secret, wrong},
     form::{Field, FormBody},
 };
 use troop_schema::Record;
@@ -48,6 +49,28 @@ const NEW_S: u64 = 10;
 /// goes on without a session after this time.
 const WRITE_WAIT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Deserialize)]
+struct Config {
+    secret: Option<String>,
+    storage: Option<String>,
+    audience: Option<String>,
+    cookie_name: Option<String>,
+    idling_timeout: Option<f64>,
+    rolling_timeout: Option<f64>,
+    absolute_timeout: Option<f64>,
+    stale_ttl: Option<f64>,
+    remember: bool,
+    remember_cookie_name: Option<String>,
+    remember_rolling_timeout: Option<f64>,
+    remember_absolute_timeout: Option<f64>,
+    request_headers: Vec<String>,
+    response_headers: Vec<String>,
+    logout_methods: Vec<String>,
+    logout_query_arg: Option<String>,
+    logout_post_arg: Option<String>,
+    read_body_for_logout: bool,
+}
 
 pub(super) struct SessionHandler {
     keys: CookieKeys,
@@ -84,42 +107,49 @@ struct Opened {
 }
 
 impl SessionHandler {
-    pub fn configure(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
-        let is_on = |field: &str| config.get(field).and_then(|flag| flag.as_bool()) == Some(true);
-        let text = |field| config.text(field).map(str::to_owned);
-        let timeouts = Timeouts::configure(&config);
-        let remembering = if is_on("remember") {
-            let cookie = CookieFormat::configure(&config, "remember_cookie_name")?;
-            Some((cookie, Timeouts::configure_remembered(&config)))
+    pub fn configure(plugin: &dyn Plugin, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        let (config, attributes): (Config, Attributes) = (setup.read(plugin)?, setup.read(plugin)?);
+        // The cast saturates.
+        let seconds = |time: Option<f64>| time.unwrap_or(0.0).ceil() as u64;
+        let timeouts = Timeouts {
+            idling_s: seconds(config.idling_timeout),
+            rolling_s: seconds(config.rolling_timeout),
+            absolute_s: seconds(config.absolute_timeout),
+        };
+        let remembering = if config.remember {
+            let cookie = CookieFormat::new(&attributes, "remember_cookie_name", config.remember_cookie_name)?;
+            let timeouts = Timeouts {
+                // Remembered clients may be away for long.
+                idling_s: 0,
+                rolling_s: seconds(config.remember_rolling_timeout),
+                absolute_s: seconds(config.remember_absolute_timeout),
+            };
+            Some((cookie, timeouts))
         } else {
             None
         };
         let longest = remembering.as_ref().map_or(timeouts, |(_, timeouts)| *timeouts);
         let ends_s = [longest.rolling_s, longest.absolute_s];
-        let store = (config.text("storage") == Some("kong")).then(|| SessionStore {
+        let store = (config.storage.as_deref() == Some("kong")).then(|| SessionStore {
             tasks: Arc::clone(setup.background_tasks),
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             life_s: ends_s.into_iter().filter(|end_s| *end_s > 0).min(),
-            stale_s: seconds(&config, "stale_ttl"),
+            stale_s: seconds(config.stale_ttl),
         });
-        let request_headers = config.optional_strings("request_headers")?.unwrap_or_default();
+        let request_headers = config.request_headers;
         let own_headers = request_headers.iter().map(|fact| header_of(fact));
+        let secret = secret("secret", config.secret.as_deref())?;
         Ok(SessionHandler {
-            keys: CookieKeys::of_secret(
-                config
-                    .secret("secret")?
-                    .ok_or_else(|| wrong("secret", "missing"))?,
-            ),
-            audience: text("audience").unwrap_or_default(),
-            cookie: CookieFormat::configure(&config, "cookie_name")?,
+            keys: CookieKeys::of_secret(secret.ok_or_else(|| wrong("secret", "missing"))?),
+            audience: config.audience.unwrap_or_default(),
+            cookie: CookieFormat::new(&attributes, "cookie_name", config.cookie_name)?,
             timeouts,
             remembering,
             store,
-            logout_methods: config.optional_strings("logout_methods")?.unwrap_or_default(),
-            logout_argument: text("logout_query_arg"),
-            logout_field: text("logout_post_arg").filter(|_| is_on("read_body_for_logout")),
-            response_headers: config.optional_strings("response_headers")?.unwrap_or_default(),
+            logout_methods: config.logout_methods,
+            logout_argument: config.logout_query_arg,
+            logout_field: config.logout_post_arg.filter(|_| config.read_body_for_logout),
+            response_headers: config.response_headers,
             identity_headers: consumer_headers_and(own_headers.chain([GROUPS_HEADER])),
             request_headers,
         })

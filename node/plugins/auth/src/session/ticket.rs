@@ -1,7 +1,6 @@
 //! What a session cookie says, and when a session ends. Times are in seconds since 1970.
 
 use serde::{Deserialize, Serialize};
-use troop_plugins_shared::config::Config;
 use uuid::Uuid;
 
 /// A session in use gets a new cookie this often, so that its idle time is known.
@@ -81,23 +80,6 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    pub fn configure(config: &Config<'_>) -> Self {
-        Timeouts {
-            idling_s: seconds(config, "idling_timeout"),
-            rolling_s: seconds(config, "rolling_timeout"),
-            absolute_s: seconds(config, "absolute_timeout"),
-        }
-    }
-
-    /// Those of remembered clients, who may be away for long.
-    pub fn configure_remembered(config: &Config<'_>) -> Self {
-        Timeouts {
-            idling_s: 0,
-            rolling_s: seconds(config, "remember_rolling_timeout"),
-            absolute_s: seconds(config, "remember_absolute_timeout"),
-        }
-    }
-
     /// Seconds until each of them; `None` for those that do not exist.
     pub fn left_s(&self, ticket: &Ticket, now_s: u64) -> [Option<u64>; 3] {
         [
@@ -131,11 +113,6 @@ impl Timeouts {
         }
         is_due
     }
-}
-
-pub(super) fn seconds(config: &Config<'_>, field: &str) -> u64 {
-    // The cast saturates.
-    config.number(field).unwrap_or(0.0).ceil() as u64
 }
 
 #[cfg(test)]
