@@ -3,7 +3,7 @@
 
 use crate::openid::{
     claims::{Requirement, realm_roles},
-    config::{RESPONSE_MAX_BYTES, header, texts},
+    config::{http_client, texts},
     cookie_keys::CookieKeys,
     engine::{Engine, Resources},
     handler::OpenId,
@@ -15,15 +15,15 @@ use crate::openid::{
     signature::{TimeRule, TimeRules, TokenRules},
     subject::{ConsumerField, ConsumerRules, SubjectRules},
 };
+use serde::Deserialize;
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
-use troop_client::{HttpClient, Trust};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
-    config::{Config, anonymous, flag, run_on_preflight, wrong},
+    config::{anonymous, flag, named_header, run_on_preflight, wrong},
     named_file,
 };
-use troop_schema::{Field, PluginSchema, Record};
+use troop_schema::{Field, PluginSchema};
 
 /// A provider that is slower does not keep requests waiting.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,14 +54,13 @@ impl Plugin for JwtKeycloak {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let options = options(setup.config)?;
-        let file = Config(setup.config).text("cafile").map(named_file::read);
+        let config: Config = setup.read(self)?;
+        let options = options(&config)?;
+        let file = config.cafile.as_deref().map(named_file::read);
         let authorities = file
             .transpose()
             .map_err(|error| wrong("cafile", &error.to_string()))?;
-        let trust = authorities.as_deref().map_or(Trust::System, Trust::Own);
-        let http =
-            HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES).map_err(|reason| wrong("cafile", reason))?;
+        let http = http_client(authorities.as_deref(), true, TIMEOUT, "cafile")?;
         // There are no cookies.
         let keys = Arc::new(CookieKeys::default());
         let resources = Resources::new(&self.providers, http, keys, setup.background_tasks);
@@ -148,28 +147,49 @@ fn fields() -> Vec<(&'static str, Field)> {
     ]
 }
 
-fn options(record: &Record) -> Result<Options, Misconfigured> {
-    let config = Config(record);
-    let list = |field| Ok(config.optional_strings(field)?.unwrap_or_default());
-    let template = config.text("well_known_template").unwrap_or_default();
-    let interval = config.number("iss_key_grace_period").unwrap_or(10.0);
+#[derive(Deserialize)]
+struct Config {
+    allowed_iss: Vec<String>,
+    algorithm: Option<String>,
+    claims_to_verify: Vec<String>,
+    maximum_expiration: Option<f64>,
+    iss_key_grace_period: Option<f64>,
+    well_known_template: Option<String>,
+    scope: Vec<String>,
+    roles: Vec<String>,
+    realm_roles: Vec<String>,
+    client_roles: Vec<String>,
+    consumer_match: bool,
+    consumer_match_claim: Option<String>,
+    consumer_match_claim_custom_id: bool,
+    consumer_match_ignore_not_found: bool,
+    header_names: Vec<String>,
+    uri_param_names: Vec<String>,
+    cookie_names: Vec<String>,
+    anonymous: Option<String>,
+    run_on_preflight: bool,
+    cafile: Option<String>,
+}
+
+fn options(config: &Config) -> Result<Options, Misconfigured> {
+    let template = config.well_known_template.as_deref().unwrap_or_default();
+    let interval = config.iss_key_grace_period.unwrap_or(10.0);
     let provider = |issuer: &String| ProviderOptions {
         document_url: Some(template.replace("%s", issuer.trim_end_matches('/'))),
         interval: Duration::from_secs(interval as u64),
         ..ProviderOptions::new(issuer)
     };
-    let providers = list("allowed_iss")?.iter().map(provider).collect();
-    let checked = list("claims_to_verify")?;
+    let providers = config.allowed_iss.iter().map(provider).collect();
     // The original checks the claims that are listed, and no others.
     let rule = |claim: &str| {
-        if checked.iter().any(|own| own == claim) {
+        if config.claims_to_verify.iter().any(|own| own == claim) {
             TimeRule::Required
         } else {
             TimeRule::Ignored
         }
     };
     let lifetime_max_s = config
-        .number("maximum_expiration")
+        .maximum_expiration
         .filter(|max| *max > 0.0)
         .map(|max| max as u64);
     let options = Options::new(providers, Vec::new(), "kong");
@@ -181,17 +201,18 @@ fn options(record: &Record) -> Result<Options, Misconfigured> {
                 query: true,
                 body: false,
             },
-            bearer_headers: list("header_names")?
+            bearer_headers: config
+                .header_names
                 .iter()
-                .map(|name| header(name, "header_names"))
+                .map(|name| named_header("header_names", name))
                 .collect::<Result<_, _>>()?,
-            bearer_arguments: list("uri_param_names")?,
-            bearer_cookies: list("cookie_names")?,
+            bearer_arguments: config.uri_param_names.clone(),
+            bearer_cookies: config.cookie_names.clone(),
             refuses_several: true,
             ..CredentialPlaces::default()
         },
         token_rules: TokenRules {
-            algorithms: vec![config.text("algorithm").unwrap_or("RS256").to_owned()],
+            algorithms: vec![config.algorithm.as_deref().unwrap_or("RS256").to_owned()],
             times: TimeRules {
                 exp: if lifetime_max_s.is_some() {
                     TimeRule::Required
@@ -205,8 +226,8 @@ fn options(record: &Record) -> Result<Options, Misconfigured> {
             ..TokenRules::default()
         },
         subject: SubjectRules {
-            requirements: requirements(&config)?,
-            consumer: consumer(&config)?,
+            requirements: requirements(config)?,
+            consumer: consumer(config),
             credential_claim: vec!["sub".to_owned()],
             ..SubjectRules::default()
         },
@@ -214,22 +235,22 @@ fn options(record: &Record) -> Result<Options, Misconfigured> {
             failed,
             ..options.refusals
         },
-        anonymous: config.text("anonymous").map(str::to_owned),
-        on_preflight: config.flag("run_on_preflight")?,
+        anonymous: config.anonymous.clone(),
+        on_preflight: config.run_on_preflight,
         ..options
     })
 }
 
 /// Each list that is set must be met.
-fn requirements(config: &Config<'_>) -> Result<Vec<Requirement>, Misconfigured> {
-    let list = |field| Ok(config.optional_strings(field)?.filter(|list| !list.is_empty()));
+fn requirements(config: &Config) -> Result<Vec<Requirement>, Misconfigured> {
+    let if_set = |list: &[String]| (!list.is_empty()).then(|| list.to_vec());
     let words = |claim, any_of| Requirement::Words { claim, any_of };
     let mut requirements = Vec::new();
-    requirements.extend(list("scope")?.map(|any_of| words(vec!["scope".to_owned()], any_of)));
-    requirements.extend(list("realm_roles")?.map(|any_of| words(realm_roles(), any_of)));
-    let own = list("roles")?.map(|roles| roles.into_iter().map(|role| (None, role)).collect());
+    requirements.extend(if_set(&config.scope).map(|any_of| words(vec!["scope".to_owned()], any_of)));
+    requirements.extend(if_set(&config.realm_roles).map(|any_of| words(realm_roles(), any_of)));
+    let own = if_set(&config.roles).map(|roles| roles.into_iter().map(|role| (None, role)).collect());
     requirements.extend(own.map(|any_of| Requirement::ClientRoles { any_of }));
-    if let Some(roles) = list("client_roles")? {
+    if let Some(roles) = if_set(&config.client_roles) {
         let pair = |role: &String| {
             let (client, role) = role.split_once(':')?;
             Some((Some(client.to_owned()), role.to_owned()))
@@ -241,19 +262,19 @@ fn requirements(config: &Config<'_>) -> Result<Vec<Requirement>, Misconfigured> 
     Ok(requirements)
 }
 
-fn consumer(config: &Config<'_>) -> Result<ConsumerRules, Misconfigured> {
-    let claim = config.text("consumer_match_claim").unwrap_or("azp").to_owned();
-    let by = if config.flag("consumer_match_claim_custom_id")? {
+fn consumer(config: &Config) -> ConsumerRules {
+    let claim = config.consumer_match_claim.as_deref().unwrap_or("azp").to_owned();
+    let by = if config.consumer_match_claim_custom_id {
         ConsumerField::CustomId
     } else {
         ConsumerField::Id
     };
-    Ok(ConsumerRules {
-        claim: config.flag("consumer_match")?.then(|| vec![claim]),
+    ConsumerRules {
+        claim: config.consumer_match.then(|| vec![claim]),
         name: None,
         by: vec![by],
-        is_optional: config.flag("consumer_match_ignore_not_found")?,
-    })
+        is_optional: config.consumer_match_ignore_not_found,
+    }
 }
 
 #[cfg(test)]

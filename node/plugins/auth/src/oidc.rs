@@ -16,7 +16,7 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{Config, is_header_name};
+use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
 use troop_schema::{Field, PluginSchema, typedef};
 
 /// The entity with the keys of cookies.
@@ -58,16 +58,12 @@ impl Plugin for Oidc {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let config = Config(setup.config);
+        let config: options::Config = setup.read(self)?;
         let options = options::read(&config)?;
-        let timeout = config.milliseconds("timeout", 10_000.0)?;
-        let http = http_client(
-            None,
-            config.text("ssl_verify") != Some("no"),
-            timeout,
-            "ssl_verify",
-        )?;
-        let cookie_keys = match config.secret("session_secret")? {
+        let timeout = Milliseconds::or(config.timeout, 10_000);
+        let is_verified = config.ssl_verify.as_deref() != Some("no");
+        let http = http_client(None, is_verified, timeout, "ssl_verify")?;
+        let cookie_keys = match secret("session_secret", config.session_secret.as_deref())? {
             Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
             None => {
                 if options.methods.login || options.methods.session {

@@ -3,7 +3,7 @@
 
 use crate::openid::{
     client_authentication::Client,
-    config::{header, http_client, texts},
+    config::{http_client, texts},
     cookie_keys::{self, CookieKeys},
     engine::{Engine, Resources},
     handler::OpenId,
@@ -17,12 +17,13 @@ use crate::openid::{
     subject::{ConsumerField, ConsumerRules, HeaderSource, SubjectRules},
 };
 use http::HeaderName;
-use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
+use serde::Deserialize;
+use serde_json::json;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
-    config::{Config, flag, wrong},
+    config::{flag, named_header, secret, wrong},
     named_file,
 };
 use troop_schema::{Field, PluginSchema, typedef};
@@ -64,19 +65,19 @@ impl Plugin for Oidcify {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let config = Config(setup.config);
+        let config: Config = setup.read(self)?;
         let options = options(&config)?;
-        let files = config.optional_strings("ca_cert_files")?.unwrap_or_default();
+        let files = &config.ca_cert_files;
         let read = |path: &String| {
             named_file::read(path).map_err(|error| wrong("ca_cert_files", &error.to_string()))
         };
         let authorities = files.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
         let authorities = Some(authorities.as_str()).filter(|_| !files.is_empty());
-        let is_verified = !config.flag("insecure_skip_verify")?;
+        let is_verified = !config.insecure_skip_verify;
         let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?;
         let own = [
-            config.secret("cookie_hash_key_hex")?,
-            config.secret("cookie_block_key_hex")?,
+            secret("cookie_hash_key_hex", config.cookie_hash_key_hex.as_deref())?,
+            secret("cookie_block_key_hex", config.cookie_block_key_hex.as_deref())?,
         ];
         let cookie_keys = if own.iter().any(Option::is_some) {
             Arc::new(CookieKeys::of_secret(
@@ -208,41 +209,65 @@ fn clients() -> Fields {
     ]
 }
 
-fn options(config: &Config<'_>) -> Result<Options, Misconfigured> {
-    let text = |field: &str| config.text(field).map(str::to_owned);
-    let audiences = config
-        .optional_strings("bearer_jwt_allowed_auds")?
-        .filter(|list| !list.is_empty());
-    let lifetime_s: u64 = config.integer("session_lifetime_seconds")?;
-    let id = text("client_id").unwrap_or_default();
+#[derive(Deserialize)]
+struct Config {
+    issuer: String,
+    client_id: String,
+    client_secret: Option<String>,
+    redirect_uri: Option<String>,
+    scopes: Vec<String>,
+    use_pkce: bool,
+    use_userinfo: bool,
+    ca_cert_files: Vec<String>,
+    insecure_skip_verify: bool,
+    consumer_name: Option<String>,
+    cookie_name: Option<String>,
+    cookie_hash_key_hex: Option<String>,
+    cookie_block_key_hex: Option<String>,
+    session_lifetime_seconds: u64,
+    redirect_unauthenticated: bool,
+    bearer_jwt_allowed_auds: Vec<String>,
+    bearer_jwt_allowed_algs: Vec<String>,
+    headers_from_claims: BTreeMap<String, String>,
+    id_token_claims_header: Option<String>,
+    userinfo_claims_header: Option<String>,
+    groups_claim: Option<String>,
+    skip_already_auth: bool,
+    logout_path: Option<String>,
+    post_logout_redirect_uri: Option<String>,
+}
+
+fn options(config: &Config) -> Result<Options, Misconfigured> {
+    let audiences = Some(config.bearer_jwt_allowed_auds.clone()).filter(|list| !list.is_empty());
+    let lifetime_s = config.session_lifetime_seconds;
     let client = Client {
-        redirect_uri: text("redirect_uri"),
-        ..Client::new(id, text("client_secret"))
+        redirect_uri: config.redirect_uri.clone(),
+        ..Client::new(config.client_id.clone(), config.client_secret.clone())
     };
-    let provider = ProviderOptions::new(config.text("issuer").unwrap_or_default());
+    let provider = ProviderOptions::new(&config.issuer);
     Ok(Options {
         methods: Methods {
             session: true,
             bearer: audiences.is_some(),
-            login: config.flag("redirect_unauthenticated")?,
+            login: config.redirect_unauthenticated,
             ..Methods::default()
         },
         token_rules: TokenRules {
-            algorithms: config.strings("bearer_jwt_allowed_algs")?,
+            algorithms: config.bearer_jwt_allowed_algs.clone(),
             ..TokenRules::default()
         },
         audiences,
         accepts_id_tokens: true,
-        user_info: UserInfoUse::required_if(config.flag("use_userinfo")?),
-        scopes: config.optional_strings("scopes")?.unwrap_or_default(),
+        user_info: UserInfoUse::required_if(config.use_userinfo),
+        scopes: config.scopes.clone(),
         subject: SubjectRules {
             consumer: ConsumerRules {
-                name: text("consumer_name"),
+                name: config.consumer_name.clone(),
                 by: vec![ConsumerField::Username],
                 ..ConsumerRules::default()
             },
             credential_claim: vec!["sub".to_owned()],
-            groups_claim: text("groups_claim").map(|claim| vec![claim]),
+            groups_claim: config.groups_claim.clone().map(|claim| vec![claim]),
             request_headers: request_headers(config)?,
             ..SubjectRules::default()
         },
@@ -255,41 +280,37 @@ fn options(config: &Config<'_>) -> Result<Options, Misconfigured> {
             } else {
                 TokenExpiry::Ignored
             },
-            ..SessionOptions::new(config.text("cookie_name").unwrap_or("OIDCSESSION"))
+            ..SessionOptions::new(config.cookie_name.as_deref().unwrap_or("OIDCSESSION"))
         },
         login: LoginOptions {
-            uses_pkce: config.flag("use_pkce")?,
+            uses_pkce: config.use_pkce,
             ..LoginOptions::new("authorization")
         },
         logout: Some(LogoutOptions {
-            path: text("logout_path").map(LogoutPath::Exact),
+            path: config.logout_path.clone().map(LogoutPath::Exact),
             methods: ["GET", "POST"].map(str::to_owned).to_vec(),
-            redirect_uri: text("post_logout_redirect_uri"),
+            redirect_uri: config.post_logout_redirect_uri.clone(),
             sends_hint: true,
             ..LogoutOptions::default()
         }),
-        skips_authenticated: config.flag("skip_already_auth")?,
+        skips_authenticated: config.skip_already_auth,
         ..Options::new(vec![provider], vec![client], "kong")
     })
 }
 
-fn request_headers(config: &Config<'_>) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
+fn request_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
     let mut headers = Vec::new();
-    let claims = config.get("headers_from_claims").and_then(Value::as_object);
-    for (name, claim) in claims.into_iter().flatten() {
-        let claim = claim.as_str().unwrap_or_default().to_owned();
-        headers.push((
-            header(name, "headers_from_claims")?,
-            HeaderSource::Claim(vec![claim]),
-        ));
+    for (name, claim) in &config.headers_from_claims {
+        let source = HeaderSource::Claim(vec![claim.clone()]);
+        headers.push((named_header("headers_from_claims", name)?, source));
     }
-    for (field, source) in [
-        ("id_token_claims_header", HeaderSource::IdClaims),
-        ("userinfo_claims_header", HeaderSource::UserInfo),
-    ] {
-        if let Some(name) = config.text(field) {
-            headers.push((header(name, field)?, source));
-        }
+    if let Some(name) = &config.id_token_claims_header {
+        let name = named_header("id_token_claims_header", name)?;
+        headers.push((name, HeaderSource::IdClaims));
+    }
+    if let Some(name) = &config.userinfo_claims_header {
+        let name = named_header("userinfo_claims_header", name)?;
+        headers.push((name, HeaderSource::UserInfo));
     }
     Ok(headers)
 }

@@ -3,6 +3,7 @@
 mod browser_fields;
 mod client_fields;
 mod clients;
+mod config;
 mod endpoints;
 mod enterprise_defaults;
 mod fields;
@@ -23,7 +24,7 @@ use bytes::Bytes;
 use endpoints::{Endpoints, Message, PLUGIN};
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
-use troop_plugins_shared::{config::Config, redis_client::RedisClients};
+use troop_plugins_shared::{config::secret, redis_client::RedisClients};
 use troop_schema::{PluginSchema, Shape};
 
 /// The entity with the keys of cookies.
@@ -136,8 +137,9 @@ impl Plugin for OpenIdConnect {
         let tasks = setup.background_tasks;
         let records = self.records.get_or_init(|| tasks.records());
         self.client_keys.stored_in(|| Arc::clone(records));
-        let (options, http) = options::read(setup.config, &self.client_keys, tasks)?;
-        let secret = Config(setup.config).secret("session_secret")?;
+        let config: config::Config = setup.read(self)?;
+        let (options, http) = options::read(&config, &self.client_keys, tasks)?;
+        let secret = secret("session_secret", config.session_secret.as_deref())?;
         let needs_keys = options.methods.login || options.methods.session || options.possession.needs_nonce;
         let cookie_keys = match secret {
             Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
@@ -154,7 +156,7 @@ impl Plugin for OpenIdConnect {
         };
         let needs_certificates = options.possession.certificate != Need::Never;
         let resources = Resources {
-            session_storage: stored_sessions::configure(setup, &self.redis_clients, &storage)?,
+            session_storage: stored_sessions::configure(&config, setup, &self.redis_clients, &storage)?,
             agreement: Some(storage),
             ..Resources::new(&self.providers, http, cookie_keys, tasks)
         };

@@ -2,7 +2,10 @@
 //! then a consumer with one of its names, then the default consumer.
 
 use super::subject::Subject;
-use crate::authentication::{admit_consumer, admit_owner, admit_without_consumer, find_consumer};
+use crate::{
+    authentication::{admit_consumer, admit_owner, admit_without_consumer, find_consumer},
+    openid::subject::{ConsumerField, find_consumer_by},
+};
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use std::sync::Arc;
@@ -21,24 +24,17 @@ const IDS: Uuid = Uuid::from_u128(0x8f4b_27d1_6c3a_4e59_b0d7_51a9_e3c6_2f80);
 
 #[derive(Deserialize)]
 pub(super) struct Consumers {
-    consumer_by: Option<Vec<ConsumerField>>,
+    consumer_by: Vec<ConsumerField>,
     default_consumer: Option<String>,
     /// OIDs, once it is configured.
-    san_dirname_matcher: Option<Vec<String>>,
+    san_dirname_matcher: Vec<String>,
     skip_consumer_lookup: bool,
     authenticated_group_by: String,
 }
 
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum ConsumerField {
-    Username,
-    CustomId,
-}
-
 impl Consumers {
     pub fn configure(mut self) -> Result<Self, Misconfigured> {
-        for name in self.san_dirname_matcher.iter_mut().flatten() {
+        for name in &mut self.san_dirname_matcher {
             let id = attribute_id(name).map(str::to_owned);
             *name = id.ok_or_else(|| wrong("san_dirname_matcher", "unknown attribute"))?;
         }
@@ -56,7 +52,7 @@ impl Consumers {
             self.admit_any(exchange, subject);
             return Ok(true);
         }
-        let attributes = self.san_dirname_matcher.as_deref().unwrap_or_default();
+        let attributes = self.san_dirname_matcher.as_slice();
         for authority in authorities.iter().copied().map(Some).chain([None]) {
             for name in subject.names(attributes) {
                 let found = exchange.lookup().certificate_credential(name, authority).await;
@@ -67,7 +63,8 @@ impl Consumers {
             }
         }
         for name in subject.names(attributes) {
-            if let Some(consumer) = self.named(exchange, name).await.map_err(failed)? {
+            let found = find_consumer_by(&self.consumer_by, name, exchange).await;
+            if let Some(consumer) = found.map_err(failed)? {
                 admit_as(exchange, consumer, name);
                 return Ok(true);
             }
@@ -84,19 +81,6 @@ impl Consumers {
             subject.names(attributes).next().unwrap_or(&subject.name),
         );
         Ok(true)
-    }
-
-    async fn named(&self, exchange: &Exchange<'_>, name: &str) -> Result<Option<Arc<Consumer>>, LookupError> {
-        for field in self.consumer_by.iter().flatten() {
-            let found = match field {
-                ConsumerField::Username => exchange.lookup().consumer_by_username(name),
-                ConsumerField::CustomId => exchange.lookup().consumer_by_custom_id(name),
-            };
-            if let Some(consumer) = found.await? {
-                return Ok(Some(consumer));
-            }
-        }
-        Ok(None)
     }
 
     fn admit_any(&self, exchange: &mut Exchange<'_>, subject: &Subject) {

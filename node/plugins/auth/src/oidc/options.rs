@@ -3,7 +3,7 @@
 use crate::openid::{
     claims::Requirement,
     client_authentication::{Client, ClientAuthentication},
-    config::{claim_headers, header},
+    config::claim_headers,
     login::{CallbackPath, LoginOptions},
     logout::{LogoutOptions, LogoutPath},
     options::{Methods, Options, UserInfoUse},
@@ -15,92 +15,146 @@ use crate::openid::{
 };
 use http::HeaderName;
 use regex::RegexSet;
+use serde::Deserialize;
 use std::time::Duration;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugins_shared::config::{Milliseconds, named_header, wrong};
 use troop_web::lua_pattern::to_regex;
 
 /// The plugin accepts clocks that differ this much.
 const LEEWAY_S: u64 = 120;
 
-pub(super) fn read(config: &Config<'_>) -> Result<Options, Misconfigured> {
-    let is = |field: &str| config.text(field) == Some("yes");
-    let text = |field: &str| config.text(field).map(str::to_owned);
-    let id = text("client_id").unwrap_or_default();
-    let mut provider = ProviderOptions::new(config.text("discovery").unwrap_or_default());
-    provider.endpoints.introspection = text("introspection_endpoint");
+#[derive(Deserialize)]
+pub(super) struct Config {
+    client_id: String,
+    client_secret: Option<String>,
+    discovery: String,
+    introspection_endpoint: Option<String>,
+    introspection_endpoint_auth_method: Option<String>,
+    token_endpoint_auth_method: Option<String>,
+    pub timeout: Option<Milliseconds>,
+    pub ssl_verify: Option<String>,
+    scope: Option<String>,
+    realm: Option<String>,
+    bearer_only: Switch,
+    bearer_jwt_auth_enable: Switch,
+    bearer_jwt_auth_allowed_auds: Option<Vec<String>>,
+    bearer_jwt_auth_signing_algs: Vec<String>,
+    use_jwks: Switch,
+    validate_scope: Switch,
+    introspection_cache_ignore: Switch,
+    skip_already_auth_requests: Switch,
+    filters: Option<String>,
+    ignore_auth_filters: Option<String>,
+    unauth_action: Option<String>,
+    redirect_uri: Option<String>,
+    redirect_uri_path: Option<String>,
+    pub session_secret: Option<String>,
+    logout_path: Option<String>,
+    redirect_after_logout_uri: Option<String>,
+    redirect_after_logout_with_id_token_hint: Switch,
+    revoke_tokens_on_logout: Switch,
+    recovery_page_path: Option<String>,
+    userinfo_header_name: Option<String>,
+    id_token_header_name: Option<String>,
+    access_token_header_name: Option<String>,
+    access_token_as_bearer: Switch,
+    disable_userinfo_header: Switch,
+    disable_id_token_header: Switch,
+    disable_access_token_header: Switch,
+    header_names: Vec<String>,
+    header_claims: Vec<String>,
+    groups_claim: Option<String>,
+}
+
+/// Whether the field is `yes`.
+#[derive(Deserialize)]
+#[serde(from = "Option<String>")]
+struct Switch(bool);
+
+impl From<Option<String>> for Switch {
+    fn from(text: Option<String>) -> Self {
+        Switch(text.as_deref() == Some("yes"))
+    }
+}
+
+pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
+    let id = config.client_id.clone();
+    let mut provider = ProviderOptions::new(&config.discovery);
+    provider.endpoints.introspection = config.introspection_endpoint.clone();
     // The plugin has no field for issuers.
     provider.names_itself = true;
+    let method = |name: Option<&str>| name.and_then(ClientAuthentication::read);
     let client = Client {
-        authentication: config
-            .text("token_endpoint_auth_method")
-            .and_then(ClientAuthentication::read),
-        introspection: config
-            .text("introspection_endpoint_auth_method")
-            .and_then(ClientAuthentication::read),
-        redirect_uri: text("redirect_uri"),
-        ..Client::new(id.clone(), text("client_secret"))
+        authentication: method(config.token_endpoint_auth_method.as_deref()),
+        introspection: method(config.introspection_endpoint_auth_method.as_deref()),
+        redirect_uri: config.redirect_uri.clone(),
+        ..Client::new(id.clone(), config.client_secret.clone())
     };
     let (verifies, asks) = (
-        is("bearer_jwt_auth_enable") || is("use_jwks"),
+        config.bearer_jwt_auth_enable.0 || config.use_jwks.0,
         provider.endpoints.introspection.is_some(),
     );
-    let redirects = !is("bearer_only") && config.text("unauth_action") != Some("deny");
-    let audiences = config.optional_strings("bearer_jwt_auth_allowed_auds")?;
+    let redirects = !config.bearer_only.0 && config.unauth_action.as_deref() != Some("deny");
+    let audiences = config.bearer_jwt_auth_allowed_auds.clone();
     let options = Options::new(
         vec![provider],
         vec![client],
-        config.text("realm").unwrap_or("kong"),
+        config.realm.as_deref().unwrap_or("kong"),
     );
+    let scope = config.scope.as_deref().unwrap_or_default();
     let failed = Answer::new(500, "An unexpected error occurred");
     Ok(Options {
         methods: Methods {
-            session: !is("bearer_only"),
+            session: !config.bearer_only.0,
             bearer: verifies,
             introspection: asks,
             login: redirects,
             ..Methods::default()
         },
         token_rules: TokenRules {
-            algorithms: config.strings("bearer_jwt_auth_signing_algs")?,
+            algorithms: config.bearer_jwt_auth_signing_algs.clone(),
             leeway_s: LEEWAY_S,
             ..TokenRules::default()
         },
-        audiences: is("bearer_jwt_auth_enable").then(|| audiences.unwrap_or_else(|| vec![id])),
+        audiences: config
+            .bearer_jwt_auth_enable
+            .0
+            .then(|| audiences.unwrap_or_else(|| vec![id])),
         accepts_id_tokens: true,
-        user_info: if is("disable_userinfo_header") {
+        user_info: if config.disable_userinfo_header.0 {
             UserInfoUse::Never
         } else {
             UserInfoUse::IfPossible
         },
-        scopes: config
-            .text("scope")
-            .unwrap_or_default()
-            .split_whitespace()
-            .map(str::to_owned)
-            .collect(),
+        scopes: scope.split_whitespace().map(str::to_owned).collect(),
         subject: subject(config)?,
         session: SessionOptions::new("session"),
         login: LoginOptions {
-            callback_path: Some(text("redirect_uri_path").map_or(CallbackPath::Toggled, CallbackPath::Fixed)),
+            callback_path: Some(
+                config
+                    .redirect_uri_path
+                    .clone()
+                    .map_or(CallbackPath::Toggled, CallbackPath::Fixed),
+            ),
             ..LoginOptions::new("authorization")
         },
         logout: Some(LogoutOptions {
-            path: text("logout_path").map(LogoutPath::Exact),
+            path: config.logout_path.clone().map(LogoutPath::Exact),
             methods: ["GET", "POST"].map(str::to_owned).to_vec(),
-            revokes: is("revoke_tokens_on_logout"),
-            redirect_uri: text("redirect_after_logout_uri"),
-            skips_provider: config.text("redirect_after_logout_uri").is_some(),
-            sends_hint: is("redirect_after_logout_with_id_token_hint"),
+            revokes: config.revoke_tokens_on_logout.0,
+            redirect_uri: config.redirect_after_logout_uri.clone(),
+            skips_provider: config.redirect_after_logout_uri.is_some(),
+            sends_hint: config.redirect_after_logout_with_id_token_hint.0,
             ..LogoutOptions::default()
         }),
         refusals: RefusalOptions {
-            failed: failed.or_redirect(config.text("recovery_page_path"), "recovery_page_path")?,
+            failed: failed.or_redirect(config.recovery_page_path.as_deref(), "recovery_page_path")?,
             ..options.refusals
         },
-        skips_authenticated: is("skip_already_auth_requests"),
+        skips_authenticated: config.skip_already_auth_requests.0,
         open_paths: open_paths(config)?,
-        cache_lifetime: if is("introspection_cache_ignore") {
+        cache_lifetime: if config.introspection_cache_ignore.0 {
             Duration::ZERO
         } else {
             options.cache_lifetime
@@ -109,62 +163,56 @@ pub(super) fn read(config: &Config<'_>) -> Result<Options, Misconfigured> {
     })
 }
 
-fn subject(config: &Config<'_>) -> Result<SubjectRules, Misconfigured> {
-    let is = |field: &str| config.text(field) == Some("yes");
+fn subject(config: &Config) -> Result<SubjectRules, Misconfigured> {
     let scope = Requirement::Words {
         claim: vec!["scope".to_owned()],
-        any_of: config.text("scope").map(str::to_owned).into_iter().collect(),
+        any_of: config.scope.clone().into_iter().collect(),
     };
     Ok(SubjectRules {
-        requirements: if is("validate_scope") {
+        requirements: if config.validate_scope.0 {
             vec![scope]
         } else {
             Vec::new()
         },
         credential_claim: vec!["sub".to_owned()],
-        groups_claim: config.text("groups_claim").map(|claim| vec![claim.to_owned()]),
+        groups_claim: config.groups_claim.as_deref().map(|claim| vec![claim.to_owned()]),
         request_headers: request_headers(config)?,
         ..SubjectRules::default()
     })
 }
 
-fn request_headers(config: &Config<'_>) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
-    let is = |field: &str| config.text(field) == Some("yes");
-    let list = |field| Ok(config.optional_strings(field)?.unwrap_or_default());
-    let token = if is("access_token_as_bearer") {
+fn request_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderSource)>, Misconfigured> {
+    let token = if config.access_token_as_bearer.0 {
         HeaderSource::Bearer
     } else {
         HeaderSource::AccessToken
     };
-    let mut headers = claim_headers(&list("header_claims")?, &list("header_names")?, "header_names")?;
-    for (field, is_off, source) in [
-        (
-            "userinfo_header_name",
-            is("disable_userinfo_header"),
-            HeaderSource::AnyClaims,
-        ),
-        (
-            "id_token_header_name",
-            is("disable_id_token_header"),
-            HeaderSource::IdClaims,
-        ),
-        (
-            "access_token_header_name",
-            is("disable_access_token_header"),
-            token,
-        ),
-    ] {
-        if let (Some(name), false) = (config.text(field), is_off) {
-            headers.push((header(name, field)?, source));
-        }
+    let mut headers = claim_headers(&config.header_claims, &config.header_names, "header_names")?;
+    if let (Some(name), false) = (&config.userinfo_header_name, config.disable_userinfo_header.0) {
+        let name = named_header("userinfo_header_name", name)?;
+        headers.push((name, HeaderSource::AnyClaims));
+    }
+    if let (Some(name), false) = (&config.id_token_header_name, config.disable_id_token_header.0) {
+        let name = named_header("id_token_header_name", name)?;
+        headers.push((name, HeaderSource::IdClaims));
+    }
+    if let (Some(name), false) = (
+        &config.access_token_header_name,
+        config.disable_access_token_header.0,
+    ) {
+        let name = named_header("access_token_header_name", name)?;
+        headers.push((name, token));
     }
     Ok(headers)
 }
 
-fn open_paths(config: &Config<'_>) -> Result<RegexSet, Misconfigured> {
+fn open_paths(config: &Config) -> Result<RegexSet, Misconfigured> {
     let mut patterns = Vec::new();
-    for field in ["filters", "ignore_auth_filters"] {
-        let written = config.text(field).unwrap_or_default().split(',').map(str::trim);
+    for (field, text) in [
+        ("filters", &config.filters),
+        ("ignore_auth_filters", &config.ignore_auth_filters),
+    ] {
+        let written = text.as_deref().unwrap_or_default().split(',').map(str::trim);
         for pattern in written.filter(|pattern| !pattern.is_empty()) {
             patterns.push(to_regex(pattern).ok_or_else(|| not_a_pattern(field))?);
         }

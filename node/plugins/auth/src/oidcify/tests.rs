@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::openid::test_provider::TestProvider;
+use serde_json::Value;
 use troop_plugins_testing::{TestExchange, TestResult, configured, consumer};
 
 async fn run(provider: &TestProvider, changes: Value, token: &str) -> TestResult {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use std::time::Duration;
 use troop_client::{HttpClient, Trust};
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::config::{named_header, wrong};
 use troop_schema::Field;
 
 /// Discovery documents and key sets have some KiB.
@@ -50,12 +50,14 @@ pub(crate) fn http_client(
     HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES).map_err(|reason| wrong(field, reason))
 }
 
-pub(crate) fn places(names: &[String]) -> Places {
-    let has = |name: &str| names.iter().any(|own| own == name);
-    Places {
-        header: has("header"),
-        query: has("query"),
-        body: has("body"),
+impl From<Vec<String>> for Places {
+    fn from(names: Vec<String>) -> Self {
+        let has = |name: &str| names.iter().any(|own| own == name);
+        Places {
+            header: has("header"),
+            query: has("query"),
+            body: has("body"),
+        }
     }
 }
 
@@ -70,10 +72,11 @@ pub(crate) fn claim_headers(
     }
     let pairs = claims.iter().zip(names);
     pairs
-        .map(|(claim, name)| Ok((header(name, field)?, HeaderSource::Claim(vec![claim.clone()]))))
+        .map(|(claim, name)| {
+            Ok((
+                named_header(field, name)?,
+                HeaderSource::Claim(vec![claim.clone()]),
+            ))
+        })
         .collect()
-}
-
-pub(crate) fn header(name: &str, field: &'static str) -> Result<HeaderName, Misconfigured> {
-    HeaderName::try_from(name).map_err(|_| wrong(field, "not a header name"))
 }

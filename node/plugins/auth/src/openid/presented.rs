@@ -3,6 +3,7 @@
 use super::cookies;
 use base64::Engine as _;
 use http::HeaderName;
+use serde::Deserialize;
 use troop_plugin_api::Exchange;
 use troop_plugins_shared::{
     base64_engines::BASE64,
@@ -13,7 +14,8 @@ use troop_web::{Arguments, query};
 /// The largest body in which credentials are looked for. Forms with credentials are small.
 const BODY_MAX_BYTES: u64 = 64 * 1024;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Vec<String>")]
 pub(crate) struct Places {
     pub header: bool,
     pub query: bool,

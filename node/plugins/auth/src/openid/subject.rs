@@ -9,6 +9,7 @@ use super::{
 use crate::authentication::{admit_consumer, admit_without_consumer};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared};
@@ -40,7 +41,8 @@ pub(crate) struct ConsumerRules {
     pub is_optional: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum ConsumerField {
     CustomId,
     Username,
@@ -130,7 +132,7 @@ impl Subject {
             return Err(refusal.clone());
         }
         let consumer = match &self.consumer {
-            Some(name) => find_consumer(&rules.consumer.by, name, exchange).await,
+            Some(name) => find_consumer_by(&rules.consumer.by, name, exchange).await,
             None => Ok(None),
         };
         let consumer = consumer.map_err(|error| Refusal::Failed(error.to_string()))?;
@@ -184,7 +186,7 @@ fn credential(issuer: &str, identifier: &str, claims: &Claims) -> Credential {
     Credential::new(id, Uuid::nil(), record)
 }
 
-async fn find_consumer(
+pub(crate) async fn find_consumer_by(
     by: &[ConsumerField],
     name: &str,
     exchange: &Exchange<'_>,

@@ -1,31 +1,25 @@
 //! The clients of a configuration: ids, secrets, keys and ways to authenticate, which belong together by position.
 
+use super::config::Config;
 use crate::openid::{
     client_authentication::{Client, ClientAuthentication, ClientKey},
     own_keys::OwnKeys,
 };
-use serde_json::Value;
 use std::sync::Arc;
 use troop_jose::SigningKey;
 use troop_plugin_api::Misconfigured;
-use troop_plugins_shared::config::{Config, wrong};
+use troop_plugins_shared::config::wrong;
 
 /// The last way to authenticate and the last redirect URI also count for the clients after it.
-pub(super) fn read(config: &Config<'_>, own_keys: &Arc<OwnKeys>) -> Result<Vec<Client>, Misconfigured> {
-    let list = |field| Ok(config.optional_strings(field)?.unwrap_or_default());
-    let (ids, secrets) = (list("client_id")?, list("client_secret")?);
-    let (ways, algorithms) = (list("client_auth")?, list("client_alg")?);
-    let redirect_uris = list("redirect_uri")?;
-    let keys = config.get("client_jwk").and_then(Value::as_array);
+pub(super) fn read(config: &Config, own_keys: &Arc<OwnKeys>) -> Result<Vec<Client>, Misconfigured> {
     let at_or_last = |list: &[String], at: usize| list.get(at).or(list.last()).cloned();
     let mut clients = Vec::new();
-    for (at, id) in ids.into_iter().enumerate() {
-        let way = at_or_last(&ways, at).and_then(|name| ClientAuthentication::read(&name));
-        let algorithm = at_or_last(&algorithms, at);
-        let key = keys.and_then(|keys| keys.get(at));
+    for (at, id) in config.client_id.iter().enumerate() {
+        let way = at_or_last(&config.client_auth, at).and_then(|name| ClientAuthentication::read(&name));
+        let algorithm = at_or_last(&config.client_alg, at);
         let client = Client {
             authentication: way,
-            key: match (way, key) {
+            key: match (way, config.client_jwk.get(at)) {
                 (Some(ClientAuthentication::PrivateKeyJwt), Some(jwk)) => {
                     let key = SigningKey::of_jwk(jwk, algorithm.as_deref());
                     let key = key.map_err(|reason| wrong("client_jwk", &reason.to_string()))?;
@@ -37,8 +31,8 @@ pub(super) fn read(config: &Config<'_>, own_keys: &Arc<OwnKeys>) -> Result<Vec<C
                 _ => None,
             },
             algorithm,
-            redirect_uri: at_or_last(&redirect_uris, at),
-            ..Client::new(id, secrets.get(at).cloned())
+            redirect_uri: at_or_last(&config.redirect_uri, at),
+            ..Client::new(id.clone(), config.client_secret.get(at).cloned())
         };
         clients.push(client);
     }

@@ -1,13 +1,12 @@
 //! The fields that say where sessions are stored.
 
-use super::enterprise_defaults::accepted_in_redis;
+use super::{config::Config, enterprise_defaults::accepted_in_redis};
 use crate::openid::{
     cluster_storage::ClusterStorage,
     session_storage::{SESSION_MAX_BYTES, SessionStorage},
 };
 use troop_plugin_api::{Misconfigured, Setup};
 use troop_plugins_shared::{
-    config::Config,
     redis_client::{RedisClients, RedisServer},
     redis_fields,
 };
@@ -54,15 +53,15 @@ pub(super) fn with_redis(schema: PluginSchema) -> PluginSchema {
 }
 
 pub(super) fn configure(
+    config: &Config,
     setup: &Setup<'_>,
     clients: &RedisClients,
     cluster: &ClusterStorage,
 ) -> Result<SessionStorage, Misconfigured> {
-    Ok(match Config(setup.config).text("session_storage") {
+    Ok(match config.session_storage.as_deref() {
         Some("redis") => {
             let server = RedisServer::configure(setup.config)?.with_replies_of(SESSION_MAX_BYTES);
-            let redis = Config(setup.config).get("redis");
-            let prefix = redis.and_then(|redis| redis.get("prefix")?.as_str());
+            let prefix = config.redis.prefix.as_deref();
             SessionStorage::Redis {
                 client: clients.client(server, setup.background_tasks),
                 prefix: prefix.unwrap_or("openid-connect:").to_owned(),
