@@ -2,13 +2,17 @@
 //! skipped, and what a refused client gets: a challenge, or the anonymous consumer.
 
 use crate::authentication::{AuthError, finish, is_satisfied};
+use base64::Engine as _;
 use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, Reply, Setup,
 };
-use troop_plugins_shared::config::{read_part, wrong};
+use troop_plugins_shared::{
+    base64_engines::BASE64,
+    config::{read_part, wrong},
+};
 
 pub(crate) trait CredentialCheck: Send + Sync + Sized + 'static {
     /// For `WWW-Authenticate` of 401 responses. `None` if the check sets the header itself.
@@ -98,4 +102,11 @@ impl<C: CredentialCheck> Handler for Authenticator<C> {
             finish(exchange, outcome, anonymous).await
         })
     }
+}
+
+/// `NAME:PASSWORD` in Base64. The name is not empty.
+pub(crate) fn name_and_password(coded: &str) -> Option<(String, String)> {
+    let plain = String::from_utf8(BASE64.decode(coded.trim_start()).ok()?).ok()?;
+    let (name, password) = plain.split_once(':')?;
+    (!name.is_empty()).then(|| (name.to_owned(), password.to_owned()))
 }

@@ -4,9 +4,8 @@
 
 use crate::{
     authentication::{AuthError, admit_owner, find_credential, header_value},
-    credential_check::{CredentialCheck, refused},
+    credential_check::{CredentialCheck, name_and_password, refused},
 };
-use base64::Engine as _;
 use http::{
     HeaderName,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION},
@@ -14,7 +13,6 @@ use http::{
 use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{Credential, Exchange};
-use troop_plugins_shared::base64_engines::BASE64;
 use troop_schema::password;
 
 const CREDENTIALS: &str = "basicauth_credentials";
@@ -76,12 +74,8 @@ impl Credentials {
         let coded = text
             .strip_prefix("Basic")
             .or_else(|| text.strip_prefix("basic"))?;
-        let plain = BASE64.decode(coded.trim_start()).ok()?;
-        let colon = plain.iter().position(|b| *b == b':').filter(|at| *at > 0)?;
-        Some(Credentials {
-            username: String::from_utf8(plain[..colon].to_vec()).ok()?,
-            password: String::from_utf8(plain[colon + 1..].to_vec()).ok()?,
-        })
+        let (username, password) = name_and_password(coded)?;
+        Some(Credentials { username, password })
     }
 
     fn matches(&self, credential: &Credential) -> bool {

@@ -7,9 +7,8 @@ use super::{
 };
 use crate::{
     authentication::{AuthError, admit_without_consumer},
-    credential_check::{CredentialCheck, refused},
+    credential_check::{CredentialCheck, name_and_password, refused},
 };
-use base64::Engine as _;
 use http::{
     HeaderName, HeaderValue,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION},
@@ -22,10 +21,7 @@ use std::{
 };
 use tokio::time::timeout;
 use troop_plugin_api::{Credential, Exchange, Misconfigured, PluginError};
-use troop_plugins_shared::{
-    base64_engines::BASE64,
-    config::{Milliseconds, wrong},
-};
+use troop_plugins_shared::config::{Milliseconds, wrong};
 use uuid::Uuid;
 
 #[derive(Deserialize)]
@@ -117,14 +113,9 @@ impl PasswordCheck {
         if !scheme.eq_ignore_ascii_case(&self.scheme) {
             return None;
         }
-        let plain = String::from_utf8(BASE64.decode(coded.trim_start()).ok()?).ok()?;
-        let (username, password) = plain.split_once(':')?;
+        let (username, password) = name_and_password(coded)?;
         // RFC 4513 §5.1.2: servers accept every name without a password, as an anonymous user.
-        let is_complete = !username.is_empty() && !password.is_empty();
-        is_complete.then(|| Credentials {
-            username: username.to_owned(),
-            password: password.to_owned(),
-        })
+        (!password.is_empty()).then_some(Credentials { username, password })
     }
 
     async fn is_valid(&self, credentials: &Credentials) -> Result<bool, LdapError> {

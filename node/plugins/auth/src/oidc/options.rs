@@ -103,6 +103,7 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
         config.realm.as_deref().unwrap_or("kong"),
     );
     let scope = config.scope.as_deref().unwrap_or_default();
+    let callback = config.redirect_uri_path.clone();
     let failed = Answer::new(500, "An unexpected error occurred");
     Ok(Options {
         methods: Methods {
@@ -131,12 +132,7 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
         subject: subject(config)?,
         session: SessionOptions::new("session"),
         login: LoginOptions {
-            callback_path: Some(
-                config
-                    .redirect_uri_path
-                    .clone()
-                    .map_or(CallbackPath::Toggled, CallbackPath::Fixed),
-            ),
+            callback_path: Some(callback.map_or(CallbackPath::Toggled, CallbackPath::Fixed)),
             ..LoginOptions::new("authorization")
         },
         logout: Some(LogoutOptions {

@@ -1,14 +1,11 @@
 //! Finds credentials in a request: in headers, in the query, in the body and in cookies.
 
 use super::cookies;
-use base64::Engine as _;
+use crate::credential_check::name_and_password;
 use http::HeaderName;
 use serde::Deserialize;
 use troop_plugin_api::Exchange;
-use troop_plugins_shared::{
-    base64_engines::BASE64,
-    form::{Field, FormBody},
-};
+use troop_plugins_shared::form::{Field, FormBody};
 use troop_web::{Arguments, query};
 
 /// The largest body in which credentials are looked for. Forms with credentials are small.
@@ -261,10 +258,7 @@ pub(crate) async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
 
 fn basic(exchange: &Exchange<'_>) -> Option<(String, String)> {
     let header = String::from_utf8(exchange.request.header("authorization")?).ok()?;
-    let pair = BASE64.decode(after_word(&header, "Basic")?).ok()?;
-    let pair = String::from_utf8(pair).ok()?;
-    let (name, secret) = pair.split_once(':')?;
-    (!name.is_empty()).then(|| (name.to_owned(), secret.to_owned()))
+    name_and_password(&after_word(&header, "Basic")?)
 }
 
 /// The rest of a text that begins with this word in any case.

@@ -1,6 +1,6 @@
 //! Fields of `openid-connect` for the clients at the provider, and for tokens that are bound to those who use them.
 
-use super::fields::{Fields, seconds, unused};
+use super::fields::{Fields, seconds};
 use crate::openid::{client_authentication::ClientAuthentication, config::texts};
 use troop_jose::{PUBLIC_KEY_ALGORITHMS, SECRET_ALGORITHMS};
 use troop_plugins_shared::config::flag;
@@ -159,10 +159,7 @@ fn possession() -> Fields {
         ),
         (
             "proof_of_possession_auth_methods_validation",
-            unused(
-                flag(true),
-                "Has no effect: proofs belong to tokens, other methods need none.",
-            ),
+            flag(true).describe("Has no effect: proofs belong to tokens, other methods need none."),
         ),
         (
             "dpop_proof_lifetime",

@@ -37,11 +37,6 @@ fn url(text: &'static str) -> Field {
     typedef::url().describe(text)
 }
 
-/// For files that set it.
-pub(super) fn unused(field: Field, text: &'static str) -> Field {
-    field.describe(text)
-}
-
 fn provider() -> Fields {
     vec![
         (
