@@ -12,7 +12,7 @@ use serde::Deserialize;
 use std::time::SystemTime;
 use subtle::ConstantTimeEq as _;
 use troop_plugin_api::Exchange;
-use troop_plugins_shared::{base64_engines::BASE64, stop::read_body};
+use troop_plugins_shared::{base64_engines::BASE64, body, stop::Stop};
 
 pub(super) const ALGORITHMS: [&str; 4] = ["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"];
 
@@ -131,7 +131,7 @@ fn read_date(text: &str) -> Option<SystemTime> {
 /// Whether the body matches the `Digest` header. Without the header the body must be empty.
 async fn matches_digest(exchange: &mut Exchange<'_>) -> Result<bool, AuthError> {
     let expected = exchange.request.header("digest");
-    let body = read_body(exchange).await?;
+    let body = body::whole(exchange).await.map_err(Stop::from)?;
     let Some(expected) = expected else {
         return Ok(body.is_empty());
     };

@@ -18,10 +18,12 @@ use crate::{
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, BodyError, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reply,
-    Scheme, Setup,
+    AccessResult, Action, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reply, Scheme, Setup,
 };
-use troop_plugins_shared::form::{Field, FormBody};
+use troop_plugins_shared::{
+    body::Unreadable,
+    form::{Field, FormBody},
+};
 use troop_web::{Arguments, query};
 use uuid::Uuid;
 
@@ -107,7 +109,10 @@ impl OAuth2Handler {
         }
         let parameters = match Parameters::read(exchange).await {
             Ok(parameters) => parameters,
-            Err(error) => return Ok(unread(&error).into()),
+            Err(Unreadable::Failed(_)) => {
+                return Ok(Reply::error(400, "The request body cannot be read").into());
+            }
+            Err(reason) => return reason.into_reply().map(Action::from),
         };
         let responded = match endpoint {
             Endpoint::Token => issue_token(&self.settings, &self.tokens, &parameters, exchange).await,
@@ -278,13 +283,6 @@ async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
         return None;
     }
     FormBody::of_request(exchange).await
-}
-
-fn unread(error: &BodyError) -> Reply {
-    match error {
-        BodyError::TooLarge { .. } => Reply::error(413, "Payload too large"),
-        BodyError::Broken(_) => Reply::error(400, "The request body cannot be read"),
-    }
 }
 
 fn admit(

@@ -1,8 +1,11 @@
 //! Parameters of the endpoints: query arguments and fields of the body, which count first.
 
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{BodyError, Exchange};
-use troop_plugins_shared::form::{Field, FormBody};
+use troop_plugin_api::Exchange;
+use troop_plugins_shared::{
+    body::{self, Unreadable},
+    form::{Field, FormBody},
+};
 use troop_web::query;
 
 /// It has no `Debug`, because there are secrets among them.
@@ -12,11 +15,11 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    pub async fn read(exchange: &mut Exchange<'_>) -> Result<Self, BodyError> {
+    pub async fn read(exchange: &mut Exchange<'_>) -> Result<Self, Unreadable> {
         let query = query::arguments(exchange.request.query()).collect();
         let form = match exchange.request.header("content-type") {
             Some(kind) if exchange.request.method() != "GET" => {
-                let body = exchange.request.body().read().await?;
+                let body = body::whole(exchange).await?;
                 FormBody::read(&String::from_utf8_lossy(&kind), &body)
             }
             _ => None,

@@ -5,7 +5,10 @@ use crate::credential_check::name_and_password;
 use http::HeaderName;
 use serde::Deserialize;
 use troop_plugin_api::Exchange;
-use troop_plugins_shared::form::{Field, FormBody};
+use troop_plugins_shared::{
+    body,
+    form::{Field, FormBody},
+};
 use troop_web::{Arguments, query};
 
 /// The largest body in which credentials are looked for. Forms with credentials are small.
@@ -252,7 +255,7 @@ pub(crate) async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
     if length == 0 || length > BODY_MAX_BYTES {
         return None;
     }
-    let body = exchange.request.body().read().await.ok()?;
+    let body = body::whole(exchange).await.ok()?;
     FormBody::read(&kind, &body)
 }
 
