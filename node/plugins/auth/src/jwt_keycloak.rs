@@ -226,6 +226,7 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
             ..TokenRules::default()
         },
         subject: SubjectRules {
+            plugin: "jwt-keycloak",
             requirements: requirements(config)?,
             consumer: consumer(config),
             credential_claim: vec!["sub".to_owned()],

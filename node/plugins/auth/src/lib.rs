@@ -22,7 +22,10 @@ pub mod opa;
 pub(crate) mod openid;
 pub mod openid_connect;
 pub mod session;
+#[cfg(test)]
+mod test_caller;
 pub mod tls_handshake_modifier;
 pub mod tls_metadata_headers;
+mod users;
 
 pub use openid::{providers::Providers, token_issuer::TokenIssuer};

@@ -261,6 +261,7 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
         user_info: UserInfoUse::required_if(config.use_userinfo),
         scopes: config.scopes.clone(),
         subject: SubjectRules {
+            plugin: "oidcify",
             consumer: ConsumerRules {
                 name: config.consumer_name.clone(),
                 by: vec![ConsumerField::Username],

@@ -3,8 +3,9 @@
 
 use super::users::{User, Users};
 use crate::{
-    authentication::{AuthError, admit_without_consumer, finish, is_satisfied},
+    authentication::{AuthError, finish, is_satisfied},
     credential_check::challenge,
+    users::admit_user,
 };
 use base64::Engine as _;
 use http::{
@@ -12,17 +13,13 @@ use http::{
     header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use serde::Deserialize;
-use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Credential, Exchange, Handler, Misconfigured, Phases,
-    PluginError, Reply,
+    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
 };
 use troop_plugins_shared::{base64_engines::BASE64, config::wrong, secret_cache::SecretCache};
-use troop_schema::Record;
 use troop_stdx::clock::now_s;
-use uuid::Uuid;
 
 /// The time of SHA-crypt grows with the square of the length. `htpasswd` takes no longer password.
 const PASSWORD_MAX_BYTES: usize = 256;
@@ -84,7 +81,7 @@ impl FileCheck {
         {
             match self.verify(user, password).await? {
                 Some(true) => {
-                    admit(exchange, &name);
+                    admit_user(exchange, "htpasswd-auth", &format!("htpasswd:{name}"), &name);
                     outcome = Ok(());
                 }
                 Some(false) => {}
@@ -146,17 +143,6 @@ fn credentials(value: &[u8]) -> Option<(String, Vec<u8>)> {
     (password.len() <= PASSWORD_MAX_BYTES).then(|| (name, password.to_vec()))
 }
 
-fn admit(exchange: &mut Exchange<'_>, name: &str) {
-    let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, format!("htpasswd:{name}").as_bytes());
-    let record = Record::from_iter([("username".to_owned(), json!(name))]);
-    let identifier = HeaderValue::from_bytes(name.as_bytes()).ok();
-    admit_without_consumer(
-        exchange,
-        Arc::new(Credential::new(id, Uuid::nil(), record)),
-        identifier,
-    );
-}
-
 impl Handler for FileCheck {
     fn identity_headers(&self) -> &[HeaderName] {
         &CONSUMER_HEADERS
@@ -178,6 +164,7 @@ impl Handler for FileCheck {
 mod tests {
     use super::*;
     use crate::htpasswd_auth::HtpasswdAuth;
+    use serde_json::json;
     use troop_plugins_testing::{TestExchange, TestResult, configured};
 
     /// The first line of `u` has the password `p:w`.

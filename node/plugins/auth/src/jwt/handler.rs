@@ -8,13 +8,14 @@ use super::{
 use crate::{
     authentication::{AuthError, admit_cached, admit_owner, find_credential, header_value},
     credential_check::{CredentialCheck, challenge},
+    users,
 };
 use http::{HeaderValue, header::WWW_AUTHENTICATE};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_jose::Token;
-use troop_plugin_api::{Credential, Exchange, Misconfigured, Reply, Shared};
+use troop_plugin_api::{Credential, Exchange, Misconfigured, Reply};
 use troop_stdx::clock::now_s;
 
 const CREDENTIALS: &str = "jwt_secrets";
@@ -70,9 +71,7 @@ impl CredentialCheck for TokenCheck {
         let is_admitted = self.check_claims(&token, now_s() as f64).is_ok()
             && admit_cached(exchange, credential, Some(identifier));
         if is_admitted {
-            exchange
-                .shared
-                .put_arc(Shared::AUTHENTICATED_JWT, Arc::clone(&token.text));
+            token.publish(exchange);
         }
         is_admitted
     }
@@ -93,7 +92,7 @@ impl CredentialCheck for TokenCheck {
         self.check_claims(&token, now_s() as f64)?;
         let identifier = header_value(&credential, "key")?;
         if admit_owner(exchange, credential, identifier).await? {
-            exchange.shared.put(Shared::AUTHENTICATED_JWT, text);
+            token.publish(exchange);
             return Ok(());
         }
         let message = format!("Could not find consumer for '{}={}'", self.claim, token.issuer);
@@ -140,7 +139,12 @@ impl TokenCheck {
         let credential =
             credential.ok_or_else(|| self.invalid(&format!("No credentials found for given '{claim}'")))?;
         self.check_signature(&token, &credential)?;
+        // An identity provider signs for all its users with one credential.
+        let mut names = token.claims.keys();
+        let has_user = names.any(|name| name != claim && users::is_about_user(name));
+        let name = token.claims.get("sub").and_then(Value::as_str);
         let verified = Arc::new(VerifiedToken {
+            user: has_user.then(|| users::of_claims("jwt", name.unwrap_or_default(), &[&token.claims])),
             text: Arc::new(text.to_owned()),
             claim: claim.clone(),
             secret_is_base64: self.secret_is_base64,

@@ -8,7 +8,7 @@ use std::{
     cell::RefCell,
     sync::{Arc, Weak},
 };
-use troop_plugin_api::Credential;
+use troop_plugin_api::{Credential, Exchange, Shared, Subject};
 
 /// For each worker: two thousand usual tokens.
 const CACHE_MAX_BYTES: u64 = 4 << 20;
@@ -21,6 +21,8 @@ pub(super) struct VerifiedToken {
     pub claim: String,
     pub secret_is_base64: bool,
     pub issuer: String,
+    /// `None` if the token names nothing but its credential.
+    pub user: Option<Arc<Subject>>,
     /// The claims `exp` and `nbf`, if they are numbers.
     pub expires_s: Option<f64>,
     pub starts_s: Option<f64>,
@@ -31,6 +33,15 @@ pub(super) struct VerifiedToken {
 }
 
 impl VerifiedToken {
+    /// Tells later plugins about the token and its user.
+    pub fn publish(&self, exchange: &mut Exchange<'_>) {
+        let text = Arc::clone(&self.text);
+        exchange.shared.put_arc(Shared::AUTHENTICATED_JWT, text);
+        if let Some(user) = &self.user {
+            exchange.vouch_for(Arc::clone(user));
+        }
+    }
+
     /// Whether this very credential verified it.
     pub fn is_of(&self, credential: &Arc<Credential>) -> bool {
         Arc::as_ptr(credential) == self.credential.as_ptr()
@@ -74,6 +85,7 @@ mod tests {
     fn the_signature_of_a_verified_token_does_not_vouch_for_other_claims() {
         let text = "header.claims.a-signature-of-some-length";
         insert(&Arc::new(VerifiedToken {
+            user: None,
             text: Arc::new(text.to_owned()),
             claim: "iss".to_owned(),
             secret_is_base64: false,

@@ -6,23 +6,22 @@ use super::{
     result_cache::ResultCache,
 };
 use crate::{
-    authentication::{AuthError, admit_without_consumer},
+    authentication::AuthError,
     credential_check::{CredentialCheck, name_and_password, refused},
+    users::admit_user,
 };
 use http::{
-    HeaderName, HeaderValue,
+    HeaderName,
     header::{AUTHORIZATION, PROXY_AUTHORIZATION},
 };
 use serde::Deserialize;
-use serde_json::json;
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::timeout;
-use troop_plugin_api::{Credential, Exchange, Misconfigured, PluginError};
+use troop_plugin_api::{Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::config::{Milliseconds, wrong};
-use uuid::Uuid;
 
 #[derive(Deserialize)]
 pub(super) struct Config {
@@ -144,14 +143,7 @@ impl PasswordCheck {
             exchange.request.remove_header(PROXY_AUTHORIZATION);
         }
         let id = format!("ldap://{}/{}#{username}", self.directory.host, self.base_dn);
-        let record = json!({ "username": username });
-        let credential = Credential::new(
-            Uuid::new_v5(&Uuid::NAMESPACE_URL, id.as_bytes()),
-            Uuid::nil(),
-            record.as_object().cloned().unwrap_or_default(),
-        );
-        let identifier = HeaderValue::from_bytes(username.as_bytes()).ok();
-        admit_without_consumer(exchange, Arc::new(credential), identifier);
+        admit_user(exchange, "ldap-auth", &id, username);
     }
 }
 

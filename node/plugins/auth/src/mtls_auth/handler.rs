@@ -8,14 +8,17 @@ use super::{
     revocation::{self, Revocation},
     subject::{Subject, pem},
 };
-use crate::authentication::{AuthError, consumer_headers_and, finish, is_satisfied};
+use crate::{
+    authentication::{AuthError, consumer_headers_and, finish, is_satisfied},
+    users::holder,
+};
 use http::{HeaderName, HeaderValue, header::LOCATION};
 use regex::Regex;
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, CertificateRequest, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply,
-    Setup, Shared,
+    Setup, Shared, Subject as User,
 };
 use troop_plugins_shared::{config::wrong, secret_cache::SecretCache};
 use troop_schema::{Record, pki::Certificate};
@@ -65,6 +68,7 @@ pub(super) struct Caches {
 pub(super) struct Verified {
     chain: Chain,
     subject: Subject,
+    user: Arc<User>,
 }
 
 pub(super) struct CertificateCheck {
@@ -139,7 +143,7 @@ impl CertificateCheck {
             Ok(verified) => verified,
             Err(invalid) => return self.not_verified(exchange, own, &invalid),
         };
-        let Verified { chain, subject } = &*verified;
+        let Verified { chain, subject, user } = &*verified;
         if let Err(reason) = self.revocation.check(own, &chain.issuer).await {
             return self.not_verified(exchange, own, &Invalid::new(&reason));
         }
@@ -150,6 +154,7 @@ impl CertificateCheck {
             .admit(exchange, subject, &chain.authorities)
             .await?
         {
+            exchange.vouch_for(Arc::clone(user));
             return Ok(());
         }
         log_refusal(
@@ -199,7 +204,9 @@ impl CertificateCheck {
         Ok(chain.and_then(|chain| {
             let ends_s = chain.ends_s.unsigned_abs().min(now_s() + self.cache_ttl_s);
             let subject = subject_of(&sent[0]).ok_or_else(|| Invalid::new("it is malformed"))?;
-            let verified = Arc::new(Verified { chain, subject });
+            let name = subject.names(&[]).next().unwrap_or(&subject.name);
+            let user = Arc::new(holder("mtls-auth", name, &sent[0]));
+            let verified = Arc::new(Verified { chain, subject, user });
             self.caches.chains.put(key, Arc::clone(&verified), ends_s);
             Ok(verified)
         }))
@@ -219,6 +226,9 @@ impl CertificateCheck {
             .filter(|_| is_let_in)
             .map(|subject| (own, subject));
         self.set_ssl_headers(exchange, "FAILED:unable to verify the certificate", shown);
+        if is_let_in {
+            exchange.vouch_for(holder("mtls-auth", "", own));
+        }
         if is_let_in && self.anonymous.is_none() {
             // Anybody can write any name into such a certificate.
             return self.check_subject("");

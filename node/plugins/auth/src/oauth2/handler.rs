@@ -19,6 +19,7 @@ use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Action, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reply, Scheme, Setup,
+    Subject,
 };
 use troop_plugins_shared::{
     body::Unreadable,
@@ -293,6 +294,8 @@ fn admit(
 ) -> Result<(), PluginError> {
     let identifier = header_value(&application, "client_id")?;
     admit_consumer(exchange, consumer, application, Some(identifier));
+    let user = Subject::new("oauth2", token.text("authenticated_userid").unwrap_or_default());
+    exchange.vouch_for(user.with_detail("scope", token.text("scope").unwrap_or_default()));
     for (name, field) in [(SCOPE, "scope"), (USER, "authenticated_userid")] {
         let value = text(token.record(), field).filter(|text| !text.is_empty());
         match value.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()) {

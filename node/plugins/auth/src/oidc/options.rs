@@ -165,6 +165,7 @@ fn subject(config: &Config) -> Result<SubjectRules, Misconfigured> {
         any_of: config.scope.clone().into_iter().collect(),
     };
     Ok(SubjectRules {
+        plugin: "oidc",
         requirements: if config.validate_scope.0 {
             vec![scope]
         } else {

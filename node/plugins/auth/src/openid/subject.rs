@@ -6,18 +6,23 @@ use super::{
     client::Tokens,
     refusal::Refusal,
 };
-use crate::authentication::{admit_consumer, admit_without_consumer};
+use crate::{
+    authentication::{admit_consumer, admit_without_consumer},
+    users,
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared};
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Subject as User};
 use uuid::Uuid;
 
 /// What is made of the claims of a client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SubjectRules {
+    /// The one that vouches for the client.
+    pub plugin: &'static str,
     pub requirements: Vec<Requirement>,
     pub consumer: ConsumerRules,
     /// The claim that identifies a client without a consumer.
@@ -77,7 +82,8 @@ pub(crate) struct Subject {
     consumer: Option<String>,
     credential: Arc<Credential>,
     identifier: Option<HeaderValue>,
-    groups: Option<Groups>,
+    user: Arc<User>,
+    groups: Option<Arc<Groups>>,
     request_headers: Vec<HeaderEdit>,
     response_headers: Vec<HeaderEdit>,
 }
@@ -91,9 +97,15 @@ impl Subject {
         let text = |path: &ClaimPath| claims.find(path).map(header_text).filter(|text| !text.is_empty());
         let identifier = text(&rules.credential_claim);
         let named = rules.consumer.claim.as_ref().and_then(text);
+        // Tokens without the configured claim must not all count as one client.
+        let name = identifier.as_deref().or(claims.text("sub")).or(named.as_deref());
+        let account = name.or(claims.text("client_id")).or(claims.text("azp"));
+        let credential = Arc::new(credential(issuer, account.unwrap_or_default(), &claims));
+        let all_claims = [&claims.access, &claims.id, &claims.user];
+        let user = users::of_claims(rules.plugin, name.unwrap_or_default(), &all_claims);
         let groups = rules.groups_claim.as_ref().map(|path| {
             let names = claims.words(path);
-            Groups::new(names.into_iter().map(str::to_owned).collect())
+            Arc::new(Groups::new(names.into_iter().map(str::to_owned).collect()))
         });
         let edits = |headers: &[(HeaderName, HeaderSource)]| {
             let edit = |(name, source): &(HeaderName, HeaderSource)| {
@@ -112,11 +124,8 @@ impl Subject {
                 reason: "a required claim is missing",
             }),
             consumer: rules.consumer.name.clone().or(named),
-            credential: Arc::new(credential(
-                issuer,
-                identifier.as_deref().unwrap_or_default(),
-                &claims,
-            )),
+            credential,
+            user,
             identifier: identifier.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()),
             groups,
             request_headers: edits(&rules.request_headers),
@@ -148,10 +157,9 @@ impl Subject {
             Some(consumer) => admit_consumer(exchange, consumer, credential, identifier),
             None => admit_without_consumer(exchange, credential, identifier),
         }
+        exchange.vouch_for(Arc::clone(&self.user));
         if let Some(groups) = &self.groups {
-            // Kong: they replace those that an earlier script set.
-            exchange.shared.take::<Groups>(Shared::REQUEST_GROUPS);
-            exchange.shared.put(Shared::LOGIN_GROUPS, groups.clone());
+            exchange.set_authenticated_groups(Arc::clone(groups));
         }
         for (name, value) in self.request_headers.iter().chain(&self.response_headers) {
             // The value of `Authorization` is never logged.

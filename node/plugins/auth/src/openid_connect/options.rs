@@ -258,6 +258,7 @@ impl Config {
         require(&self.domains, &["hd".to_owned()]);
         requirements.push(Requirement::Without(self.claims_forbidden.clone()));
         Ok(SubjectRules {
+            plugin: "openid-connect",
             requirements,
             consumer: ConsumerRules {
                 claim: path(&self.consumer_claim),

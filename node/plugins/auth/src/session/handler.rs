@@ -23,7 +23,7 @@ use tokio::{
 };
 use troop_plugin_api::{
     AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
-    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared,
+    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject,
 };
 use troop_plugins_shared::{
     config::{secret, wrong},
@@ -227,6 +227,9 @@ impl SessionHandler {
             };
             admit_consumer(exchange, consumer, credential, identifier.ok());
         }
+        // Several users may have logged in with one credential, such as an application's.
+        let user = Subject::new("session", login.credential.to_string());
+        exchange.vouch_for(user.with_detail("id", ticket.id.as_bytes()));
         if !login.groups.is_empty() {
             let groups = Groups::new(login.groups.clone());
             if let Some(listed) = groups.listed() {

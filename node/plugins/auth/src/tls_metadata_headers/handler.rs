@@ -1,7 +1,7 @@
 //! Sets the headers, in the formats of nginx's variables `ssl_client_*`. The gateway has removed the client's own, also
 //! on a connection without TLS.
 
-use crate::mtls_auth::subject::pem;
+use crate::{mtls_auth::subject::pem, users::holder};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
@@ -64,6 +64,7 @@ impl Handler for CertificateHeaders {
         let Some(own) = sent.first().filter(|_| self.injects) else {
             return AccessResult::CONTINUE;
         };
+        exchange.vouch_for(holder("tls-metadata-headers", "", own));
         let mut set = |name: &HeaderName, text: String| {
             // A distinguished name may be empty.
             if let Some(value) = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty()) {

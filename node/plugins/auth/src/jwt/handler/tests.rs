@@ -1,6 +1,7 @@
 //! Valid and invalid tokens, and the messages for invalid ones.
 
 use crate::jwt::Jwt;
+use crate::test_caller::{ShowsCaller, caller};
 use aws_lc_rs::{
     encoding::{AsDer as _, Pkcs8V1Der, PublicKeyX509Der},
     hmac, rand, rsa,
@@ -300,4 +301,17 @@ fn a_verified_token_counts_only_for_its_credential_and_settings() {
     check(json!({"claims_to_verify": ["exp"]}), &known, expired);
     let other_claim = message("No mandatory 'sub' in claims");
     check(json!({"key_claim_name": "sub"}), &known, other_claim);
+}
+
+#[tokio::test]
+async fn users_of_one_credential_are_different_callers() {
+    let handler = ShowsCaller(configured(&Jwt, json!({})));
+    let of = async |claims: Value| {
+        let request = exchange(secret(), &hs256("s3cret", &claims));
+        caller(&request.run_waiting(&handler).await)
+    };
+    let ann = of(json!({"iss": "k", "sub": "ann"})).await;
+    assert_eq!(ann, of(json!({"iss": "k", "sub": "ann", "iat": 1})).await);
+    assert_ne!(ann, of(json!({"iss": "k", "sub": "bob"})).await);
+    assert_ne!(ann, of(json!({"iss": "k", "sub": "ann", "tenant": 2})).await);
 }

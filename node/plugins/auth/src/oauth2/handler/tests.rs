@@ -3,6 +3,7 @@
 mod scopes;
 
 use crate::oauth2::OAuth2;
+use crate::test_caller::{ShowsCaller, caller};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
@@ -402,4 +403,15 @@ async fn a_token_can_be_in_the_query_or_the_body_and_is_hidden() {
         (reply.status, reply.headers[0].1.to_str().expect("text")),
         (401, "Bearer")
     );
+}
+
+#[tokio::test]
+async fn the_user_and_the_scope_of_a_token_are_part_of_the_caller() {
+    let mut server = Server::new(json!({})).await;
+    let code = server.code("client_id=cid").await;
+    let form = format!("grant_type=authorization_code&client_id=cid&client_secret=cs&code={code}");
+    let (_, token) = server.token(&form).await;
+    server.handler = Arc::new(ShowsCaller(server.handler));
+    let shown = caller(&server.access(&token["access_token"]).await);
+    assert!(shown.contains("oauth2=u7;detail=scope:email;"), "{shown}");
 }

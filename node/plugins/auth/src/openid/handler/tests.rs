@@ -7,6 +7,7 @@ mod possession;
 mod providers;
 mod sessions;
 
+use crate::test_caller::{ShowsCaller, caller};
 use crate::{openid::test_provider::TestProvider, openid_connect::OpenIdConnect};
 use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -481,4 +482,17 @@ async fn malformed_credentials_are_refused_without_a_500() {
             check(&request.run_waiting(&*handler).await, Some(401));
         }
     }
+}
+
+#[tokio::test]
+async fn the_caller_has_the_user_and_the_groups_of_a_token_without_the_credential_claim() {
+    let provider = TestProvider::start().await;
+    let config = json!({"credential_claim": ["email"], "authenticated_groups_claim": ["groups"]});
+    let handler = ShowsCaller(plugin(&provider, config));
+    let request = with_token(provider.token(json!({"groups": ["staff"]})));
+    let shown = caller(&request.run_waiting(&handler).await);
+    assert!(
+        shown.contains("openid-connect=ann;") && shown.ends_with("group=staff;"),
+        "{shown}"
+    );
 }

@@ -1,5 +1,6 @@
 //! Login, logout and expiry, with both storages.
 
+use crate::test_caller::{ShowsCaller, caller};
 use crate::{openid::cookie_keys::CookieKeys, session::SessionPlugin};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -229,4 +230,15 @@ async fn a_cookie_that_was_renewed_ends_after_the_stale_time() {
         let later = run(&*handler, ("GET", "/x"), &old, None, &tasks).await;
         assert_eq!(later.consumer.is_some(), is_valid_later);
     }
+}
+
+#[tokio::test]
+async fn sessions_of_one_credential_are_different_callers() {
+    let tasks = TestTasks::default();
+    let handler = ShowsCaller(handler(json!({}), &tasks));
+    let first = log_in(&*handler.0, &tasks).await;
+    let second = log_in(&*handler.0, &tasks).await;
+    let of = async |cookie: &str| caller(&run(&handler, ("GET", "/x"), cookie, None, &tasks).await);
+    assert_eq!(of(&first).await, of(&first).await);
+    assert_ne!(of(&first).await, of(&second).await);
 }
