@@ -3,10 +3,11 @@
 //! for this; the gateway refuses larger ones while they arrive, as soon as they exceed the limit.
 
 use serde::Deserialize;
-use troop_plugin_api::{
-    AccessResult, Action, BodyError, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply};
+use troop_plugins_shared::{
+    body::{self, Unreadable},
+    config::wrong,
 };
-use troop_plugins_shared::config::wrong;
 
 /// A body without `Content-Length` is buffered only if the limit is not larger than this.
 const BUFFERED_MAX_BYTES: u64 = 1024 * 1024;
@@ -39,18 +40,14 @@ impl SizeCheck {
     }
 
     async fn check_body(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let body = exchange.request.body();
-        body.limit(self.allowed_bytes);
+        exchange.request.body().limit(self.allowed_bytes);
         if self.allowed_bytes > BUFFERED_MAX_BYTES {
             return Ok(Action::Continue);
         }
-        match body.read().await {
+        match body::whole(exchange).await {
             Ok(_) => Ok(Action::Continue),
-            Err(BodyError::TooLarge { .. }) => Ok(too_large(exchange)),
-            Err(error) => Err(PluginError::caused_by(
-                "request body cannot be read to check its size",
-                error,
-            )),
+            Err(Unreadable::TooLarge) => Ok(too_large(exchange)),
+            Err(reason) => reason.into_reply().map(Action::from),
         }
     }
 }

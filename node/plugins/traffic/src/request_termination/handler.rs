@@ -9,6 +9,7 @@ use troop_plugin_api::{
     UriCapture,
 };
 use troop_plugins_shared::{
+    body::{self, Unreadable},
     config::wrong,
     form::{FormBody, query_object},
     header_names::hyphenated,
@@ -90,17 +91,22 @@ impl TerminationHandler {
     }
 
     async fn echo(&self, exchange: &mut Exchange<'_>, message: Option<&str>) -> Result<Action, PluginError> {
-        let document = json!({
+        let raw = match body::whole(exchange).await {
+            Ok(raw) => raw,
+            // The rest of the request is still worth showing.
+            Err(Unreadable::TooLarge) => Bytes::new(),
+            Err(reason) => return reason.into_reply().map(Action::from),
+        };
+        let mut document = json!({
             "kong": {
                 "node_id": exchange.info.node.id,
                 "worker_pid": std::process::id(),
                 "hostname": exchange.info.node.hostname,
             },
-            "request": request_json(exchange).await,
+            "request": request_json(exchange, raw),
             "matched_route": entity(exchange, "routes", exchange.info.route).await?,
             "matched_service": entity(exchange, "services", exchange.info.service).await?,
         });
-        let mut document = document;
         if let (Some(message), Some(object)) = (message, document.as_object_mut()) {
             object.insert("message".to_owned(), message.into());
         }
@@ -139,8 +145,7 @@ fn default_message(status: u16) -> Option<&'static str> {
 }
 
 /// The request as the gateway saw it.
-async fn request_json(exchange: &mut Exchange<'_>) -> Value {
-    let raw = exchange.request.body().read().await.unwrap_or_default();
+fn request_json(exchange: &Exchange<'_>, raw: Bytes) -> Value {
     let content_type = exchange.request.header("content-type").unwrap_or_default();
     let form = FormBody::read(&String::from_utf8_lossy(&content_type), &raw);
     let mut request = json!({
