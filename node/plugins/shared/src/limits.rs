@@ -15,7 +15,7 @@ pub mod window;
 pub mod window_counters;
 pub mod window_fields;
 
-use crate::config::{Config, flag, named_header};
+use crate::config::{flag, named_header};
 use counters::{Counters, Key};
 use eviction::Tag;
 use http::{HeaderName, HeaderValue};
@@ -42,10 +42,6 @@ pub enum LimitBy {
 }
 
 impl LimitBy {
-    fn named(name: Option<&str>, config: &Config<'_>) -> Result<Self, Misconfigured> {
-        LimitBy::new(name, config.text("header_name"), config.text("path"))
-    }
-
     /// `name` is the value of `limit_by` or `identifier`.
     pub fn new(
         name: Option<&str>,

@@ -13,7 +13,7 @@ use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
 };
 use troop_plugins_shared::{
-    config::Config,
+    config::read_part,
     limits::{
         admission::CounterSets, identifiers::Identifiers, set_number, window::WindowCount,
         window_counters::WindowCounters, window_fields::RefusalOptions,
@@ -62,7 +62,6 @@ impl TokenLimiter {
         counter_sets: &CounterSets,
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
         let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
         let rules = rules::rules(options, &counters)?;
         Ok(TokenLimiter {
@@ -71,7 +70,7 @@ impl TokenLimiter {
             limits: Arc::new(Limits {
                 counters,
                 rules,
-                refusal: RefusalOptions::configure(&config),
+                refusal: read_part(setup.config)?,
                 message: options.error_message.as_deref().unwrap_or(MESSAGE).to_owned(),
                 names_rules: options.error_hide_providers != Some(true),
             }),

@@ -1,7 +1,7 @@
 //! The schema fields that Kong Enterprise's plugins with windows have in common, and how they are read.
 
 use super::window::Rate;
-use crate::{config::Config, redis_fields};
+use crate::redis_fields;
 use serde::Deserialize;
 use serde_json::Value;
 use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, typedef};
@@ -179,6 +179,7 @@ pub struct RefusalOptions {
 #[derive(Deserialize)]
 struct RefusalFields {
     error_code: Option<f64>,
+    #[serde(default)]
     hide_client_headers: bool,
     retry_after_jitter_max: Option<f64>,
 }
@@ -194,14 +195,6 @@ impl From<RefusalFields> for RefusalOptions {
 }
 
 impl RefusalOptions {
-    pub fn configure(config: &Config<'_>) -> Self {
-        RefusalOptions {
-            status: config.number("error_code").map_or(429, |status| status as u16),
-            hides_headers: config.flag("hide_client_headers").unwrap_or(false),
-            jitter_max_s: config.number("retry_after_jitter_max").unwrap_or_default() as u64,
-        }
-    }
-
     pub fn retry_after_s(&self, wait_s: u64) -> u64 {
         wait_s + rand::random_range(0..=self.jitter_max_s)
     }

@@ -7,7 +7,7 @@ use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
 };
 use troop_plugins_shared::{
-    config::Config,
+    config::read_part,
     limits::{
         admission::CounterSets,
         identifiers::Identifiers,
@@ -65,7 +65,6 @@ impl Limiter {
         counter_sets: &CounterSets,
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
-        let config = Config(setup.config);
         let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
         let slides = options.window_type.as_deref() != Some("fixed");
         let rates = window::distinct(window_fields::rates(&options.limit, &options.window_size, slides));
@@ -87,7 +86,7 @@ impl Limiter {
         Ok(Limiter {
             may_wait: identifiers.need_groups() || throttling.is_some(),
             counts_refused: slides && options.disable_penalty != Some(true),
-            refusal: RefusalOptions::configure(&config),
+            refusal: read_part(setup.config)?,
             message: options.error_message.as_deref().unwrap_or(MESSAGE).to_owned(),
             counters,
             identifiers,
