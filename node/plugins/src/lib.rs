@@ -1,8 +1,10 @@
 //! The list of bundled plugins. Each family is a crate that imports no other family, only `shared`.
 //!
-//! The file named after a plugin has its name, priority and configuration fields, `handler.rs` in the folder
+//! The file named after a plugin has its name, priority, descriptor and fields, `handler.rs` in the folder
 //! beside it the code. To add a plugin, create both and add a line in [`bundled_with`].
 
+#[cfg(test)]
+mod descriptor_tests;
 #[cfg(test)]
 mod malformed_requests;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use crate::{
     check::Check,
+    descriptor::Descriptors,
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     field_errors::FieldErrors,
     layers::Layers,
@@ -95,6 +96,7 @@ pub struct Entity {
     made_at_run_time: bool,
     workspaces: bool,
     methods: Option<Arc<dyn Any + Send + Sync>>,
+    pub(crate) descriptors: Descriptors,
 }
 
 /// Construction.
@@ -129,6 +131,7 @@ impl Entity {
             made_at_run_time: false,
             workspaces: true,
             methods: None,
+            descriptors: Descriptors::default(),
         }
     }
 
@@ -325,6 +328,11 @@ impl Entity {
     pub fn converts(&self, record: &Record) -> bool {
         let mut conversions = self.layers(record).conversions();
         conversions.any(|conversion| conversion.on_write.is_some())
+    }
+
+    /// Only the entity `plugins` has any.
+    pub fn descriptors(&self) -> &Descriptors {
+        &self.descriptors
     }
 
     /// Whether the record is an instance of a plugin in Lua.

@@ -16,6 +16,7 @@ mod check;
 mod conversion;
 mod defaults;
 mod deprecation;
+mod descriptor;
 mod document;
 mod enterprise_plugins;
 mod entities;
@@ -52,6 +53,7 @@ mod write_context;
 
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
+pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
 pub use entities::{EXTERNAL_VAULTS, MEMBERSHIPS, unknown_plugin_in};
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};

@@ -6,6 +6,7 @@
 use crate::{
     check::Check,
     conversion::Conversion,
+    descriptor::{Descriptor, Descriptors},
     document,
     entity::Entity,
     field::{Field, Shape, Shorthand},
@@ -16,6 +17,7 @@ use crate::{
     websocket::{self, handshake_protocol},
 };
 use serde_json::{Value, json};
+use std::borrow::Borrow;
 
 /// Protocols of a plugin that declares none.
 pub(crate) const HTTP_PROTOCOLS: [&str; 4] = ["grpc", "grpcs", "http", "https"];
@@ -39,6 +41,17 @@ pub struct PluginSchema {
     others: Shape,
     entities: Vec<Entity>,
     is_scripted: bool,
+    descriptor: Option<Descriptor>,
+}
+
+impl Descriptors {
+    pub fn of(schemas: impl IntoIterator<Item = impl Borrow<PluginSchema>>) -> Self {
+        let named = |schema: &PluginSchema| Some((schema.name, schema.descriptor?));
+        schemas
+            .into_iter()
+            .filter_map(|one| named(one.borrow()))
+            .collect()
+    }
 }
 
 impl PluginSchema {
@@ -61,7 +74,14 @@ impl PluginSchema {
             others: Shape::default(),
             entities: Vec::new(),
             is_scripted: false,
+            descriptor: None,
         }
+    }
+
+    /// What the plugin is. Without it, its effect is unknown.
+    pub fn described(mut self, descriptor: Descriptor) -> Self {
+        self.descriptor = Some(descriptor);
+        self
     }
 
     /// The plugin cannot be bound to a consumer, nor to a consumer group.

@@ -19,6 +19,17 @@ pub(crate) fn value_at<'a>(record: &'a Record, path: &str) -> &'a Value {
     }
 }
 
+/// The values at a path, in all elements of the lists on the way and at its end, without nulls.
+pub(crate) fn values_at<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(list) => list.iter().flat_map(|one| values_at(one, path)).collect(),
+        _ if path.is_empty() => vec![value],
+        _ => values_at(&value[name], rest),
+    }
+}
+
 /// Kong: null, the empty string and the empty table count as nothing.
 pub(crate) fn is_empty(value: &Value) -> bool {
     match value {

@@ -1,6 +1,7 @@
 //! All schemas, by name. `operations.rs` has the operations on records.
 
 use crate::{
+    descriptor::Descriptors,
     enterprise_plugins, entities,
     entity::{Child, Entity},
     field::Shape,
@@ -89,7 +90,19 @@ impl Registry {
     pub fn with_plugins(&self, new: Vec<PluginSchema>) -> Result<Self, RegistryError> {
         let replaced = |known: &&PluginSchema| new.iter().any(|plugin| plugin.name() == known.name());
         let kept = self.plugins.values().filter(|known| !replaced(known));
-        Registry::of_flavor(self.flavor, kept.chain(&new).cloned().collect())
+        let registry = Registry::of_flavor(self.flavor, kept.chain(&new).cloned().collect())?;
+        Ok(registry.with_descriptors(self.descriptors()))
+    }
+
+    /// Adds those of bundled plugins that are replaced or not enabled. Their instances may be stored all the same.
+    pub fn with_descriptors(mut self, bundled: &Descriptors) -> Self {
+        let all: Descriptors = self.descriptors().iter().chain(bundled.iter()).collect();
+        self.entities[self.by_name["plugins"]].descriptors = all;
+        self
+    }
+
+    pub fn descriptors(&self) -> &Descriptors {
+        self.entities[self.by_name["plugins"]].descriptors()
     }
 
     pub fn flavor(&self) -> Flavor {

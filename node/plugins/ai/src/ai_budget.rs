@@ -13,8 +13,14 @@ use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Field, FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property};
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
+    .summary("Limits tokens or money per day or month.")
+    .level(4)
+    .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
+    .fields(&[("budgets.name", Meaning::Budget)]);
 
 /// Each costs a call an account and a header.
 const BUDGETS_MAX: usize = 64;
@@ -94,7 +100,7 @@ impl Plugin for AiBudget {
                 flag(false).describe("Whether responses lack the headers `X-AI-Budget-Remaining-NAME`."),
             ),
         ];
-        PluginSchema::new(self.name(), fields)
+        PluginSchema::new(self.name(), fields).described(DESCRIPTOR)
     }
 
     fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {

@@ -21,7 +21,13 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{refuse_foreign, wrong};
-use troop_schema::{FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, FieldError, PluginSchema, Privilege, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
+    .summary("APIs as MCP tools, and access lists for tools.")
+    .level(4)
+    .privilege(Privilege::SharesTools)
+    .properties(&[Property::ProtectsByBody]);
 
 pub struct AiMcpProxy;
 
@@ -39,6 +45,7 @@ impl Plugin for AiMcpProxy {
         PluginSchema::new(self.name(), fields::all())
             .without_consumer()
             .config_rule(fits_together)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,7 +10,11 @@ use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::stop::{Stop, finish};
-use troop_schema::{Check, Field, PluginSchema, Rule};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Rule};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .summary("Adds messages to each prompt.")
+    .properties(&[Property::FailsClosed]);
 
 pub struct AiPromptDecorator;
 
@@ -62,6 +66,7 @@ impl Plugin for AiPromptDecorator {
             "config.prompts.prepend",
             "config.prompts.append",
         ]))
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -25,7 +25,17 @@ use troop_plugins_shared::{
     stop::{Stop, finish},
     unambiguous_json,
 };
-use troop_schema::{Check, Field, Match, PluginSchema, Rule};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, Match, Meaning, PluginSchema, Property, Rule,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authorizes)
+    .summary("Refuses some prompts.")
+    .properties(&[Property::ProtectsByBody])
+    .fields(&[
+        ("allow_patterns", Meaning::Pattern),
+        ("deny_patterns", Meaning::Pattern),
+    ]);
 
 /// For all searches that backtrack. Each has a limit of its own, but a request may have any number of texts.
 const BACKTRACKING_MAX: Duration = Duration::from_secs(5);
@@ -81,6 +91,7 @@ impl Plugin for AiPromptGuard {
             "config.allow_all_conversation_history",
             Match::eq(false),
         ))
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

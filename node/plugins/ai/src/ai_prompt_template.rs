@@ -13,7 +13,11 @@ use troop_plugins_shared::{
     log_fields,
     stop::{Stop, finish},
 };
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .summary("Clients fill in prepared prompts.")
+    .properties(&[Property::ProtectsByBody, Property::FailsClosed]);
 
 pub struct AiPromptTemplate;
 
@@ -60,6 +64,7 @@ impl Plugin for AiPromptTemplate {
                 ("max_request_body_size", max_body_field()),
             ],
         )
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -13,7 +13,11 @@ use crate::schema::{llm_format_field, max_body_field, model_shape};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
-use troop_schema::{Check, Field, Match, PluginSchema};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Privilege};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
+    .summary("One API for the models of several providers.")
+    .privilege(Privilege::CloudIdentity);
 
 const FORMAT: &str = "config.llm_format";
 
@@ -53,7 +57,7 @@ impl Plugin for AiProxy {
                     .or_say("native provider options in llm_format can only be used with the 'llm/v1/chat' route_type"),
             )
             .check(needs_provider("bedrock", "native llm_format 'bedrock' can only be used with the 'bedrock' model.provider"))
-            .check(needs_provider("gemini", "native llm_format 'gemini' can only be used with the 'gemini' model.provider"))
+            .check(needs_provider("gemini", "native llm_format 'gemini' can only be used with the 'gemini' model.provider")).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

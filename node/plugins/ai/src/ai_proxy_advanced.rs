@@ -12,7 +12,16 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Shape,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
+    .summary("Several models, with balancing and failover.")
+    .level(4)
+    .privilege(Privilege::CloudIdentity)
+    .properties(&[Property::ProtectsByBody])
+    .essential("targets balancer");
 
 pub struct AiProxyAdvanced;
 
@@ -58,7 +67,9 @@ impl Plugin for AiProxyAdvanced {
             .leaving_out("embeddings", None)
             .leaving_out("vectordb", None)
             .leaving_out("genai_category", None);
-        PluginSchema::with_config(self.name(), shape).config_rule(fits_together)
+        PluginSchema::with_config(self.name(), shape)
+            .config_rule(fits_together)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

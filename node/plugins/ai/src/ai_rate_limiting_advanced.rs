@@ -12,9 +12,15 @@ use troop_plugins_shared::{
     limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
     redis_client::RedisClients,
 };
-use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property, Shape};
 use troop_telemetry::Exposition;
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
+    .summary("Limits tokens or costs per minute or hour.")
+    .level(4)
+    .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
+    .fields(&[("namespace", Meaning::Counters)]);
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -69,7 +75,9 @@ impl Plugin for AiRateLimitingAdvanced {
             .leaving_out("disable_penalty", None)
             .leaving_out("request_prompt_count_function", Some(Value::Null))
             .leaving_out("custom_cost_count_function", Some(Value::Null));
-        window_fields::schema(handler::PLUGIN, shape).config_rule(has_limits)
+        window_fields::schema(handler::PLUGIN, shape)
+            .config_rule(has_limits)
+            .described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

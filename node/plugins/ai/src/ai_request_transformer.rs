@@ -13,8 +13,15 @@ use troop_plugins_shared::{
     stop::{Stop, finish},
     usage,
 };
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property};
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .summary("A model changes requests.")
+    .privilege(Privilege::CloudIdentity)
+    .properties(&[Property::FailsClosed])
+    .fields(&[("transformation_extract_pattern", Meaning::Pattern)])
+    .essential("prompt llm");
 
 pub struct AiRequestTransformer;
 
@@ -36,7 +43,10 @@ impl Plugin for AiRequestTransformer {
             .describe("What the model shall do with the body.");
         let fields = [("prompt", prompt)].into_iter().chain(call_fields());
         let schema = PluginSchema::new(NAME, fields.collect()).without_consumer();
-        call_checks().into_iter().fold(schema, PluginSchema::check)
+        call_checks()
+            .into_iter()
+            .fold(schema, PluginSchema::check)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -15,8 +15,15 @@ use troop_plugin_api::{
     Setup, Shared, Source,
 };
 use troop_plugins_shared::{config::flag, response_headers::is_about_content, usage};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property};
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .summary("A model changes responses.")
+    .privilege(Privilege::CloudIdentity)
+    .properties(&[Property::FailsClosed])
+    .fields(&[("transformation_extract_pattern", Meaning::Pattern)])
+    .essential("prompt llm");
 
 pub struct AiResponseTransformer;
 
@@ -49,7 +56,10 @@ impl Plugin for AiResponseTransformer {
         ];
         let fields = own.into_iter().chain(call_fields());
         let schema = PluginSchema::new(NAME, fields.collect());
-        call_checks().into_iter().fold(schema, PluginSchema::check)
+        call_checks()
+            .into_iter()
+            .fold(schema, PluginSchema::check)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

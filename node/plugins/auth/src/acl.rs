@@ -5,7 +5,11 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Check, Field, PluginSchema, Shape};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema, Shape};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("Only some groups of consumers may pass.")
+    .fields(&[("include_consumer_groups", Meaning::Level4)]);
 
 pub struct Acl;
 
@@ -19,7 +23,7 @@ impl Plugin for Acl {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -6,7 +6,10 @@ use crate::credential_check::CredentialCheck as _;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
-use troop_schema::PluginSchema;
+use troop_schema::{Category, Descriptor, Effect, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients send a user name and a password.");
 
 pub struct BasicAuth;
 
@@ -20,7 +23,7 @@ impl Plugin for BasicAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,8 +10,14 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Field, Masking, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, typedef};
 use url_template::UrlTemplate;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Another server decides who may pass.")
+    .level(4)
+    .properties(&[Property::ProtectsByBody])
+    .fields(&[("response_headers_regex", Meaning::Pattern)]);
 
 pub struct ForwardAuth;
 
@@ -29,7 +35,7 @@ impl Plugin for ForwardAuth {
         let mut fields = call_fields();
         fields.extend(decision_fields());
         fields.extend(authorizer_client::fields());
-        PluginSchema::new(self.name(), fields)
+        PluginSchema::new(self.name(), fields).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -9,7 +9,12 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients sign their requests.")
+    .properties(&[Property::ProtectsByBody])
+    .fields(&[("algorithms", Meaning::Level4Value("hmac-sha224"))]);
 
 pub struct HmacAuth;
 
@@ -23,7 +28,7 @@ impl Plugin for HmacAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

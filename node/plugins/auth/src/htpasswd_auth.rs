@@ -10,8 +10,12 @@ use troop_plugins_shared::{
     config::{anonymous, hide_credentials, realm, refuse_foreign},
     secret_cache::SecretCache,
 };
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
 use users::Users;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Passwords are in an htpasswd file.")
+    .level(4);
 
 /// Passwords that are known to be right, for all instances together. An entry has about 60 bytes.
 const VERIFIED_MAX: usize = 16 * 1024;
@@ -44,7 +48,9 @@ impl Plugin for HtpasswdAuth {
             ("hide_credentials", hide_credentials()),
             ("anonymous", anonymous()),
         ];
-        PluginSchema::new(self.name(), fields).without_consumer()
+        PluginSchema::new(self.name(), fields)
+            .without_consumer()
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

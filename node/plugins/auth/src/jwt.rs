@@ -10,7 +10,11 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, realm, run_on_preflight};
-use troop_schema::{Check, Field, Match, PluginSchema, Rule};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Rule};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients send a signed token.")
+    .essential("claims_to_verify key_claim_name maximum_expiration anonymous");
 
 pub struct Jwt;
 
@@ -24,7 +28,7 @@ impl Plugin for Jwt {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -23,7 +23,13 @@ use troop_plugins_shared::{
     config::{anonymous, flag, named_header, run_on_preflight, wrong},
     named_file,
 };
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients send a token of Keycloak.")
+    .level(3)
+    .fields(&[("cafile", Meaning::File)])
+    .essential("allowed_iss algorithm scope roles");
 
 /// A provider that is slower does not keep requests waiting.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,7 +56,9 @@ impl Plugin for JwtKeycloak {
     }
 
     fn schema(&self) -> PluginSchema {
-        PluginSchema::new("jwt-keycloak", fields()).without_consumer()
+        PluginSchema::new("jwt-keycloak", fields())
+            .without_consumer()
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

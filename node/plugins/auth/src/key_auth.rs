@@ -7,7 +7,10 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, header_name, hide_credentials, realm, run_on_preflight};
-use troop_schema::{Field, FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Security, Effect::Authenticates).summary("Clients send an API key.");
 
 pub struct KeyAuth;
 
@@ -21,7 +24,7 @@ impl Plugin for KeyAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -9,7 +9,11 @@ use result_cache::ResultCache;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Check, Field, Match, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Shape, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Passwords are checked by an LDAP server.")
+    .essential("ldap_host ldap_port base_dn attribute ldaps start_tls");
 
 /// The plugin with the results of all instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -27,7 +31,7 @@ impl Plugin for LdapAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -18,7 +18,15 @@ use troop_plugins_shared::{
     config::{anonymous, flag, refuse_foreign},
     secret_cache::SecretCache,
 };
-use troop_schema::{Check, Field, Masking, PluginSchema, pki::attribute_id, typedef};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, pki::attribute_id, typedef,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients show a TLS certificate.")
+    .level(4)
+    .fields(&[("subject_regex", Meaning::Pattern)])
+    .essential("ca_certificates consumer_by skip_consumer_lookup anonymous");
 
 /// For all instances together. An entry has a few kilobytes.
 const CERTIFICATES_MAX: usize = 16 * 1024;
@@ -61,6 +69,7 @@ impl Plugin for MtlsAuth {
                 "config.https_proxy_host",
                 "config.https_proxy_port",
             ]))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

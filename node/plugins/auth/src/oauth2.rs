@@ -14,7 +14,17 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Auto, Check, Field, FieldError, Match, PluginSchema, Shape};
+use troop_schema::{
+    Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Shape,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Applications get tokens from the gateway.")
+    .fields(&[("global_credentials", Meaning::GlobalTokens)])
+    .essential(
+        "enable_authorization_code enable_client_credentials scopes mandatory_scope \
+         token_expiration",
+    );
 
 pub struct OAuth2;
 
@@ -28,7 +38,7 @@ impl Plugin for OAuth2 {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -17,7 +17,13 @@ use std::sync::Arc;
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
+    .level(3)
+    .fields(&[("filters", Meaning::Pattern)])
+    .essential("discovery client_id client_secret redirect_uri scope bearer_only");
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "oidc_cookie_keys";
@@ -55,6 +61,7 @@ impl Plugin for Oidc {
             .without_consumer()
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .entity(cluster_storage::entity(STORAGE))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

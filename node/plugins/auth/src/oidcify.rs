@@ -26,7 +26,13 @@ use troop_plugins_shared::{
     config::{flag, named_header, secret, wrong},
     named_file,
 };
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
+    .level(3)
+    .fields(&[("ca_cert_files", Meaning::File)])
+    .essential("issuer client_id client_secret redirect_uri scopes");
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "oidcify_cookie_keys";
@@ -62,6 +68,7 @@ impl Plugin for Oidcify {
         PluginSchema::new("oidcify", [provider(), clients()].concat())
             .without_consumer()
             .entity(cookie_keys::entity(COOKIE_KEYS))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

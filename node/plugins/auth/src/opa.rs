@@ -8,7 +8,13 @@ use super::{authorizer_client, authorizer_headers::names_field};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("A policy in Open Policy Agent decides who may pass.")
+    .level(4)
+    .properties(&[Property::NamesCaller, Property::ProtectsByBody])
+    .essential("opa_host opa_port opa_path opa_protocol");
 
 pub struct Opa;
 
@@ -24,7 +30,9 @@ impl Plugin for Opa {
     fn schema(&self) -> PluginSchema {
         let mut fields = fields();
         fields.extend(authorizer_client::fields());
-        PluginSchema::new(self.name(), fields).without_consumer()
+        PluginSchema::new(self.name(), fields)
+            .without_consumer()
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

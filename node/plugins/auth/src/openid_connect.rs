@@ -25,7 +25,12 @@ use endpoints::{Endpoints, Message, PLUGIN};
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
 use troop_plugins_shared::{config::secret, redis_client::RedisClients};
-use troop_schema::{PluginSchema, Shape};
+use troop_schema::{Category, Descriptor, Effect, PluginSchema, Shape};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("People log in at an identity provider.")
+    .level(3)
+    .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods");
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "openid_connect_cookie_keys";
@@ -102,7 +107,7 @@ impl Plugin for OpenIdConnect {
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .entity(own_keys::entity(CLIENT_KEYS))
             .entity(cluster_storage::entity(STORAGE));
-        stored_sessions::with_redis(schema)
+        stored_sessions::with_redis(schema).described(DESCRIPTOR)
     }
 
     fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {

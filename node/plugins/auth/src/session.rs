@@ -7,7 +7,14 @@ mod ticket;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Auto, Field, PluginSchema, Record, Shorthand, typedef};
+use troop_schema::{
+    Auto, Category, Descriptor, Effect, Field, PluginSchema, Property, Record, Shorthand, typedef,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .summary("A cookie keeps clients logged in.")
+    .properties(&[Property::NamesCaller, Property::FailsClosed])
+    .essential("secret storage idling_timeout rolling_timeout");
 
 pub struct SessionPlugin;
 
@@ -21,7 +28,7 @@ impl Plugin for SessionPlugin {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -3,7 +3,12 @@
 use std::sync::Arc;
 use troop_plugin_api::{CertificateRequest, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .summary("Clients are asked for any TLS certificate.")
+    .level(4)
+    .properties(&[Property::FailsClosed]);
 
 pub struct TlsHandshakeModifier;
 
@@ -25,6 +30,7 @@ impl Plugin for TlsHandshakeModifier {
         PluginSchema::new(self.name(), vec![("tls_client_certificate", mode)])
             .protocols(["grpcs", "https"])
             .without_consumer()
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -8,7 +8,12 @@ use http::HeaderName;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Check, Field, PluginSchema};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .summary("The service gets the client's TLS certificate.")
+    .level(4)
+    .properties(&[Property::FailsClosed]);
 
 pub struct TlsMetadataHeaders;
 
@@ -64,6 +69,7 @@ impl Plugin for TlsMetadataHeaders {
                 "config.client_cert_subject_dn_header_name",
                 "config.client_cert_fingerprint_header_name",
             ]))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

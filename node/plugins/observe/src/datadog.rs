@@ -9,7 +9,11 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Field, Masking, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Shape, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Metrics for Datadog.")
+    .essential("host port prefix");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let sink = sink::Agent::configure;
@@ -137,5 +141,7 @@ fn schema() -> PluginSchema {
         ("queue", queue_field()),
     ];
     let fields = fields.into_iter().chain(old_queue_fields("datadog"));
-    PluginSchema::new("datadog", fields.collect()).protocols(typedef::PROTOCOLS)
+    PluginSchema::new("datadog", fields.collect())
+        .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
 }

@@ -6,7 +6,11 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Privilege, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Each request is logged to a file.")
+    .privilege(Privilege::WritesFiles);
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::bundled(sink::LINES_MAX));
@@ -35,4 +39,5 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         ],
     )
     .protocols(typedef::PROTOCOLS)
+    .described(DESCRIPTOR)
 }

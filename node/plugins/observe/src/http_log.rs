@@ -7,7 +7,12 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Each request is logged to an HTTP server.")
+    .fields(&[("ssl_verify", Meaning::Level4)])
+    .essential("http_endpoint method headers");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     LogPlugin::new(
@@ -75,6 +80,7 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     PluginSchema::new("http-log", fields.collect())
         .protocols(typedef::PROTOCOLS)
         .config_rule(has_one_authorization)
+        .described(DESCRIPTOR)
 }
 
 fn has_one_authorization(config: &Value) -> Result<(), FieldError> {

@@ -8,7 +8,10 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged to Loggly.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());
@@ -53,5 +56,7 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         ("custom_fields_by_lua", fields_field(scripts)),
     ];
     let fields = fields.into_iter().chain(severity_fields(|field| field));
-    PluginSchema::new("loggly", fields.collect()).protocols(typedef::PROTOCOLS)
+    PluginSchema::new("loggly", fields.collect())
+        .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
 }

@@ -11,8 +11,12 @@ use crate::{
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Scripts, Setup};
-use troop_schema::{Check, Field, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Shape, typedef};
 use troop_telemetry::Exposition;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Traces and logs for a collector.")
+    .essential("traces_endpoint logs_endpoint sampling_rate headers");
 
 pub struct OpenTelemetry {
     scripts: Arc<dyn Scripts>,
@@ -42,7 +46,7 @@ impl Plugin for OpenTelemetry {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

@@ -10,8 +10,11 @@ use metric_store::MetricStore;
 use model_metrics::ModelMetrics;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
 use troop_telemetry::Exposition;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Metrics of routes, services and consumers.");
 
 /// The plugin with the metrics of all its instances.
 #[derive(Default)]
@@ -37,7 +40,7 @@ impl Plugin for Prometheus {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

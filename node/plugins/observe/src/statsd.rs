@@ -10,7 +10,18 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Field, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Shape, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Metrics for StatsD.")
+    .fields(&[
+        ("metrics.name", Meaning::Level4Value("cache_datastore_hits_total")),
+        (
+            "metrics.name",
+            Meaning::Level4Value("cache_datastore_misses_total"),
+        ),
+    ])
+    .essential("host port prefix");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let sink = sink::Server::configure;
@@ -179,5 +190,7 @@ fn schema() -> PluginSchema {
         ("queue", queue_field()),
     ];
     let fields = fields.into_iter().chain(old_queue_fields("statsd"));
-    PluginSchema::new("statsd", fields.collect()).protocols(typedef::PROTOCOLS)
+    PluginSchema::new("statsd", fields.collect())
+        .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
 }

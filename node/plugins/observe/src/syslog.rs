@@ -8,7 +8,10 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged to syslog.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::bundled(sink::MESSAGES_MAX));
@@ -26,5 +29,7 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         ("custom_fields_by_lua", fields_field(scripts)),
         ("facility", facility),
     ]);
-    PluginSchema::new("syslog", fields.collect()).protocols(typedef::PROTOCOLS)
+    PluginSchema::new("syslog", fields.collect())
+        .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
 }

@@ -6,7 +6,11 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::{flag, ssl_verify};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Each request is logged over TCP.")
+    .fields(&[("ssl_verify", Meaning::Level4)]);
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());
@@ -52,4 +56,5 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         ],
     )
     .protocols(typedef::PROTOCOLS)
+    .described(DESCRIPTOR)
 }

@@ -11,8 +11,12 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_schema::{Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
 use troop_telemetry::Exposition;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .summary("Traces for Zipkin.")
+    .essential("http_endpoint sample_ratio local_service_name");
 
 #[derive(Default)]
 pub struct Zipkin {
@@ -33,7 +37,7 @@ impl Plugin for Zipkin {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

@@ -18,7 +18,11 @@ mod worker;
 use bytes::Bytes;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Setup};
-use troop_schema::PluginSchema;
+use troop_schema::{Category, Descriptor, Effect, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .summary("Certificates come from a CA such as Let's Encrypt.")
+    .essential("account_email tos_accepted domains api_uri");
 
 #[derive(Default)]
 pub struct Acme {
@@ -35,7 +39,7 @@ impl Plugin for Acme {
     }
 
     fn schema(&self) -> PluginSchema {
-        fields::schema()
+        fields::schema().described(DESCRIPTOR)
     }
 
     fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {

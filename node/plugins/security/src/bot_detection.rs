@@ -6,7 +6,11 @@ mod known;
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("Known bots are refused.")
+    .fields(&[("allow", Meaning::Pattern), ("deny", Meaning::Pattern)]);
 
 pub struct BotDetection;
 
@@ -20,7 +24,7 @@ impl Plugin for BotDetection {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

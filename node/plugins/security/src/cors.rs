@@ -7,7 +7,11 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
-use troop_schema::{Field, FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .summary("CORS: pages of other origins may send requests.")
+    .fields(&[("origins", Meaning::Pattern), ("origins", Meaning::Origins)]);
 
 pub struct Cors;
 
@@ -21,7 +25,7 @@ impl Plugin for Cors {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,7 +5,10 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Check, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Security, Effect::Authorizes).summary("Only some addresses may pass.");
 
 pub struct IpRestriction;
 
@@ -19,7 +22,7 @@ impl Plugin for IpRestriction {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -11,7 +11,14 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Check, Field, FieldError, FieldErrors, Masking, PluginSchema};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("Requests must fit a schema.")
+    .level(4)
+    .properties(&[Property::ProtectsByBody]);
 
 pub struct RequestValidator;
 
@@ -31,6 +38,7 @@ impl Plugin for RequestValidator {
                 "config.parameter_schema",
             ]))
             .config_rule(check_schemas)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

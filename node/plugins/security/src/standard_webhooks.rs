@@ -4,7 +4,11 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("Webhooks must have a valid signature.")
+    .properties(&[Property::ProtectsByBody]);
 
 pub struct StandardWebhooks;
 
@@ -41,6 +45,7 @@ impl Plugin for StandardWebhooks {
             ],
         )
         .without_consumer()
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

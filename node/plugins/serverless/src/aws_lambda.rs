@@ -8,7 +8,13 @@ use super::keepalive;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Check, Field, PluginSchema, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
+    .summary("Requests call a function of AWS.")
+    .privilege(Privilege::CloudIdentity)
+    .fields(&[("ssl_verify", Meaning::Level4)])
+    .essential("function_name aws_region aws_key aws_secret aws_assume_role_arn");
 
 pub struct AwsLambda;
 
@@ -22,7 +28,7 @@ impl Plugin for AwsLambda {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,7 +5,11 @@ mod handler;
 use super::keepalive;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
+    .summary("Requests call a function of Azure.")
+    .essential("appname functionname apikey clientid");
 
 pub struct AzureFunctions;
 
@@ -78,6 +82,7 @@ impl Plugin for AzureFunctions {
             ],
         )
         .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,7 +5,18 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Check, Field, Match, PluginSchema, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
+    .summary("A share of the clients gets a new version.")
+    .level(4)
+    .fields(&[
+        ("upstream_host", Meaning::Upstream),
+        ("percentage", Meaning::Share),
+        ("upstream_fallback", Meaning::Fallback),
+        ("upstream_uri", Meaning::Path),
+    ])
+    .essential("upstream_host upstream_port percentage hash");
 
 pub struct Canary;
 
@@ -39,6 +50,7 @@ impl Plugin for Canary {
                 "config.upstream_host",
                 Match::required(),
             ))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -16,8 +16,13 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Node, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Check, Field, PluginSchema, Record, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Record, typedef};
 use troop_telemetry::{Exposition, metric};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Transforms)
+    .summary("Responses are stored and sent again.")
+    .properties(&[Property::KeepsStateByCaller])
+    .essential("strategy cache_ttl content_type response_code request_method");
 
 /// The plugin with the responses that all its instances have stored on this node.
 #[derive(Default)]
@@ -35,7 +40,7 @@ impl Plugin for ProxyCache {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

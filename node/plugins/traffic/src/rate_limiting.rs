@@ -10,9 +10,17 @@ use troop_plugins_shared::{
     redis_client::RedisClients,
     redis_fields,
 };
-use troop_schema::{Check, Field, FieldError, Match, PluginSchema, typedef};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Property, typedef,
+};
 use troop_telemetry::{Exposition, Kind};
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .summary("Limits requests per second, minute or hour.")
+    .properties(&[Property::KeepsStateByCaller])
+    .fields(&[("limit_by", Meaning::Level4Value("consumer-group"))])
+    .essential("second minute hour day limit_by policy");
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -39,7 +47,7 @@ impl Plugin for RateLimiting {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     /// Kong: counters are in a shared dictionary of a fixed size, and so are ours.

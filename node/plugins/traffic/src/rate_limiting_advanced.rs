@@ -11,9 +11,16 @@ use troop_plugins_shared::{
     limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
     redis_client::RedisClients,
 };
-use troop_schema::{Field, FieldError, PluginSchema, Shape};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property, Shape};
 use troop_telemetry::Exposition;
 use uuid::Uuid;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .summary("Limits requests in sliding windows.")
+    .level(4)
+    .properties(&[Property::KeepsStateByCaller])
+    .fields(&[("namespace", Meaning::Counters)])
+    .essential("limit window_size window_type identifier strategy");
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -48,7 +55,9 @@ impl Plugin for RateLimitingAdvanced {
     fn schema(&self) -> PluginSchema {
         let lists = window_fields::lists("Maximum number of requests in each window.");
         let shape = Shape::new(lists.into_iter().chain(fields()).collect());
-        window_fields::schema(handler::PLUGIN, shape).config_rule(fits_together)
+        window_fields::schema(handler::PLUGIN, shape)
+            .config_rule(fits_together)
+            .described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

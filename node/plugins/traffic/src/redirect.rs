@@ -4,7 +4,10 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Changes, Effect::Terminates).summary("Clients are sent to another address.");
 
 pub struct Redirect;
 
@@ -18,7 +21,7 @@ impl Plugin for Redirect {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,7 +5,10 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Traffic, Effect::Limits).summary("Large requests are refused.");
 
 pub struct RequestSizeLimiting;
 
@@ -19,7 +22,7 @@ impl Plugin for RequestSizeLimiting {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -6,7 +6,10 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::header_name;
-use troop_schema::{Field, FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Changes, Effect::Terminates).summary("The gateway responds by itself.");
 
 pub struct RequestTermination;
 
@@ -20,7 +23,7 @@ impl Plugin for RequestTermination {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

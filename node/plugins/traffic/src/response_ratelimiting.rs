@@ -11,8 +11,14 @@ use troop_plugins_shared::{
     redis_client::RedisClients,
     redis_fields,
 };
-use troop_schema::{Check, Field, FieldError, PluginSchema, Shape, typedef};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, FieldError, PluginSchema, Property, Shape, typedef,
+};
 use troop_telemetry::Exposition;
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .summary("Limits by a cost that the service reports in a header.")
+    .properties(&[Property::KeepsStateByCaller]);
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -39,7 +45,7 @@ impl Plugin for ResponseRateLimiting {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

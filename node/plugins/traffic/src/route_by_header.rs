@@ -6,7 +6,12 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{is_header_name, refuse_foreign};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
+    .summary("Headers select another upstream.")
+    .level(4)
+    .fields(&[("rules.upstream_name", Meaning::Upstream)]);
 
 pub struct RouteByHeader;
 
@@ -39,7 +44,7 @@ impl Plugin for RouteByHeader {
         let rules = Field::array(rule)
             .default(json!([]))
             .describe("The first rule that matches counts. Without one, the request goes to the service.");
-        PluginSchema::new(self.name(), vec![("rules", rules)])
+        PluginSchema::new(self.name(), vec![("rules", rules)]).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

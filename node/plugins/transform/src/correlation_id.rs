@@ -4,7 +4,10 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Changes, Effect::Transforms).summary("Each request gets an id for logs.");
 
 pub struct CorrelationId;
 
@@ -18,7 +21,7 @@ impl Plugin for CorrelationId {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,7 +5,11 @@ mod rule;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("JSON requests reach a gRPC service.")
+    .fields(&[("proto", Meaning::File)]);
 
 pub struct GrpcGateway;
 
@@ -22,7 +26,9 @@ impl Plugin for GrpcGateway {
         let proto = Field::string().describe(
             "Path of the `.proto` file of the service on each node. Its methods need the option `google.api.http`.",
         );
-        PluginSchema::new("grpc-gateway", vec![("proto", proto)]).protocols(typedef::PROTOCOLS)
+        PluginSchema::new("grpc-gateway", vec![("proto", proto)])
+            .protocols(typedef::PROTOCOLS)
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

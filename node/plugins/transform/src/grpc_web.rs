@@ -5,7 +5,11 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Browsers reach a gRPC service.")
+    .fields(&[("proto", Meaning::File)]);
 
 pub struct GrpcWeb;
 
@@ -42,7 +46,7 @@ impl Plugin for GrpcWeb {
                 ),
             ],
         )
-        .protocols(typedef::PROTOCOLS)
+        .protocols(typedef::PROTOCOLS).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -13,7 +13,13 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::is_header_name;
-use troop_schema::{Field, FieldError, Masking, PluginSchema, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, Masking, Meaning, PluginSchema, typedef,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Add, remove or rename headers, arguments and fields.")
+    .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)]);
 
 pub struct RequestTransformer {
     /// Runs expressions in templates.
@@ -39,7 +45,7 @@ impl Plugin for RequestTransformer {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema(&self.scripts)
+        schema(&self.scripts).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -9,7 +9,12 @@ use super::{
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Also changes nested JSON, and keeps only allowed fields.")
+    .level(4)
+    .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)]);
 
 pub struct RequestTransformerAdvanced {
     /// Runs expressions in templates.
@@ -43,10 +48,12 @@ impl Plugin for RequestTransformerAdvanced {
             ),
             ("dots_in_keys", json_path::field()),
         ]);
-        PluginSchema::new(self.name(), fields).config_rule(|config| {
-            json_path::check(config, "body")?;
-            Ok(json_types::check_numbers(config, "body")?)
-        })
+        PluginSchema::new(self.name(), fields)
+            .config_rule(|config| {
+                json_path::check(config, "body")?;
+                Ok(json_types::check_numbers(config, "body")?)
+            })
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,7 +10,10 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Field, Masking, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Add, remove or rename headers and fields.");
 
 pub struct ResponseTransformer;
 
@@ -24,7 +27,7 @@ impl Plugin for ResponseTransformer {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema()
+        schema().described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -9,7 +9,12 @@ use super::{
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Field, Masking, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Also changes nested JSON, by status, or with Lua.")
+    .level(4)
+    .fields(&[("transform.functions", Meaning::Script)]);
 
 pub struct ResponseTransformerAdvanced {
     /// Runs `transform.functions`.
@@ -78,10 +83,12 @@ impl Plugin for ResponseTransformerAdvanced {
             ("transform", self.transform_field()),
             ("dots_in_keys", json_path::field()),
         ]);
-        PluginSchema::new(self.name(), fields).config_rule(|config| {
-            json_path::check(config, "json")?;
-            Ok(json_types::check_numbers(config, "json")?)
-        })
+        PluginSchema::new(self.name(), fields)
+            .config_rule(|config| {
+                json_path::check(config, "json")?;
+                Ok(json_types::check_numbers(config, "json")?)
+            })
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,7 +10,16 @@ use super::request_transformer::{
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Check, Field, PluginSchema};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
+    .summary("Templates give another host, port or path.")
+    .level(4)
+    .fields(&[
+        ("", Meaning::Template),
+        ("host", Meaning::Upstream),
+        ("path", Meaning::Path),
+    ]);
 
 pub struct RouteTransformerAdvanced {
     /// Runs expressions in templates.
@@ -80,6 +89,7 @@ impl Plugin for RouteTransformerAdvanced {
                 "config.port",
                 "config.path",
             ]))
+            .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -7,7 +7,12 @@ use futures_util::future::LocalBoxFuture;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup, plugin::refuse_foreign};
-use troop_schema::{Field, FieldError, Masking, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, Privilege};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .summary("Lua changes the gateway's own responses.")
+    .level(4)
+    .privilege(Privilege::RunsCode);
 
 pub(crate) struct ExitTransformer(pub Arc<Runtime>);
 
@@ -40,7 +45,7 @@ impl Plugin for ExitTransformer {
                 flag("Whether the gateway's 400 for a malformed request is changed too."),
             ),
         ];
-        PluginSchema::new(self.name(), fields)
+        PluginSchema::new(self.name(), fields).described(DESCRIPTOR)
     }
 
     fn stop_worker(&self) -> LocalBoxFuture<'static, ()> {

@@ -9,11 +9,17 @@ use handler::FIELDS;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Check, Field, FieldError, Masking, PluginSchema, typedef};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, Privilege, typedef,
+};
+
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Changes, Effect::Unknown).privilege(Privilege::RunsCode);
 
 /// `pre-function` or `post-function`.
 pub(crate) struct Functions {
     name: &'static str,
+    summary: &'static str,
     priority: i32,
     check: fn(&Value) -> Result<(), FieldError>,
     runtime: Arc<Runtime>,
@@ -24,6 +30,7 @@ impl Functions {
     pub fn pre(runtime: &Arc<Runtime>) -> Functions {
         Functions {
             name: "pre-function",
+            summary: "Your own code in Lua, before other plugins.",
             priority: 1_000_000,
             check: |script| check(script, "pre-function"),
             runtime: Arc::clone(runtime),
@@ -34,6 +41,7 @@ impl Functions {
     pub fn post(runtime: &Arc<Runtime>) -> Functions {
         Functions {
             name: "post-function",
+            summary: "Your own code in Lua, after other plugins.",
             priority: -1_000,
             check: |script| check(script, "post-function"),
             runtime: Arc::clone(runtime),
@@ -77,6 +85,7 @@ impl Plugin for Functions {
                 "config.body_filter",
                 "config.log",
             ]))
+            .described(DESCRIPTOR.summary(self.summary))
     }
 
     fn stop_worker(&self) -> LocalBoxFuture<'static, ()> {

@@ -6,6 +6,7 @@
 
 use crate::{
     check::Check,
+    descriptor::Descriptors,
     entity::Entity,
     field::{Field, OnDelete},
     plugin::{ABOUT_PROTOCOLS, HTTP_PROTOCOLS, PluginSchema},
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 pub(crate) fn table(plugins: &BTreeMap<&'static str, PluginSchema>) -> Entity {
-    let table = Entity::table(
+    let mut table = Entity::table(
         "plugins",
         vec![
             ("id", typedef::id()),
@@ -83,6 +84,7 @@ pub(crate) fn table(plugins: &BTreeMap<&'static str, PluginSchema>) -> Entity {
     .check(Check::MutuallyExclusive(vec!["ordering", "consumer"]))
     .check(Check::MutuallyExclusive(vec!["ordering", "consumer_group"]))
     .subschemas("name", not_enabled);
+    table.descriptors = Descriptors::of(plugins.values());
     plugins.values().fold(table, |table, plugin| {
         table.subschema(plugin.name(), plugin.shape())
     })

@@ -1,0 +1,76 @@
+//! The descriptors of the bundled plugins.
+
+use crate::bundled;
+use troop_schema::{Descriptor, Field, Kind, PluginSchema, Registry, Shape};
+
+fn registry() -> Registry {
+    Registry::new(bundled().iter().map(|plugin| plugin.schema()).collect()).unwrap()
+}
+
+fn members(field: &Field) -> Option<&Shape> {
+    match field.kind() {
+        Kind::Record(shape) => Some(shape.as_ref()),
+        Kind::Array(element) | Kind::Set(element) => members(element),
+        _ => None,
+    }
+}
+
+fn has_field(shape: &Shape, path: &str) -> bool {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    let mut named = shape.fields().filter(|(own, _)| *own == name);
+    named.any(|(_, field)| rest.is_empty() || members(field).is_some_and(|inner| has_field(inner, rest)))
+}
+
+fn names(wanted: fn(Descriptor) -> bool) -> String {
+    let registry = registry();
+    let found = registry.descriptors().iter().filter(|(_, one)| wanted(*one));
+    let names = Vec::from_iter(found.map(|(name, _)| name));
+    names.join(" ")
+}
+
+#[test]
+fn every_plugin_has_a_descriptor_that_names_only_its_fields() {
+    let registry = registry();
+    for schema in registry.plugins() {
+        let name = schema.name();
+        let descriptor = registry.descriptors().get(name);
+        assert!(descriptor.summary.ends_with('.'), "{name}");
+        let paths = descriptor.fields.iter().map(|(path, _)| *path);
+        for path in paths.chain(descriptor.essential.split(' ')) {
+            assert!(
+                path.is_empty() || has_field(schema.config(), path),
+                "{name}: {path}"
+            );
+        }
+    }
+}
+
+#[test]
+fn released_levels_and_privileges_stay() {
+    assert_eq!(
+        names(|one| one.level == Some(3)),
+        "jwt-keycloak oidc oidcify openid-connect"
+    );
+    assert_eq!(
+        names(|one| one.level == Some(4)),
+        "ai-budget ai-mcp-proxy ai-proxy-advanced ai-rate-limiting-advanced canary forward-auth htpasswd-auth \
+         mtls-auth opa rate-limiting-advanced request-transformer-advanced request-validator \
+         response-transformer-advanced route-by-header route-transformer-advanced tls-handshake-modifier \
+         tls-metadata-headers"
+    );
+    assert_eq!(
+        names(|one| one.is_privileged() && one.level <= Some(4)),
+        "ai-mcp-proxy ai-proxy ai-proxy-advanced ai-request-transformer ai-response-transformer aws-lambda file-log"
+    );
+}
+
+#[test]
+fn a_plugin_that_is_replaced_or_not_enabled_keeps_its_descriptor() {
+    let none = Registry::new(Vec::new()).unwrap();
+    let none = none.with_descriptors(registry().descriptors());
+    let own = PluginSchema::new("ai-mcp-proxy", Vec::new()).scripted();
+    let replaced = none.with_plugins(vec![own]).unwrap();
+    for name in ["ai-mcp-proxy", "file-log"] {
+        assert!(replaced.descriptors().get(name).is_privileged(), "{name}");
+    }
+}
