@@ -6,6 +6,7 @@ use std::{
 };
 use troop_cluster::cluster::Cluster;
 use troop_runtime::{Shutdown, TaskSet};
+use troop_schema::Descriptors;
 use troop_settings::Settings;
 use troop_store::ConfigBudget;
 
@@ -15,10 +16,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub fn start(
     settings: &Settings,
     cluster: &Arc<Cluster>,
+    plugins: Descriptors,
     (tasks, shutdown): (&TaskSet, &Shutdown),
 ) -> Arc<ConfigBudget> {
     let own = crate::memory_limit::bytes(settings);
-    let budget = Arc::new(troop_gateway::config_budget(own, settings.router_flavor));
+    let budget = Arc::new(troop_gateway::config_budget(own, settings.router_flavor, plugins));
     let following = follow(Arc::clone(cluster), Arc::clone(&budget), own);
     tasks.spawn(
         "memory of the smallest node",

@@ -15,18 +15,15 @@ use troop_gateway::Plugins;
 use troop_lua::InstallError;
 use troop_plugin_api::{AdminEndpoints, Plugin, PluginFiles};
 use troop_plugins::{ClusterCounters, Ledger};
-use troop_schema::{Flavor, Registry};
+use troop_schema::{Descriptors, Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
 use troop_store::Store;
-
-/// Bundled here and not in Kong. There their files run only if `plugins` names them.
-const NOT_IN_KONG: &[&str] = troop_catalog::REPLACEABLE_PLUGINS;
 
 /// The plugins of a node, but for those whose code is in the store.
 pub struct Allowed {
     pub plugins: Vec<Arc<dyn Plugin>>,
-    /// The names of all bundled plugins, also of those that the node does not offer.
-    bundled: Vec<&'static str>,
+    /// All bundled plugins, also those that the node does not offer.
+    pub bundled: Descriptors,
     /// Those of them that an upload may replace, because no files do.
     replaceable: Vec<&'static str>,
     /// The names of the plugin servers that run some of them.
@@ -47,15 +44,16 @@ pub fn allowed(
     let mut plugins = troop_plugins::bundled_with(cluster_counters, ledger, &troop_lua::scripts(lua));
     plugins.extend(troop_lua::plugins(lua));
     let names = &settings.plugins;
-    let own_files = own_files(names, &plugins, lua)?;
+    let bundled = descriptors(&plugins);
+    let own_files = own_files(names, &bundled, lua)?;
     let Installed {
         plugins: installed,
         missing,
         servers,
-    } = installed(settings, &plugins, &own_files, lua)?;
+    } = installed(settings, &bundled, &own_files, lua)?;
     for (plugin, directory) in &own_files {
         let directory = directory.display();
-        if replaces(names, plugin) {
+        if replaces(names, &bundled, plugin) {
             tracing::info!(plugin, %directory, "these files run instead of the bundled plugin");
         } else {
             tracing::warn!(plugin, %directory, "the bundled plugin runs; name it in `plugins` to run these files");
@@ -68,9 +66,9 @@ pub fn allowed(
             meant.unwrap_or_default()
         );
     }
-    let bundled = plugins.iter().map(|plugin| plugin.name()).collect();
-    let mut replaceable = NOT_IN_KONG.to_vec();
-    replaceable.retain(|name| installed.iter().all(|own| own.name() != *name));
+    let mut replaceable = Vec::from_iter(bundled.iter().map(|(name, _)| name));
+    replaceable
+        .retain(|name| bundled.is_replaceable(name) && installed.iter().all(|own| own.name() != *name));
     let plugins = offered(names, plugins, installed);
     Ok(Allowed {
         plugins,
@@ -78,6 +76,10 @@ pub fn allowed(
         replaceable,
         servers,
     })
+}
+
+fn descriptors(plugins: &[Arc<dyn Plugin>]) -> Descriptors {
+    Descriptors::of(plugins.iter().map(|plugin| plugin.schema()))
 }
 
 /// The installed plugins, and the bundled ones that are allowed and not replaced.
@@ -95,11 +97,11 @@ fn offered(
 /// Bundled plugins that also have files, with their directories.
 type OwnFiles = BTreeMap<&'static str, PathBuf>;
 
-fn own_files(names: &PluginNames, bundled: &[Arc<dyn Plugin>], lua: &troop_lua::Runtime) -> Result<OwnFiles> {
-    let bundled = bundled.iter().map(|plugin| plugin.name());
-    let allowed: Vec<_> = bundled.filter(|name| names.allows(name)).collect();
+fn own_files(names: &PluginNames, bundled: &Descriptors, lua: &troop_lua::Runtime) -> Result<OwnFiles> {
+    let all = bundled.iter().map(|(name, _)| name);
+    let allowed: Vec<_> = all.filter(|name| names.allows(name)).collect();
     let mut found = troop_lua::directories_of(lua, &allowed).map_err(Error::msg)?;
-    found.retain(|name, directory| NOT_IN_KONG.contains(name) || !is_part_of_kong(directory));
+    found.retain(|name, directory| bundled.is_replaceable(name) || !is_part_of_kong(directory));
     Ok(found)
 }
 
@@ -109,14 +111,14 @@ fn is_part_of_kong(directory: &Path) -> bool {
     kong.is_some_and(|kong| kong.join("init.lua").exists())
 }
 
-/// Whether files run instead of the bundled plugin of their name.
-fn replaces(names: &PluginNames, name: &str) -> bool {
-    !NOT_IN_KONG.contains(&name) || names.names.iter().any(|named| named == name)
+/// Whether files run instead of the bundled plugin of their name. Kong: if it bundles none, `plugins` must name them.
+fn replaces(names: &PluginNames, bundled: &Descriptors, name: &str) -> bool {
+    !bundled.is_replaceable(name) || names.names.iter().any(|named| named == name)
 }
 
 /// The plugins of a node, with those whose code is in the store. `registry` has the schemas of the others.
 pub fn with_stored(registry: Arc<Registry>, allowed: Allowed, lua: &Arc<troop_lua::Runtime>) -> Arc<Plugins> {
-    let reserved = allowed.bundled.into_iter().map(str::to_owned);
+    let reserved = allowed.bundled.iter().map(|(name, _)| name.to_owned());
     let plugins = Plugins::new(registry, allowed.plugins).with_loader(troop_lua::loader(lua), reserved);
     Arc::new(plugins.with_replaceable(allowed.replaceable))
 }
@@ -149,14 +151,15 @@ struct Installed {
 
 fn installed(
     settings: &Settings,
-    bundled: &[Arc<dyn Plugin>],
+    bundled: &Descriptors,
     own_files: &OwnFiles,
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Installed> {
     let names = &settings.plugins;
     let unknown = unknown(names, bundled);
     let mut wanted: Vec<_> = unknown.iter().map(|(name, _)| *name).collect();
-    wanted.extend(own_files.keys().copied().filter(|name| replaces(names, name)));
+    let with_files = own_files.keys().copied();
+    wanted.extend(with_files.filter(|name| replaces(names, bundled, name)));
     let (mut plugins, mut errors) = troop_lua::installed(lua, &wanted);
     let servers = plugin_servers::supply(&settings.plugin_servers, lua, &mut plugins, &mut errors);
     let (mut missing, mut invalid) = (Vec::new(), Vec::new());
@@ -201,14 +204,15 @@ pub fn bundled() -> Vec<Arc<dyn Plugin>> {
 /// The files of a plugin cannot be used.
 pub fn registry(flavor: Flavor, settings: Option<&Settings>) -> Result<Registry> {
     let mut plugins = bundled();
+    let bundled = descriptors(&plugins);
     if let Some(settings) = settings {
         let lua = troop_lua::Runtime::new(offline_options(settings));
-        let own_files = own_files(&settings.plugins, &plugins, &lua)?;
-        let installed = installed(settings, &plugins, &own_files, &lua)?;
+        let own_files = own_files(&settings.plugins, &bundled, &lua)?;
+        let installed = installed(settings, &bundled, &own_files, &lua)?;
         plugins = offered(&settings.plugins, plugins, installed.plugins);
     }
     let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
-    Ok(Registry::of_flavor(flavor, schemas)?)
+    Ok(Registry::of_flavor(flavor, schemas)?.with_descriptors(&bundled))
 }
 
 /// Those of a node with these settings, for commands that load plugins without being one.
@@ -241,8 +245,8 @@ pub fn registry_with(flavor: Flavor, code: &BTreeMap<String, PluginFiles>) -> Re
 }
 
 /// The unknown names, each with the plugin that it may misspell.
-fn unknown<'a>(names: &'a PluginNames, plugins: &[Arc<dyn Plugin>]) -> Vec<(&'a str, Option<String>)> {
-    let known = || plugins.iter().map(|plugin| plugin.name().to_owned());
+fn unknown<'a>(names: &'a PluginNames, bundled: &Descriptors) -> Vec<(&'a str, Option<String>)> {
+    let known = || bundled.iter().map(|(name, _)| name.to_owned());
     let named = names.names.iter().map(String::as_str);
     named
         .filter(|name| known().all(|known| known != *name))
@@ -255,11 +259,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_plugins_that_kong_lacks_are_bundled() {
-        let bundled = bundled();
-        for name in NOT_IN_KONG {
-            assert!(bundled.iter().any(|plugin| plugin.name() == *name), "{name}");
+    fn every_bundled_plugin_has_a_descriptor() {
+        let all = descriptors(&bundled());
+        assert_eq!(all.iter().count(), bundled().len());
+        for name in ["exit-transformer", "post-function", "pre-function"] {
+            assert!(all.get(name).is_privileged(), "{name}");
         }
+        assert_eq!(all.get("exit-transformer").level, Some(4));
     }
 
     #[test]
@@ -283,7 +289,7 @@ mod tests {
                 .map(str::to_owned)
                 .to_vec(),
         };
-        let unknown = unknown(&names, &bundled());
+        let unknown = unknown(&names, &descriptors(&bundled()));
         let meant = Some("key-auth".to_owned());
         assert_eq!(unknown, [("my-own-plugin", None), ("key_auth", meant)]);
     }

@@ -170,7 +170,7 @@ async fn run_parts(
         return Ok((ExitReason::Stopped, HeldSockets::default()));
     };
     let plugins = &InstalledPlugins::load(process, &identity)?;
-    let member = Member::start(process, identity, peer).await?;
+    let member = Member::start(process, identity, peer, &plugins.descriptors).await?;
     if let Some(exit_reason) = member
         .configure(process, &plugins.all, declarative_config)
         .await?

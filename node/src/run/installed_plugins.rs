@@ -8,11 +8,12 @@ use troop_gateway::Plugins;
 use troop_plugin_api::Node;
 use troop_plugin_server::Supervisor;
 use troop_plugins::{ClusterCounters, Ledger};
-use troop_schema::Registry;
+use troop_schema::{Descriptors, Registry};
 use uuid::Uuid;
 
 pub struct InstalledPlugins {
     pub all: Arc<Plugins>,
+    pub descriptors: Descriptors,
     pub lua: Arc<troop_lua::Runtime>,
     pub servers: Supervisor,
     pub counters: Arc<ClusterCounters>,
@@ -47,11 +48,13 @@ impl InstalledPlugins {
         let allowed = plugins::allowed(settings, &counters, &ledger, &lua)?;
         let schemas = allowed.plugins.iter().map(|plugin| plugin.schema()).collect();
         let registry = Registry::of_flavor(settings.router_flavor, schemas)
-            .context("the plugins' schemas contradict each other")?;
+            .context("the plugins' schemas contradict each other")?
+            .with_descriptors(&allowed.bundled);
         let servers = settings.plugin_servers.0.iter();
         let needed = servers.filter(|server| allowed.servers.contains(&server.name));
         let servers = Supervisor::start(needed, process.background());
         Ok(InstalledPlugins {
+            descriptors: allowed.bundled.clone(),
             all: plugins::with_stored(Arc::new(registry), allowed, &lua),
             lua,
             servers,

@@ -19,6 +19,7 @@ use troop_cluster::{
 use troop_encryption::rewriter::Rewriter;
 use troop_gateway::Plugins;
 use troop_raft_store::RaftStore;
+use troop_schema::Descriptors;
 use troop_store::Store;
 use troop_writer::feature_level::LevelledStore;
 
@@ -34,7 +35,12 @@ pub struct Member {
 }
 
 impl Member {
-    pub async fn start(process: &Process<'_>, identity: Identity, peer: TcpListener) -> Result<Self> {
+    pub async fn start(
+        process: &Process<'_>,
+        identity: Identity,
+        peer: TcpListener,
+        plugins: &Descriptors,
+    ) -> Result<Self> {
         let (settings, raft) = (process.settings, process.raft);
         let Identity {
             dir,
@@ -68,9 +74,9 @@ impl Member {
         let background = cluster_tasks::start(&cluster, peer, settings, &process.shutdown, tasks, raft)?;
         let (encryption, records) =
             encryption::start(settings, &cluster, store.clone(), process.background());
-        let budget = crate::config_budget::start(settings, &cluster, process.background());
+        let budget = crate::config_budget::start(settings, &cluster, plugins.clone(), process.background());
         let versions = Arc::new(ClusterVersions(Arc::clone(&cluster)));
-        let records = LevelledStore::with_budget(records, versions, Some(budget));
+        let records = LevelledStore::new(records, versions, Some(budget), plugins.clone());
         let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
         process.spawn_on_raft("registration", registering);
         let announcing = Arc::clone(&cluster);

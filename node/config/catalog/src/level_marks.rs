@@ -34,13 +34,14 @@ pub fn delete(kind: &str, id: Uuid) -> Op {
 
 /// What a write of a record does to its marks.
 pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Vec<Op> {
-    let name = entity.name();
-    let needs_5 = |record: &Record| level_5_needed_by(name, record).is_some();
+    let (name, plugins) = (entity.name(), entity.descriptors());
+    let needs_5 =
+        |record: &Record, is_scripted| level_5_needed_by(name, record, plugins, is_scripted).is_some();
     let mut ops = Vec::from_iter(first_mark(entity, id, old, new));
-    if new.is_some_and(needs_5) {
+    if new.is_some_and(|new| needs_5(new, entity.is_scripted(new))) {
         let (key, value) = (key(&PREFIX_5, name, id), Vec::new().into());
         ops.push(Op::Put { key, value });
-    } else if old.is_some_and(needs_5) {
+    } else if old.is_some_and(|old| needs_5(old, false)) {
         let key = key(&PREFIX_5, name, id);
         ops.push(Op::Delete { key });
     }
@@ -48,12 +49,12 @@ pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Opt
 }
 
 fn first_mark(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Option<Op> {
-    let name = entity.name();
-    if new.is_some_and(|new| needed_by(name, new, entity.is_scripted(new)).is_some()) {
+    let (name, plugins) = (entity.name(), entity.descriptors());
+    if new.is_some_and(|new| needed_by(name, new, plugins, entity.is_scripted(new)).is_some()) {
         return Some(put(name, id));
     }
     // A script may have replaced a bundled plugin since the old record was written.
-    needed_by(name, old?, false).map(|_| delete(name, id))
+    needed_by(name, old?, plugins, false).map(|_| delete(name, id))
 }
 
 /// The level, the kind and the id that this key marks; `None` for other keys.

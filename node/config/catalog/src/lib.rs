@@ -37,9 +37,7 @@ pub use catalog::{Catalog, Found, Parent, Selector, decode};
 pub use current::CurrentCatalog;
 pub use error::{CatalogError, Unresolved};
 pub use page::{Page, PageQuery, page_size};
-pub use plugin_code::{
-    LIBRARY_DIRECTORY, PLUGIN_CODE, PluginCode, PluginCodeError, REPLACEABLE_PLUGINS, StoredCode,
-};
+pub use plugin_code::{LIBRARY_DIRECTORY, PLUGIN_CODE, PluginCode, PluginCodeError, StoredCode};
 pub use prepared_write::PreparedWrite;
 pub use relations::{Referrer, UniqueKey};
 pub use tags::TagFilter;

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
-use troop_schema::{Entity, Record, WriteContext};
-use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, scan_all};
+use troop_schema::{Descriptors, Entity, Record, WriteContext};
+use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, feature_level::CLAIMS_LEVEL, scan_all};
 use uuid::Uuid;
 
 /// The schema that events name.
@@ -22,36 +22,6 @@ pub const PLUGIN_CODE: &str = "lua_plugins";
 
 /// The files of a plugin in this directory are libraries alone: `_lib/json.lua` is the module `json`.
 pub const LIBRARY_DIRECTORY: &str = "_lib/";
-
-/// Bundled here and not in Kong, where people install plugins of these names themselves. Code in the store runs instead
-/// of the bundled plugin.
-pub const REPLACEABLE_PLUGINS: &[&str] = &[
-    "ai-budget",
-    "ai-mcp-proxy",
-    "ai-proxy-advanced",
-    "ai-rate-limiting-advanced",
-    "canary",
-    "exit-transformer",
-    "forward-auth",
-    "htpasswd-auth",
-    "jwt-keycloak",
-    "mtls-auth",
-    "oidc",
-    "oidcify",
-    "opa",
-    "openid-connect",
-    "rate-limiting-advanced",
-    "request-transformer-advanced",
-    "request-validator",
-    "response-transformer-advanced",
-    "route-by-header",
-    "route-transformer-advanced",
-    "tls-handshake-modifier",
-    "tls-metadata-headers",
-];
-
-/// Those of them that older versions bundle too, and do not let code replace. With the other names they run the code.
-const BUNDLED_BEFORE: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Namespace of the ids. It must never change.
 const IDS: Uuid = Uuid::from_u128(0x3c1e_94a7_5d02_4b8f_a6c9_18f7_e2b0_6d45);
@@ -135,22 +105,25 @@ impl PluginCode {
             .transpose()
     }
 
-    /// Whether versions before [`CLAIMS_LEVEL`](troop_store::feature_level::CLAIMS_LEVEL) would refuse these files, or
+    /// Whether versions before [`CLAIMS_LEVEL`] would refuse these files, or
     /// run a bundled plugin in their place.
-    pub fn needs_level(name: &str, files: &BTreeMap<String, String>) -> bool {
+    pub fn needs_level(name: &str, files: &BTreeMap<String, String>, bundled: &Descriptors) -> bool {
         let is_new = |path: &String| {
             matches!(&**path, "api.lua" | "daos.lua" | "migrations/init.lua")
                 || path.starts_with(LIBRARY_DIRECTORY)
         };
-        BUNDLED_BEFORE.contains(&name) || files.keys().any(is_new)
+        bundled.get(name).level.is_some_and(|level| level < CLAIMS_LEVEL) || files.keys().any(is_new)
     }
 
     /// Whether that holds for any stored plugin, and a guard that holds until code changes.
-    pub fn any_needs_level(view: &dyn ReadView) -> Result<(bool, Guard), CatalogError> {
+    pub fn any_needs_level(
+        view: &dyn ReadView,
+        bundled: &Descriptors,
+    ) -> Result<(bool, Guard), CatalogError> {
         let mut is_needed = false;
         for stored in PluginCode::all(view)? {
             let code = PluginCode::read(&stored.bytes)?;
-            is_needed |= PluginCode::needs_level(&code.name, &code.files);
+            is_needed |= PluginCode::needs_level(&code.name, &code.files, bundled);
         }
         Ok((is_needed, unchanged_since(PluginCode::changed_at(view)?)))
     }

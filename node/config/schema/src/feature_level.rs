@@ -1,9 +1,13 @@
 //! The records that need feature level 4 or 5, because nodes of earlier versions would ignore or misread them.
 //!
 //! To protect something new, add it to [`level_5_needed_by`]: the other lists are those of level 4, which is released.
+//! What a plugin needs is in its descriptor.
 //! The catalog marks such records, and the cluster has the level while there is one.
 
-use crate::record::{Record, is_unset, value_at};
+use crate::{
+    descriptor::{Descriptors, Meaning},
+    record::{Record, is_unset, value_at, values_at},
+};
 use serde_json::Value;
 
 /// An entity, and the path of a field that needs level 5 while it has a value.
@@ -18,31 +22,10 @@ const LEVEL_5_FIELDS: &[(&str, &str)] = &[
 /// Memberships are not listed: there are none without a group.
 const ENTITIES: &[&str] = &["consumer_groups", "listeners", "mtls_auth_credentials"];
 
-const PLUGINS: &[&str] = &[
-    "ai-budget",
-    "ai-mcp-proxy",
-    "ai-proxy-advanced",
-    "ai-rate-limiting-advanced",
-    "canary",
-    "exit-transformer",
-    "forward-auth",
-    "htpasswd-auth",
-    "mtls-auth",
-    "opa",
-    "rate-limiting-advanced",
-    "request-transformer-advanced",
-    "request-validator",
-    "response-transformer-advanced",
-    "route-by-header",
-    "route-transformer-advanced",
-    "tls-handshake-modifier",
-    "tls-metadata-headers",
-];
-
 /// Every other backend needs the level.
 const EARLIER_VAULTS: &[&str] = &["env"];
 
-/// An entity or a plugin, and the path of a field that needs the level while it has a value.
+/// An entity, and the path of a field that needs the level while it has a value.
 const FIELDS: &[(&str, &str)] = &[
     ("routes", "listeners"),
     ("services", "tls_sans"),
@@ -53,14 +36,10 @@ const FIELDS: &[(&str, &str)] = &[
     ("routes", "filters"),
     ("routes", "timeouts"),
     ("routes", "retry"),
-    ("aws-lambda", "config.ssl_verify"),
-    ("http-log", "config.ssl_verify"),
-    ("tcp-log", "config.ssl_verify"),
     ("upstreams", "sticky_sessions_cookie"),
     ("upstreams", "sticky_sessions_cookie_path"),
     ("targets", "failover"),
     ("plugins", "ordering"),
-    ("acl", "config.include_consumer_groups"),
 ];
 
 /// The same for one value of a field, or of an element of a list.
@@ -71,17 +50,21 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("routes", "protocols", "wss"),
     ("services", "protocol", "ws"),
     ("services", "protocol", "wss"),
-    ("hmac-auth", "config.algorithms", "hmac-sha224"),
-    ("rate-limiting", "config.limit_by", "consumer-group"),
-    ("statsd", "config.metrics.name", "cache_datastore_hits_total"),
-    ("statsd", "config.metrics.name", "cache_datastore_misses_total"),
 ];
 
 /// The end of host names that stand for endpoints. Earlier versions would look them up in DNS.
 pub const ENDPOINTS_DOMAIN: &str = ".svc.troop.internal";
 
-/// What in this record needs level 5, in words.
-pub fn level_5_needed_by(entity: &str, record: &Record) -> Option<String> {
+/// What in this record needs level 5, in words. The arguments are those of [`needed_by`].
+pub fn level_5_needed_by(
+    entity: &str,
+    record: &Record,
+    plugins: &Descriptors,
+    is_scripted: bool,
+) -> Option<String> {
+    if entity == "plugins" && !is_scripted && plugins.of_instance(record).level == Some(5) {
+        return Some(format!("the plugin {}", value_at(record, "name").as_str()?));
+    }
     let mut fields = LEVEL_5_FIELDS.iter().filter(|(owner, _)| *owner == entity);
     let (_, path) = fields.find(|(_, path)| !is_unset(value_at(record, path)))?;
     Some(format!("{path} of {entity}"))
@@ -90,28 +73,43 @@ pub fn level_5_needed_by(entity: &str, record: &Record) -> Option<String> {
 /// What in this record needs at least level 4, in words; `None` if earlier versions understand all of it.
 ///
 /// `is_scripted`: the plugin of the record is one in Lua, which they run under any name.
-pub fn needed_by(entity: &str, record: &Record, is_scripted: bool) -> Option<String> {
-    if let Some(what) = level_5_needed_by(entity, record) {
+pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_scripted: bool) -> Option<String> {
+    if let Some(what) = level_5_needed_by(entity, record, plugins, is_scripted) {
         return Some(what);
     }
     let name = value_at(record, "name").as_str().unwrap_or_default();
     match entity {
         _ if ENTITIES.contains(&entity) => return Some(format!("the entity {entity}")),
-        "plugins" if !is_scripted && PLUGINS.contains(&name) => return Some(format!("the plugin {name}")),
+        "plugins" if !is_scripted && plugins.get(name).level == Some(4) => {
+            return Some(format!("the plugin {name}"));
+        }
         "vaults" if !EARLIER_VAULTS.contains(&name) => return Some(format!("the vault {name}")),
         "services" | "targets" if names_endpoints(record) => {
             return Some(format!("a host that ends with {ENDPOINTS_DOMAIN}"));
         }
         _ => {}
     }
-    let is_own = |owner: &str| owner == entity || (entity == "plugins" && owner == name);
-    let mut fields = FIELDS.iter().filter(|(owner, _)| is_own(owner));
+    let mut fields = FIELDS.iter().filter(|(owner, _)| *owner == entity);
     if let Some((owner, path)) = fields.find(|(_, path)| !is_unset(value_at(record, path))) {
         return Some(format!("{path} of {owner}"));
     }
-    let mut values = VALUES.iter().filter(|(owner, ..)| is_own(owner));
-    let (owner, path, value) = values.find(|(_, path, value)| has(record, path, value))?;
-    Some(format!("'{value}' in {path} of {owner}"))
+    let mut values = VALUES.iter().filter(|(owner, ..)| *owner == entity);
+    if let Some((owner, path, value)) =
+        values.find(|(_, field, value)| has(value_at(record, field), "", value))
+    {
+        return Some(format!("'{value}' in {path} of {owner}"));
+    }
+    let config = record.get("config").filter(|_| entity == "plugins")?;
+    let mut fields = plugins.get(name).fields.iter();
+    fields.find_map(|&(path, meaning)| match meaning {
+        Meaning::Level4 if !values_at(config, path).into_iter().all(is_unset) => {
+            Some(format!("config.{path} of {name}"))
+        }
+        Meaning::Level4Value(value) if has(config, path, value) => {
+            Some(format!("'{value}' in config.{path} of {name}"))
+        }
+        _ => None,
+    })
 }
 
 fn names_endpoints(record: &Record) -> bool {
@@ -121,27 +119,37 @@ fn names_endpoints(record: &Record) -> bool {
 }
 
 /// Whether the value is at the path, in any element of the lists on the way.
-fn has(record: &Record, path: &str, wanted: &str) -> bool {
-    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-    let fits = |value: &Value| match value {
-        Value::Object(inner) => has(inner, rest, wanted),
-        value => rest.is_empty() && value == wanted,
-    };
-    match value_at(record, name) {
-        Value::Array(list) => list.iter().any(fits),
-        value => fits(value),
-    }
+fn has(value: &Value, path: &str, wanted: &str) -> bool {
+    values_at(value, path).into_iter().any(|one| one == wanted)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::descriptor::Descriptor;
     use serde_json::json;
+
+    fn plugins() -> Descriptors {
+        use Meaning::{Level4, Level4Value};
+        let plain = Descriptor::default();
+        Descriptors::from_iter([
+            ("opa", plain.level(4)),
+            ("acl", plain.fields(&[("include_consumer_groups", Level4)])),
+            (
+                "rate-limiting",
+                plain.fields(&[("limit_by", Level4Value("consumer-group"))]),
+            ),
+            (
+                "statsd",
+                plain.fields(&[("metrics.name", Level4Value("cache_datastore_hits_total"))]),
+            ),
+        ])
+    }
 
     #[track_caller]
     fn check(entity: &str, record: Value, expected: Option<&str>) {
         let record = record.as_object().expect("an object");
-        assert_eq!(needed_by(entity, record, false).as_deref(), expected);
+        assert_eq!(needed_by(entity, record, &plugins(), false).as_deref(), expected);
     }
 
     #[test]
@@ -187,6 +195,6 @@ mod tests {
         let by_ip = json!({"name": "rate-limiting", "config": {"limit_by": "ip"}});
         check("plugins", by_ip, None);
         let own = Record::from_iter([("name".to_owned(), json!("opa"))]);
-        assert_eq!(needed_by("plugins", &own, true), None);
+        assert_eq!(needed_by("plugins", &own, &plugins(), true), None);
     }
 }

@@ -17,7 +17,7 @@ use std::{
 };
 use tokio::{sync::watch, time::timeout};
 use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
-use troop_schema::feature_level::needed_by;
+use troop_schema::{Descriptors, feature_level::needed_by};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     ConfigBudget, EventPage, EventsError, Guard, Key, Op, Outcome, ProposeError, ReadError, ReadView,
@@ -52,20 +52,19 @@ pub struct LevelledStore {
     nodes: Arc<dyn NodeVersions>,
     request_ids: RequestIds,
     budget: Option<Arc<ConfigBudget>>,
+    plugins: Descriptors,
 }
 
 impl LevelledStore {
-    pub fn new(store: Arc<dyn Store>, nodes: Arc<dyn NodeVersions>) -> Arc<Self> {
-        LevelledStore::with_budget(store, nodes, None)
-    }
-
-    pub fn with_budget(
+    pub fn new(
         store: Arc<dyn Store>,
         nodes: Arc<dyn NodeVersions>,
         budget: Option<Arc<ConfigBudget>>,
+        plugins: Descriptors,
     ) -> Arc<Self> {
         Arc::new(LevelledStore {
             budget,
+            plugins,
             store,
             nodes,
             request_ids: RequestIds::random(),
@@ -147,7 +146,7 @@ impl LevelledStore {
         if is_needed {
             return Ok(None);
         }
-        let (for_plugins, same_plugins) = PluginCode::any_needs_level(view)?;
+        let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, &self.plugins)?;
         let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
         let (level, unmarked) = if is_marked || for_plugins || rights.any(|rights| rights.owns_something()) {
             (CLAIMS_LEVEL, level_marks::none_of_level_5())
@@ -170,7 +169,8 @@ impl LevelledStore {
 
 impl Store for LevelledStore {
     fn propose(&self, mut txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        let (needed, may_end_need) = (needed_for(&txn), txn.ops.iter().any(may_remove_mark));
+        let needed = needed_for(&txn, &self.plugins);
+        let may_end_need = txn.ops.iter().any(may_remove_mark);
         Box::pin(async move {
             let reservation = reserve_for(self, &txn.ops, deadline).await?;
             if let Some((level, what)) = &needed {
@@ -260,14 +260,14 @@ pub(crate) fn highest_mark(ops: &[Op]) -> Option<(u32, &str, Uuid)> {
 }
 
 /// The level that the transaction needs, and what needs it, in words.
-fn needed_for(txn: &Txn) -> Option<(u32, String)> {
+fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<(u32, String)> {
     let unnamed = || "this change".to_owned();
     let Some((level, entity, id)) = highest_mark(&txn.ops) else {
         return Some((txn.ops.iter().find_map(raised_level)?, unnamed()));
     };
     let record = Key::record(entity, id.as_bytes());
     let what = txn.ops.iter().find_map(|op| match op {
-        Op::Put { key, value } if *key == record => needed_by(entity, &decode(value).ok()?, false),
+        Op::Put { key, value } if *key == record => needed_by(entity, &decode(value).ok()?, plugins, false),
         _ => None,
     });
     Some((level, what.unwrap_or_else(unnamed)))
@@ -319,6 +319,8 @@ mod tests {
         LevelledStore::new(
             Arc::new(MemoryStore::new()),
             Arc::new(LackingNodes { older, silent }),
+            None,
+            Descriptors::default(),
         )
     }
 

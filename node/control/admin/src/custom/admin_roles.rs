@@ -138,7 +138,7 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             }],
             ..PreparedWrite::of_record(Record::new())
         };
-        feature_level::add_to(&mut write, view, name, owns)?;
+        feature_level::add_to(&mut write, api, view, name, owns)?;
         Ok(Some(write))
     };
     let mut revision = Revision::ZERO;
@@ -186,7 +186,7 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ops: vec![Op::Delete { key }],
             ..PreparedWrite::of_record(Record::new())
         };
-        feature_level::add_to(&mut write, view, name, false)?;
+        feature_level::add_to(&mut write, api, view, name, false)?;
         Ok(Some(write))
     };
     api.write(request, prepare, deleted).await

@@ -50,6 +50,7 @@ pub(super) async fn check_nodes(api: &ApiContext, what: &str) -> Result<(), ApiE
 /// Adds the level to the write of a role. `owns` is whether the role owns something afterwards.
 pub(super) fn add_to(
     write: &mut PreparedWrite,
+    api: &ApiContext,
     view: &dyn ReadView,
     name: &str,
     owns: bool,
@@ -67,7 +68,7 @@ pub(super) fn add_to(
     if owns {
         refuse_before_downgrade(now, CLAIMS)?;
     }
-    let (for_plugins, same_plugins) = PluginCode::any_needs_level(view)?;
+    let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, api.registry().descriptors())?;
     write.guards.push(same_plugins);
     set_level(write, view, now, owns || !others.is_empty() || for_plugins)?;
     Ok(())
@@ -88,7 +89,8 @@ pub(super) async fn follow_plugins(
             if will_be_needed {
                 refuse_before_downgrade(now, PLUGINS)?;
             }
-            let (for_plugins, same_plugins) = PluginCode::any_needs_level(view)?;
+            let (for_plugins, same_plugins) =
+                PluginCode::any_needs_level(view, api.registry().descriptors())?;
             let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
             let is_needed = will_be_needed || for_plugins || rights.any(|rights| rights.owns_something());
             let mut write = PreparedWrite {

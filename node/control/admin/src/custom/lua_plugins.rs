@@ -112,7 +112,7 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let compiled = joined(spawn_blocking(move || node_info.compile_plugin(&code.0, &code.1)).await);
     let compiled =
         compiled.map_err(|reason| ApiError::bad(format!("plugin '{name}' cannot be loaded: {reason}")))?;
-    if PluginCode::needs_level(name, &files) {
+    if PluginCode::needs_level(name, &files, api.registry().descriptors()) {
         feature_level::check_nodes(api, feature_level::PLUGINS).await?;
         feature_level::follow_plugins(api, request, true).await?;
     }
@@ -162,8 +162,12 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 /// next upload or removal.
 async fn settle_level(api: &ApiContext, request: &ApiRequest) {
     let is_raised = read(&*api.whole_store, read_level).is_ok_and(|now| now.level >= CLAIMS_LEVEL);
-    let is_needed =
-        || read(&*api.whole_store, PluginCode::any_needs_level).is_ok_and(|(is_needed, _)| is_needed);
+    let is_needed = || {
+        read(&*api.whole_store, |view| {
+            PluginCode::any_needs_level(view, api.registry().descriptors())
+        })
+        .is_ok_and(|(is_needed, _)| is_needed)
+    };
     if is_raised != is_needed()
         && let Err(error) = feature_level::follow_plugins(api, request, false).await
     {

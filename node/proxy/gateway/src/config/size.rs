@@ -5,22 +5,11 @@ use crate::records::CONFIG_ENTITIES;
 use serde::Deserialize;
 use serde_json::Value;
 use troop_expression::{Expression, Flavor, RouteRegex, regex_bytes};
+use troop_schema::{Descriptors, Meaning};
 use troop_store::ConfigBudget;
 
 /// One path under one host in the router: 200 hosts with 200 paths take 8 MiB.
 const INDEX_ENTRY_BYTES: u64 = 200;
-
-/// Plugins, and the fields of their configuration that they compile with the crate `regex`.
-const PATTERN_FIELDS: [(&str, &[&str]); 8] = [
-    ("ai-prompt-guard", &["allow_patterns", "deny_patterns"]),
-    ("ai-request-transformer", &["transformation_extract_pattern"]),
-    ("ai-response-transformer", &["transformation_extract_pattern"]),
-    ("bot-detection", &["allow", "deny"]),
-    ("cors", &["origins"]),
-    ("forward-auth", &["response_headers_regex"]),
-    ("mtls-auth", &["subject_regex"]),
-    ("oidc", &["filters"]),
-];
 
 /// Of a route or a plugin.
 #[derive(Default, Deserialize)]
@@ -37,19 +26,19 @@ struct Fields {
 }
 
 /// The budget for the configuration of a gateway with this router flavor.
-pub fn config_budget(memory_bytes: u64, flavor: Flavor) -> ConfigBudget {
-    let estimate = move |entity: &str, record: &[u8]| record_bytes(entity, record, flavor);
+pub fn config_budget(memory_bytes: u64, flavor: Flavor, plugins: Descriptors) -> ConfigBudget {
+    let estimate = move |entity: &str, record: &[u8]| record_bytes(entity, record, flavor, &plugins);
     ConfigBudget::new(memory_bytes, &CONFIG_ENTITIES, Box::new(estimate))
 }
 
-fn record_bytes(entity: &str, record: &[u8], flavor: Flavor) -> u64 {
+fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descriptors) -> u64 {
     // A record that cannot be read is not compiled either.
     let fields = || serde_json::from_slice::<Fields>(record).unwrap_or_default();
     // In whole KiB, so that a usual edit is no growth.
     let text = record.len() as u64 / 1_024 * 1_024;
     text + match entity {
         "routes" => 2_048 + route_bytes(&fields(), flavor),
-        "plugins" => 512 + plugin_bytes(&fields()),
+        "plugins" => 512 + plugin_bytes(&fields(), plugins),
         "snis" | "targets" => 256,
         _ => 1_024,
     }
@@ -81,12 +70,12 @@ fn route_bytes(route: &Fields, flavor: Flavor) -> u64 {
     bytes + route.expression.as_str().map_or(0, Expression::estimated_bytes)
 }
 
-fn plugin_bytes(plugin: &Fields) -> u64 {
-    let rows = PATTERN_FIELDS.iter().filter(|(name, _)| plugin.name == *name);
-    let fields = rows.flat_map(|(_, fields)| fields.iter());
-    let patterns = fields.flat_map(|field| texts(&plugin.config[*field]));
+fn plugin_bytes(plugin: &Fields, plugins: &Descriptors) -> u64 {
+    let descriptor = plugins.get(plugin.name.as_str().unwrap_or_default());
+    let patterns = descriptor.values(Meaning::Pattern, &plugin.config);
     // The others are compared as texts, or are a small part of a set.
     patterns
+        .filter_map(Value::as_str)
         .filter(|pattern| pattern.contains(['\\', '{', '[', '*', '+']))
         .map(regex_bytes)
         .sum()
@@ -111,6 +100,8 @@ mod tests {
 
     #[test]
     fn a_regex_counts_wherever_it_is_compiled() {
+        let cors = troop_schema::Descriptor::default().fields(&[("origins", Meaning::Pattern)]);
+        let plugins = Descriptors::from_iter([("cors", cors)]);
         let regex = "/[^/]{1,510}";
         for (entity, record, is_large) in [
             ("routes", json!({"paths": [regex, "~/[^/]+"]}), false),
@@ -157,7 +148,7 @@ mod tests {
                 false,
             ),
         ] {
-            let bytes = record_bytes(entity, record.to_string().as_bytes(), Flavor::default());
+            let bytes = record_bytes(entity, record.to_string().as_bytes(), Flavor::default(), &plugins);
             assert_eq!(bytes > 100_000, is_large, "{record}: {bytes}");
         }
     }

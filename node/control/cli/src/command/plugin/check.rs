@@ -4,7 +4,6 @@ use std::io::Write;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use troop_catalog::REPLACEABLE_PLUGINS;
 use troop_schema::Flavor;
 use troop_settings::Loaded;
 
@@ -96,7 +95,7 @@ impl PluginCheck {
         let mut plugins = Vec::new();
         for plugin in repository.all() {
             let is_bundled =
-                bundled.plugin(&plugin.name).is_some() && !REPLACEABLE_PLUGINS.contains(&&*plugin.name);
+                bundled.plugin(&plugin.name).is_some() && !bundled.descriptors().is_replaceable(&plugin.name);
             if !(is_bundled && repository.is_in_kong(plugin)) {
                 plugins.push(repository.collect(plugin, &plugin.name)?);
             }
