@@ -5,6 +5,7 @@
 
 use crate::{
     check::{Branch, Check, Match},
+    descriptor::{Descriptors, Privilege},
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     layers::Layers,
     record::{Record, tidy},
@@ -21,6 +22,23 @@ pub(crate) fn of(layers: Layers<'_>) -> Value {
 pub(crate) fn with_unlisted(layers: Layers<'_>, ttl: Option<&Field>) -> Value {
     let fields = layers.fields().chain(ttl.map(|ttl| ("ttl", ttl)));
     json!({ "fields": all_fields(fields), "entity_checks": checks(layers) })
+}
+
+/// What forms need to know of these plugins, in the order of their categories.
+pub(crate) fn descriptors(mut names: Vec<&str>, plugins: &Descriptors) -> Value {
+    names.sort_by_key(|name| plugins.get(name).category);
+    let printed = names.into_iter().map(|name| {
+        let descriptor = plugins.get(name);
+        json!({
+            "name": name,
+            "category": descriptor.category.title(),
+            "summary": descriptor.summary,
+            "essential": Vec::from_iter(descriptor.essential.split_whitespace()),
+            "privileged": descriptor.is_privileged(),
+            "runs_code": descriptor.privilege == Some(Privilege::RunsCode),
+        })
+    });
+    printed.collect()
 }
 
 fn all_fields<'a>(fields: impl Iterator<Item = (&'static str, &'a Field)>) -> Value {

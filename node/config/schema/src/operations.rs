@@ -296,6 +296,9 @@ impl Registry {
         if let Some(first) = entity.subschemas_by_name().next() {
             document["subschemas"] = serde_json::json!({ "key": first.key, "names": names });
         }
+        if entity.name() == "plugins" {
+            document["descriptors"] = document::descriptors(names, self.descriptors());
+        }
         Some(document)
     }
 

@@ -316,9 +316,9 @@ impl AdminApi {
             .is_none_or(|rights| rights.write)
     }
 
-    pub(crate) fn may_configure(&self, plugin: &str) -> bool {
+    pub(crate) fn may_configure(&self, plugin: &str, is_privileged: bool) -> bool {
         let rights = self.limited().and_then(Role::limits);
-        rights.is_none_or(|rights| rights.write && rights.may_configure(plugin))
+        rights.is_none_or(|rights| rights.write && rights.may_configure(plugin, is_privileged))
     }
 
     /// Nodes, history and global plugins are shown to those who see all entities.

@@ -220,10 +220,30 @@ pub(crate) struct Subschemas {
 pub(crate) struct Schema {
     pub(crate) fields: Vec<Field>,
     pub(crate) subschemas: Option<Subschemas>,
+    /// If it is the schema of one plugin.
+    pub(crate) plugin: Option<Descriptor>,
 }
 
-/// The lists in the configuration of these plugins are code.
-const SCRIPTED: [&str; 3] = ["pre-function", "post-function", "exit-transformer"];
+/// What a plugin says of itself.
+#[derive(Default, Deserialize)]
+pub(crate) struct Descriptor {
+    pub(crate) name: String,
+    pub(crate) category: String,
+    pub(crate) summary: String,
+    pub(crate) essential: Vec<String>,
+    pub(crate) privileged: bool,
+    /// The lists in its configuration are code.
+    pub(crate) runs_code: bool,
+}
+
+impl Descriptor {
+    /// Those in the schema of `plugins`, by category.
+    pub(crate) fn all(document: &Value) -> impl Iterator<Item = Descriptor> {
+        let all = rows(document, "descriptors").iter();
+        all.filter_map(|one| Descriptor::deserialize(one).ok())
+    }
+}
+
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 /// Members of a record in an example, if fewer are required.
 const EXAMPLE_MEMBERS: usize = 2;
@@ -237,11 +257,16 @@ impl Schema {
         }
         let document = api.get(&path).await?;
         let mut fields = read_fields(&document);
-        if subschema.is_some_and(|name| SCRIPTED.contains(&name)) {
+        let plugin = Descriptor::all(&document).find(|one| Some(one.name.as_str()) == subschema);
+        if plugin.as_ref().is_some_and(|plugin| plugin.runs_code) {
             lists_to_scripts(&mut fields);
         }
         let subschemas = Subschemas::deserialize(&document["subschemas"]).ok();
-        Ok(Schema { fields, subschemas })
+        Ok(Schema {
+            fields,
+            subschemas,
+            plugin,
+        })
     }
 
     /// That of a record. A plugin has the fields of its configuration.

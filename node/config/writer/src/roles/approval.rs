@@ -275,7 +275,7 @@ impl Check<'_> {
     ) -> Result<(), ChangeError> {
         if entity.name() == "plugins" {
             let name = after.get("name").and_then(Value::as_str).unwrap_or_default();
-            if !self.rights.may_configure(name) {
+            if !self.may_configure(name) {
                 return Err(self.refused(&format!(
                     "configure the plugin '{name}': the role has to list it in 'plugins'"
                 )));
@@ -300,6 +300,11 @@ impl Check<'_> {
         error.map_or(Ok(()), Err)
     }
 
+    fn may_configure(&self, plugin: &str) -> bool {
+        let descriptor = self.registry.descriptors().get(plugin);
+        self.rights.may_configure(plugin, descriptor.is_privileged())
+    }
+
     /// An `ordering` moves a plugin past all those between, such as one that responds past authentication. So a role
     /// with a list of plugins has none, and others name only plugins that they may configure.
     fn check_ordering(&self, before: Option<&Record>, after: &Record) -> Result<(), ChangeError> {
@@ -308,9 +313,7 @@ impl Check<'_> {
             return Ok(());
         };
         let mut is_allowed = self.rights.plugins.is_none();
-        texts(ordering, &mut |plugin| {
-            is_allowed &= self.rights.may_configure(plugin)
-        });
+        texts(ordering, &mut |plugin| is_allowed &= self.may_configure(plugin));
         if is_allowed {
             return Ok(());
         }
@@ -335,8 +338,9 @@ impl Check<'_> {
     /// Lua in the configuration of any plugin can do what `pre-function` can: read the environment of the node,
     /// and the entities of others.
     fn check_scripts(&self, before: Option<&Record>, after: &Record) -> Result<(), ChangeError> {
-        let known = before.map(scripts).unwrap_or_default();
-        if self.rights.may_configure("pre-function") || scripts(after).is_subset(&known) {
+        let plugins = self.registry.descriptors();
+        let known = before.map(|own| scripts(own, plugins)).unwrap_or_default();
+        if self.rights.may_configure("pre-function", true) || scripts(after, plugins).is_subset(&known) {
             return Ok(());
         }
         Err(self.refused(

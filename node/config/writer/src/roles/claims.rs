@@ -6,7 +6,7 @@
 use serde_json::Value;
 use std::fmt;
 use troop_router::{Area, NamePattern, PathPattern, Protocols, Reach, normalize_path};
-use troop_schema::Record;
+use troop_schema::{Descriptors, Meaning, Record};
 
 /// One thing that a role owns, with its text.
 #[derive(Debug)]
@@ -126,14 +126,14 @@ impl fmt::Display for Claim {
 
 impl Use {
     /// Of a route, an SNI, an upstream, a service or a plugin.
-    pub(super) fn all(entity: &str, record: &Record) -> Vec<Use> {
+    pub(super) fn all(entity: &str, record: &Record, plugins: &Descriptors) -> Vec<Use> {
         let name = |field: &str| record.get(field).and_then(Value::as_str).map(NamePattern::parse);
         match entity {
             "routes" => of_route(record),
             "snis" => Vec::from_iter(name("name").map(Use::Connections)),
             "upstreams" => Vec::from_iter(name("name").map(Use::UpstreamName)),
             "services" => Vec::from_iter(name("host").map(Use::ServiceHost)),
-            "plugins" => of_plugin(record),
+            "plugins" => of_plugin(record, plugins),
             _ => Vec::new(),
         }
     }
@@ -150,25 +150,10 @@ impl Use {
 }
 
 /// The hosts to which it sends requests in place of the service's.
-fn of_plugin(plugin: &Record) -> Vec<Use> {
-    let Some(config) = plugin.get("config") else {
-        return Vec::new();
-    };
-    let used = |host: &str| Use::ServiceHost(NamePattern::parse(host));
-    match plugin.get("name").and_then(Value::as_str) {
-        Some("canary") => Vec::from_iter(config["upstream_host"].as_str().map(used)),
-        Some("route-by-header") => {
-            let rules = config["rules"].as_array().into_iter().flatten();
-            rules
-                .filter_map(|rule| rule["upstream_name"].as_str())
-                .map(used)
-                .collect()
-        }
-        Some("route-transformer-advanced") => {
-            Vec::from_iter(config["host"].as_str().map(|host| used(&rendered_hosts(host))))
-        }
-        _ => Vec::new(),
-    }
+fn of_plugin(plugin: &Record, plugins: &Descriptors) -> Vec<Use> {
+    let used = |host: &str| Use::ServiceHost(NamePattern::parse(&rendered_hosts(host)));
+    let hosts = plugins.values(Meaning::Upstream, plugin);
+    hosts.filter_map(Value::as_str).map(used).collect()
 }
 
 /// A pattern for all names that a template such as `shop-$(headers.region)` can give.

@@ -101,7 +101,7 @@ impl Ownership {
                     .insert(key.clone(), PARENT_FIELDS.iter().filter_map(field).collect());
             }
             // Few plugins take anything, and the others need no guard.
-            let takes = |after: &Record| !Use::all(schema, after).is_empty();
+            let takes = |after: &Record| !Use::all(schema, after, registry.descriptors()).is_empty();
             let may_take = schema != "plugins" || after.as_ref().is_some_and(takes);
             let taker = TAKERS.iter().find(|(name, _)| may_take && *name == schema);
             if let (Some((_, fields)), Some(entity)) = (taker, registry.entity(schema)) {
@@ -259,11 +259,11 @@ impl<'a> Owners<'a> {
     fn uses(&self, entity: &Entity, record: &Record) -> Result<Vec<Use>, ViewError> {
         let upstream = entity.foreigns().find(|foreign| foreign.reference == "upstreams");
         let Some(key) = upstream.and_then(|foreign| reference(record, &foreign)) else {
-            return Ok(Use::all(entity.name(), record));
+            return Ok(Use::all(entity.name(), record, self.registry.descriptors()));
         };
         let upstream = self.parent(&key)?.record();
         Ok(upstream
-            .map(|upstream| Use::all("upstreams", &upstream))
+            .map(|upstream| Use::all("upstreams", &upstream, self.registry.descriptors()))
             .unwrap_or_default())
     }
 

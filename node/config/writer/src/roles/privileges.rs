@@ -3,43 +3,19 @@
 
 use serde_json::Value;
 use std::collections::HashSet;
-use troop_schema::Record;
-
-/// These run code, write files, act with the identity of the machine, or use the tools of other instances, so who
-/// configures them can do more than change the configuration.
-pub const POWERFUL_PLUGINS: [&str; 10] = [
-    "ai-mcp-proxy",
-    "ai-proxy",
-    "ai-proxy-advanced",
-    "ai-request-transformer",
-    "ai-response-transformer",
-    "aws-lambda",
-    "exit-transformer",
-    "file-log",
-    "post-function",
-    "pre-function",
-];
+use troop_schema::{Descriptors, Meaning, Record};
 
 /// The Lua in the configuration of a plugin: scripts for fields of log records, templates, and functions for bodies.
-pub fn scripts(plugin: &Record) -> HashSet<&str> {
-    let name = plugin.get("name").and_then(Value::as_str);
-    let has_templates = matches!(
-        name,
-        Some("request-transformer" | "request-transformer-advanced" | "route-transformer-advanced")
-    );
-    let config = plugin.get("config").and_then(Value::as_object);
+pub fn scripts<'r>(plugin: &'r Record, plugins: &Descriptors) -> HashSet<&'r str> {
     let mut found = HashSet::new();
-    for (field, value) in config.into_iter().flatten() {
-        texts(value, &mut |text| {
-            if field == "custom_fields_by_lua" || (has_templates && !only_reads_request(text)) {
-                found.insert(text);
-            }
-        });
+    for value in plugins.values(Meaning::Template, plugin) {
+        texts(value, &mut |text| _ = found.insert(text));
     }
-    if name == Some("response-transformer-advanced")
-        && let Some(functions) = config.and_then(|config| config.get("transform")?.get("functions"))
-    {
-        texts(functions, &mut |text| _ = found.insert(text));
+    found.retain(|text| !only_reads_request(text));
+    // Kong: the same field in every log plugin, also in those of others.
+    let log_fields = plugin.get("config").map(|config| &config["custom_fields_by_lua"]);
+    for value in plugins.values(Meaning::Script, plugin).chain(log_fields) {
+        texts(value, &mut |text| _ = found.insert(text));
     }
     found
 }
@@ -87,7 +63,16 @@ mod tests {
     fn check(name: &str, config: Value, expected: &[&str]) {
         let plugin = Record::from_iter([("name".to_owned(), json!(name)), ("config".to_owned(), config)]);
         let expected: HashSet<&str> = expected.iter().copied().collect();
-        assert_eq!(scripts(&plugin), expected);
+        let plain = troop_schema::Descriptor::default();
+        let templates = plain.fields(&[("", Meaning::Template)]);
+        let functions = plain.fields(&[("transform.functions", Meaning::Script)]);
+        let plugins = Descriptors::from_iter([
+            ("request-transformer", templates),
+            ("request-transformer-advanced", templates),
+            ("route-transformer-advanced", templates),
+            ("response-transformer-advanced", functions),
+        ]);
+        assert_eq!(scripts(&plugin, &plugins), expected);
     }
 
     #[test]

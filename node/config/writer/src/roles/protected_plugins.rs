@@ -218,7 +218,10 @@ impl ProtectedPlugins<'_> {
     }
 
     fn is_protected(&self, plugin: &Record) -> bool {
-        !self.rights.may_configure(name(plugin))
+        let descriptor = self.catalog.registry().descriptors().of_instance(plugin);
+        !self
+            .rights
+            .may_configure(name(plugin), descriptor.is_privileged())
     }
 }
 

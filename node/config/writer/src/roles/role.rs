@@ -2,7 +2,7 @@
 //! and are about entities only: which ones, whether they may be changed, whether secrets are shown. A stored
 //! role with a member that this program does not know gives no rights: it may be a limit.
 
-use crate::roles::{claims, privileges::POWERFUL_PLUGINS};
+use crate::roles::claims;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub struct EntityRights {
     pub tags: Vec<String>,
     /// Names or ids.
     pub services: Vec<String>,
-    /// The plugins that may be configured; null for all but [`POWERFUL_PLUGINS`].
+    /// The plugins that may be configured; null for all but those with a privilege.
     pub plugins: Option<Vec<String>>,
     /// What the role owns: hosts, path prefixes with or without a host, and names of upstreams. Empty lists are not
     /// stored, so that older versions can read the role.
@@ -167,10 +167,10 @@ impl EntityRights {
             || (!other.all && has_all(&self.tags, &other.tags) && has_all(&self.services, &other.services))
     }
 
-    pub fn may_configure(&self, plugin: &str) -> bool {
+    pub fn may_configure(&self, plugin: &str, is_privileged: bool) -> bool {
         match &self.plugins {
             Some(names) => names.iter().any(|name| name == plugin),
-            None => !POWERFUL_PLUGINS.contains(&plugin),
+            None => !is_privileged,
         }
     }
 }
@@ -307,8 +307,8 @@ mod tests {
     #[test]
     fn plugins_that_run_code_or_write_files_are_allowed_only_by_name() {
         let usual = parse(json!({"all": true})).unwrap();
-        assert!(usual.may_configure("key-auth") && !usual.may_configure("pre-function"));
+        assert!(usual.may_configure("key-auth", false) && !usual.may_configure("pre-function", true));
         let named = parse(json!({"all": true, "plugins": ["file-log"]})).unwrap();
-        assert!(named.may_configure("file-log") && !named.may_configure("key-auth"));
+        assert!(named.may_configure("file-log", true) && !named.may_configure("key-auth", false));
     }
 }

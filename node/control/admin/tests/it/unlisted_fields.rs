@@ -15,6 +15,9 @@ async fn fields_that_kongs_tools_do_not_know_are_listed_only_on_request() {
     }
     let routes = test_admin.get("/schemas/routes?unlisted=1").await.body;
     assert!(routes["fields"].to_string().contains("\"wss\""), "{routes}");
+    let first = &whole["descriptors"][0];
+    assert_eq!(first["name"], "acl");
+    assert_eq!(first["category"], "Authentication and security");
     assert_eq!(whole["subschemas"]["key"], "name");
     assert!(
         whole["subschemas"]["names"]

@@ -11,37 +11,7 @@ use crate::{
     ingress_kinds::{CLASS_ANNOTATION, Classes},
     model::{Object, Output, View},
 };
-
-/// Plugins that log, limit, cache or change requests, and never decide who may send them.
-const NO_GUARDS: [&str; 27] = [
-    "acme",
-    "bot-detection",
-    "correlation-id",
-    "cors",
-    "datadog",
-    "exit-transformer",
-    "file-log",
-    "grpc-gateway",
-    "grpc-web",
-    "http-log",
-    "loggly",
-    "opentelemetry",
-    "prometheus",
-    "proxy-cache",
-    "rate-limiting",
-    "rate-limiting-advanced",
-    "request-size-limiting",
-    "request-transformer",
-    "request-transformer-advanced",
-    "response-ratelimiting",
-    "response-transformer",
-    "response-transformer-advanced",
-    "statsd",
-    "syslog",
-    "tcp-log",
-    "udp-log",
-    "zipkin",
-];
+use troop_schema::Property;
 
 pub fn translate(view: &View<'_>, object: &Object<KongClusterPlugin>, out: &mut Output) {
     let source = Source::of_cluster(object);
@@ -74,7 +44,7 @@ fn add_global(view: &View<'_>, source: &Source<'_>, out: &mut Output) -> Result<
             Ok(())
         }
         Err(mut error) => {
-            if !NO_GUARDS.contains(&name) {
+            if view.registry().descriptors().get(name).has(Property::FailsClosed) {
                 out.count(BROKEN_GUARDS);
                 error.push_str(". It may control access, so all routes from Kubernetes are closed");
             }

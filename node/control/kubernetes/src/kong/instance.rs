@@ -92,7 +92,7 @@ impl<'a> Source<'a> {
             record["ordering"] = json!(ordering);
         }
         if !privileges::is_trusted(view, &self.meta.namespace) {
-            privileges::confine(&self.meta.namespace, &mut record)?;
+            privileges::confine(&self.meta.namespace, &mut record, registry.descriptors())?;
         }
         self.check(view, &record)?;
         Ok(record)

@@ -4,17 +4,8 @@
 
 use crate::model::View;
 use serde_json::Value;
-use troop_writer::roles::privileges::{POWERFUL_PLUGINS, scripts, texts};
-
-/// Plugins and fields that name files of the nodes.
-const FILES: [(&str, &str); 4] = [
-    ("grpc-gateway", "proto"),
-    ("grpc-web", "proto"),
-    ("jwt-keycloak", "cafile"),
-    ("oidcify", "ca_cert_files"),
-];
-/// Their instances share counters if they have the same `config.namespace`.
-const NAMED_COUNTERS: [&str; 2] = ["ai-rate-limiting-advanced", "rate-limiting-advanced"];
+use troop_schema::{Descriptors, Meaning, Privilege};
+use troop_writer::roles::privileges::{scripts, texts};
 
 /// Objects without a namespace are written by administrators of the cluster.
 pub fn is_trusted(view: &View<'_>, namespace: &str) -> bool {
@@ -26,43 +17,39 @@ pub fn is_trusted(view: &View<'_>, namespace: &str) -> bool {
 ///
 /// # Errors
 /// What it does that needs trust.
-pub fn confine(namespace: &str, plugin: &mut Value) -> Result<(), String> {
+pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Result<(), String> {
     let name = plugin["name"].as_str().unwrap_or_default();
     let config = &plugin["config"];
-    let file = FILES
-        .iter()
-        .find(|(of, field)| *of == name && !config[*field].is_null());
-    let what = if name == "ai-mcp-proxy" {
-        "the plugin ai-mcp-proxy shares tools among all namespaces".to_owned()
-    } else if POWERFUL_PLUGINS.contains(&name) {
+    let descriptor = plugins.get(name);
+    // The configuration is not validated yet, so a nested field counts as set.
+    let is_set = |path: &&str| path.contains('.') || !config[*path].is_null();
+    let field = |meaning| descriptor.paths(meaning).find(is_set);
+    let what = if descriptor.privilege == Some(Privilege::SharesTools) {
+        format!("the plugin {name} shares tools among all namespaces")
+    } else if descriptor.is_privileged() {
         format!("the plugin {name} runs code, writes files or uses the cloud identity of the nodes")
     } else if plugin
         .as_object()
-        .is_some_and(|record| !scripts(record).is_empty())
+        .is_some_and(|record| !scripts(record, plugins).is_empty())
     {
         "its configuration has Lua".to_owned()
     } else if has_vault_reference(config) {
         "it refers to a vault; configPatches takes values from Secrets".to_owned()
-    } else if let Some((_, field)) = file {
-        format!("config.{field} names a file of the nodes")
-    } else if name == "route-by-header" {
-        "its rules can name the upstreams of other namespaces".to_owned()
-    } else if name == "canary" && !config["upstream_host"].is_null() {
-        "config.upstream_host can name the upstreams of other namespaces".to_owned()
-    } else if name == "route-transformer-advanced" && !config["host"].is_null() {
-        "config.host can name the upstreams of other namespaces".to_owned()
-    } else if name == "ai-budget" {
+    } else if let Some(path) = field(Meaning::File) {
+        format!("config.{path} names a file of the nodes")
+    } else if let Some(path) = field(Meaning::Upstream) {
+        format!("config.{path} can name the upstreams of other namespaces")
+    } else if field(Meaning::Budget).is_some() {
         "budgets are shared among all namespaces".to_owned()
-    } else if name == "oauth2" && config["global_credentials"] == true {
-        "with config.global_credentials, its tokens are valid in other namespaces".to_owned()
+    } else if let Some(path) = field(Meaning::GlobalTokens).filter(|path| config[*path] == true) {
+        format!("with config.{path}, its tokens are valid in other namespaces")
     } else if !plugin["ordering"].is_null() {
         "ordering can move it before a global plugin".to_owned()
     } else {
-        if let Some(counters) = config["namespace"]
-            .as_str()
-            .filter(|_| NAMED_COUNTERS.contains(&name))
-        {
-            plugin["config"]["namespace"] = format!("{namespace}.{counters}").into();
+        for path in descriptor.paths(Meaning::Counters) {
+            if let Some(counters) = plugin["config"][path].as_str() {
+                plugin["config"][path] = format!("{namespace}.{counters}").into();
+            }
         }
         return Ok(());
     };
@@ -85,9 +72,9 @@ mod tests {
     /// The registry of the other tests lacks the plugins that need Lua.
     #[test]
     fn plugins_that_run_lua_need_trust() {
-        for name in ["exit-transformer", "post-function", "pre-function"] {
-            let refused = confine("shop", &mut json!({ "name": name, "config": {} })).unwrap_err();
-            assert!(refused.contains("runs code"), "{refused}");
-        }
+        let code = troop_schema::Descriptor::default().privilege(Privilege::RunsCode);
+        let plugins = Descriptors::from_iter([("code", code)]);
+        let refused = confine("shop", &mut json!({ "name": "code", "config": {} }), &plugins).unwrap_err();
+        assert!(refused.contains("runs code"), "{refused}");
     }
 }

@@ -101,15 +101,17 @@ pub(crate) async fn create(request: &PageRequest, kinds: &Kinds, kind: &Kind) ->
     let Schema {
         mut fields,
         subschemas,
+        ..
     } = Schema::read(&request.api, &kind.schema, None).await?;
     let chosen = subschemas
         .as_ref()
         .and_then(|all| Some((all, subschema(request, all)?)));
     let plugin = chosen.map(|(_, name)| name).filter(|_| kind.schema == "plugins");
     if let Some((all, name)) = chosen {
-        fields = Schema::read(&request.api, &kind.schema, Some(name)).await?.fields;
+        let own = Schema::read(&request.api, &kind.schema, Some(name)).await?;
+        fields = own.fields;
         fields.retain(|field| field.name != all.key);
-        essential_fields::mark(name, &mut fields);
+        essential_fields::mark(own.plugin.as_ref(), &mut fields);
     }
     let parents = parents(request, kinds).await?;
     fields.retain(|field| !parents.iter().any(|parent| parent.field == field.name));
@@ -180,10 +182,11 @@ pub(crate) async fn change(request: &PageRequest, kinds: &Kinds, kind: &Kind, id
     let Schema {
         mut fields,
         subschemas,
+        plugin,
     } = Schema::of(&request.api, kind, &record).await?;
     if let Some(all) = &subschemas {
         fields.retain(|field| field.name != all.key);
-        essential_fields::mark(record[&all.key].as_str().unwrap_or_default(), &mut fields);
+        essential_fields::mark(plugin.as_ref(), &mut fields);
     }
     if kind.schema == "services" {
         fields.push(service_url::field());

@@ -14,7 +14,7 @@ use crate::{
     pages::history,
     references::{self, Names},
     route_url,
-    schema::{Field, Kind, Kinds, PARENTS, Schema, Shape},
+    schema::{Descriptor, Field, Kind, Kinds, PARENTS, Schema, Shape},
     titles::capitalized,
 };
 use maud::{Markup, html};
@@ -31,7 +31,7 @@ const MADE_BY_PLUGINS: [&str; 2] = ["oauth2_tokens", "sessions"];
 
 pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: &str) -> PageResult {
     let record = request.api.get(&kind.record(id)).await?;
-    let fields = Schema::of(&request.api, kind, &record).await?.fields;
+    let Schema { fields, plugin, .. } = Schema::of(&request.api, kind, &record).await?;
     let with_secrets = request.query.get("secrets") == Some("1");
     let shown = if with_secrets {
         record.clone()
@@ -60,7 +60,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
                     (manual_of_fields(&kind.schema, record["name"].as_str()))
                 }
             }
-            (actions(request, kind, &record, &own))
+            (actions(request, kind, &record, plugin.as_ref(), &own))
         }
         div #state data-live { @if record["enabled"] == false {
             p.warn { "It is switched off: " @if kind.schema == "services" { "its routes match no request." } @else { "it has no effect on any request." } }
@@ -92,10 +92,17 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
 }
 
 /// Those that the role of this person covers.
-fn actions(request: &PageRequest, kind: &Kind, record: &Value, own: &str) -> Markup {
+fn actions(
+    request: &PageRequest,
+    kind: &Kind,
+    record: &Value,
+    plugin: Option<&Descriptor>,
+    own: &str,
+) -> Markup {
     let api = &request.api;
-    let plugin = record["name"].as_str().filter(|_| kind.schema == "plugins");
-    let may_write = plugin.map_or(api.may_write(), |plugin| api.may_configure(plugin));
+    let may_write = plugin.map_or(api.may_write(), |plugin| {
+        api.may_configure(&plugin.name, plugin.privileged)
+    });
     html! { div.row {
         @if kind.schema == "routes" && api.sees_all() && let Some(url) = example(request, record) {
             a.button.quiet href=(format!("/routing?method={}&url={}", record["methods"][0].as_str().unwrap_or("GET"), escape(&url))) { (Icon::Request) "Try it" }
