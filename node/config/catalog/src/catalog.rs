@@ -178,7 +178,7 @@ impl Catalog {
         }
     }
 
-    pub(crate) fn entity(&self, name: &str) -> Result<&Entity, CatalogError> {
+    pub fn entity(&self, name: &str) -> Result<&Entity, CatalogError> {
         self.registry
             .entity(name)
             .ok_or_else(|| CatalogError::NoEntity(name.to_owned()))

@@ -237,6 +237,17 @@ impl Catalog {
         Ok(self.registry().validated(entity, record, true)?)
     }
 
+    /// Visits the instances of one plugin.
+    pub fn each_instance(
+        &self,
+        view: &dyn ReadView,
+        plugin: &str,
+        take: &mut dyn FnMut(Record),
+    ) -> Result<(), CatalogError> {
+        let entity = self.entity("plugins")?;
+        each_instance(view, entity, plugin, &mut |stored| take(stored.record))
+    }
+
     /// Removes the code of a plugin that has no instances. `None` if there is none.
     pub fn delete_code(&self, view: &dyn ReadView, name: &str) -> Result<Option<Vec<Op>>, PluginCodeError> {
         if view.get(&key(name))?.is_none() {

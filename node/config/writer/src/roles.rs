@@ -9,6 +9,7 @@ mod ownership;
 pub mod privileges;
 mod protected_plugins;
 mod role;
+mod shared_counters;
 mod visible;
 mod writes;
 

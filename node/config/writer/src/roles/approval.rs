@@ -12,6 +12,7 @@ use crate::{
         privileges::{scripts, texts},
         protected_plugins::ProtectedPlugins,
         role::{EntityRights, Role},
+        shared_counters,
         visible::{Parent, includes, is_parent, reference, stored},
         writes::{Write, refused, write},
     },
@@ -84,6 +85,9 @@ impl Approval {
         let mut guards = HashMap::new();
         for (key, after) in &writes {
             check.write(key, after.as_ref(), self, &mut guards)?;
+        }
+        if !rights.all {
+            shared_counters::check(role, rights, catalog, view, &writes)?;
         }
         let claims = self.ownership.check(role, rights, registry, view, &writes)?;
         refuse_masks(registry, view, ops)?;

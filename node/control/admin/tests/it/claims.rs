@@ -342,3 +342,33 @@ async fn a_second_role_of_a_team_acts_for_the_owner() {
     let moved = json!({ "service": { "name": "a" } });
     teams.check(&token, "PATCH /routes/r", moved, 403, OF_B).await;
 }
+
+#[tokio::test]
+async fn a_role_cannot_name_the_budget_or_the_counters_of_another() {
+    let teams = Teams::new().await;
+    let budget =
+        |name: &str| json!({"name": "ai-budget", "config": {"budgets": [{"name": name, "limit": 9}]}});
+    let limit = |name: &str| {
+        let config = json!({"limit": [9], "window_size": [60], "namespace": name});
+        json!({"name": "rate-limiting-advanced", "config": config})
+    };
+    let (on_a, on_b) = ("POST /services/a/plugins", "POST /services/b/plugins");
+    let route = json!({"name": "r", "paths": ["/r"]});
+    teams
+        .check(&teams.a, "POST /services/a/routes", route, 201, "")
+        .await;
+    // That of a global instance without a namespace.
+    teams
+        .check(&teams.b, on_b, limit("///"), 403, "outside the role")
+        .await;
+    for (daily, other) in [(budget("daily"), budget("b")), (limit("daily"), limit("b"))] {
+        teams.check(&teams.a, on_a, daily.clone(), 201, "").await;
+        teams
+            .check(&teams.b, on_b, daily.clone(), 403, "share 'daily'")
+            .await;
+        teams
+            .check(&teams.a, "POST /routes/r/plugins", daily, 201, "")
+            .await;
+        teams.check(&teams.b, on_b, other, 201, "").await;
+    }
+}
