@@ -35,6 +35,7 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
             let impact = read(&*test_gateway.store, |view| {
                 let proposed = ProposedChange {
                     view,
+                    descriptors: &troop_schema::Descriptors::default(),
                     visible: None,
                     sees_secrets: true,
                     changes: &changes,

@@ -111,6 +111,7 @@ impl ApiContext {
                     .role
                     .limits()
                     .is_none_or(|rights| rights.secrets && rights.all),
+                descriptors: self.registry().descriptors(),
                 changes,
                 before: &*before,
                 after: &*after,

@@ -12,6 +12,7 @@ use crate::{
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_api_types::impact::{FindingKind, Impact};
+use troop_schema::Descriptors;
 use troop_store::{Key, ReadView, ViewError};
 use uuid::Uuid;
 
@@ -27,6 +28,7 @@ pub struct ProposedChange<'a> {
     pub visible: Option<&'a dyn ReadView>,
     /// Those of all plugins, also the global ones.
     pub sees_secrets: bool,
+    pub descriptors: &'a Descriptors,
     pub changes: &'a [Change],
     pub before: &'a dyn Routing,
     pub after: &'a dyn Routing,
@@ -44,7 +46,7 @@ pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Result<
     }
     let mut evidence = Evidence::default();
     if change.changes.iter().any(Change::is_evaluated) {
-        let old = Records::read(change.view)?;
+        let old = Records::read(change.view, change.descriptors)?;
         let new = old.changed(change.changes)?;
         for records in [&old, &new] {
             let (attached, changes) = (records.services_of_listeners(), change.changes.iter());

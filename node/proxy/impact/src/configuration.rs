@@ -1,7 +1,6 @@
 //! Routes, services, plugins, upstreams and targets, with the fields that say what becomes of a routed request. They
 //! are read from the store and not compiled: configuring a plugin has effects, and a dry run must have none.
 
-use crate::plugin_kinds::PluginKind;
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -13,6 +12,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_api_types::{impact::EVALUATED_ENTITIES, routing::NamedRecord};
+use troop_schema::{Descriptor, Descriptors, Effect, Meaning};
 use troop_store::{Key, Op, ReadView, ViewError, scan_all};
 use uuid::Uuid;
 
@@ -146,6 +146,8 @@ pub(crate) struct Plugin {
     consumer_group: Option<Reference>,
     #[serde(skip)]
     record: Bytes,
+    #[serde(skip)]
+    descriptor: Descriptor,
     /// Parsed when it is needed, which is seldom.
     #[serde(skip)]
     settings: OnceCell<PluginSettings>,
@@ -179,11 +181,15 @@ pub(crate) struct Records {
     plugins: HashMap<Uuid, Rc<Plugin>>,
     upstreams: HashMap<Uuid, Rc<Upstream>>,
     targets: HashMap<Uuid, Rc<Target>>,
+    descriptors: Descriptors,
 }
 
 impl Records {
-    pub(crate) fn read(view: &dyn ReadView) -> Result<Self, ViewError> {
-        let mut records = Records::default();
+    pub(crate) fn read(view: &dyn ReadView, descriptors: &Descriptors) -> Result<Self, ViewError> {
+        let mut records = Records {
+            descriptors: descriptors.clone(),
+            ..Records::default()
+        };
         for entity in EVALUATED_ENTITIES {
             for row in scan_all(view, &Key::record(entity, &[]), ROWS_PER_READ) {
                 let (key, row) = row?;
@@ -223,6 +229,7 @@ impl Records {
                 service.modified = modified
             }),
             "plugins" => set(&mut self.plugins, id, json, |plugin| {
+                plugin.descriptor = self.descriptors.get(&plugin.name);
                 plugin.record = json.filter(|_| plugin.is_for_all()).cloned().unwrap_or_default();
             }),
             "upstreams" => set(&mut self.upstreams, id, json, |_| {}),
@@ -341,17 +348,35 @@ impl Plugin {
             .is_some_and(|text| !text.is_empty())
     }
 
-    pub(crate) fn kind(&self) -> PluginKind {
-        match PluginKind::of(&self.name) {
+    pub(crate) fn kind(&self) -> Effect {
+        let is_called = |word: &str| self.name.contains(word);
+        match self.descriptor.effect {
             // It then responds only to requests that ask for it.
-            PluginKind::Terminates if self.has_text("trigger") => PluginKind::Other,
-            kind => kind,
+            Effect::Terminates if self.has_text("trigger") => Effect::Transforms,
+            // A guess for the plugins of others. It can make a change harmful, never harmless.
+            Effect::Unknown if ["auth", "jwt", "oidc", "openid"].into_iter().any(is_called) => {
+                Effect::Authenticates
+            }
+            Effect::Unknown if is_called("rate-limiting") => Effect::Limits,
+            effect => effect,
         }
+    }
+
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.descriptor.effect == Effect::Unknown
+    }
+
+    pub(crate) fn values(&self, meaning: Meaning) -> Vec<&Value> {
+        if self.descriptor.paths(meaning).next().is_none() {
+            // Without parsing the configuration.
+            return Vec::new();
+        }
+        self.descriptor.values(meaning, &self.settings().config).collect()
     }
 
     /// Whether requests without valid credentials pass it.
     pub(crate) fn admits_anonymous(&self) -> bool {
-        self.kind() == PluginKind::Refuses && self.has_text("anonymous")
+        self.kind().controls_access() && self.has_text("anonymous")
     }
 }
 
@@ -460,9 +485,13 @@ impl<'r> Configuration<'r> {
         NamedRecord { id: route, name }
     }
 
-    /// `None` if the host of the service is not an upstream.
-    pub(crate) fn targets(&self, service: &Service) -> Option<&Targets<'r>> {
-        self.targets.get(service.host.as_str())
+    /// `None` if the host is not an upstream.
+    pub(crate) fn targets(&self, host: &str) -> Option<&Targets<'r>> {
+        self.targets.get(host)
+    }
+
+    pub(crate) fn upstreams(&self) -> impl Iterator<Item = &'r str> {
+        self.targets.keys().copied()
     }
 
     pub(crate) fn plugins(&self, share: &Share<'_>) -> Plugins<'r> {

@@ -2,12 +2,11 @@
 //! whether that is harmful. Harmful is what ends a request early, takes it to another application or path, or removes
 //! a protection.
 
-use crate::{
-    configuration::{Configuration, Plugin, Plugins, Service, Share},
-    plugin_kinds::PluginKind,
-};
+use crate::configuration::{Configuration, Plugin, Plugins, Service, Share};
+use serde_json::Value;
 use std::rc::Rc;
 use troop_api_types::impact::FindingKind;
+use troop_schema::{Effect as PluginKind, Meaning};
 use uuid::Uuid;
 
 /// Equal effects on several routes become one finding.
@@ -157,7 +156,18 @@ impl Comparison<'_> {
         if terminating(&new).is_none() {
             effects.extend(lost_protections(&old, &new, moved_to.as_deref()));
             if !new.values().any(|plugin| plugin.kind() == PluginKind::Forwards) {
-                effects.extend(self.other_backend(from, to));
+                let was_diverted = old.values().any(|plugin| {
+                    matches!(plugin.kind(), PluginKind::Forwards | PluginKind::Reroutes)
+                        && !new.contains_key(plugin.name.as_str())
+                });
+                effects.extend(self.other_backend(from, to, was_diverted));
+                effects.extend(
+                    new.values()
+                        .filter_map(|plugin| self.other_upstream(&old, plugin)),
+                );
+                if paths(&old) != paths(&new) {
+                    effects.push(undecided_path());
+                }
             }
         }
         if let Some(name) = moved_to.filter(|_| from.service == to.service) {
@@ -170,10 +180,8 @@ impl Comparison<'_> {
         let gone = old
             .values()
             .filter(|plugin| !new.contains_key(plugin.name.as_str()));
-        effects.extend(gone.filter(|plugin| !plugin.kind().protects()).map(|plugin| {
-            let predicate = format!("would no longer pass {}", plugin.name);
-            Effect::notice(FindingKind::OtherPlugins, predicate).by(plugin)
-        }));
+        let gone = gone.filter(|plugin| !plugin.kind().protects());
+        effects.extend(gone.map(|plugin| passes("would no longer pass", plugin)));
         effects
     }
 
@@ -192,10 +200,7 @@ impl Comparison<'_> {
     fn other_filters(&self, from: &Share<'_>, to: &Share<'_>) -> Option<Effect> {
         const TEMPLATE: &str = "/rewrite/path/template";
         if from.filter(TEMPLATE) != to.filter(TEMPLATE) {
-            return Some(Effect::notice(
-                FindingKind::Undecided,
-                "may reach their service with another path",
-            ));
+            return Some(undecided_path());
         }
         let old = self.before.records.routes.get(&from.route)?;
         let new = self.after.records.routes.get(&to.route)?;
@@ -214,23 +219,23 @@ impl Comparison<'_> {
         })
     }
 
-    fn other_backend(&self, from: &Share<'_>, to: &Share<'_>) -> Option<Effect> {
+    /// `was_diverted`: a plugin that is gone sent the requests elsewhere.
+    fn other_backend(&self, from: &Share<'_>, to: &Share<'_>, was_diverted: bool) -> Option<Effect> {
         let no_backend = |reason: String| Some(Effect::harm(FindingKind::NoBackend, reason));
         let old = self.before.service(from.service);
         let Some(new) = self.after.service(to.service) else {
             let status = to.status;
-            return old.and(no_backend(format!(
-                "would get {status}, because the route has no service"
-            )));
+            let reason = format!("would get {status}, because the route has no service");
+            return no_backend(reason).filter(|_| old.is_some() || was_diverted);
         };
         let (old_targets, new_targets) = (
-            old.and_then(|old| self.before.targets(old)),
-            self.after.targets(new),
+            old.and_then(|old| self.before.targets(&old.host)),
+            self.after.targets(&new.host),
         );
         if new_targets.is_some_and(|targets| targets.is_empty()) {
             let had_backend = old.is_some() && old_targets.is_none_or(|targets| !targets.is_empty());
             let reason = format!("would get 503, because upstream {} has no targets", new.host);
-            return no_backend(reason).filter(|_| had_backend);
+            return no_backend(reason).filter(|_| had_backend || was_diverted);
         }
         let id = to.service?;
         if from.service != Some(id) {
@@ -263,10 +268,42 @@ impl Comparison<'_> {
         Some(Effect::notice(FindingKind::OtherAddress, predicate))
     }
 
+    /// Where a plugin sends requests. The upstream is not named, because the role may not see the plugin.
+    fn other_upstream(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
+        let (name, hosts) = (plugin.name.as_str(), plugin.values(Meaning::Upstream));
+        let is_changed = || old.get(name).is_none_or(|before| !self.is_same(before, plugin));
+        let fails = |host: &str| {
+            let had_targets = self.before.targets(host).map(|targets| !targets.is_empty());
+            match self.after.targets(host) {
+                Some(targets) => targets.is_empty() && (had_targets != Some(false) || is_changed()),
+                None => had_targets == Some(true),
+            }
+        };
+        let mut hosts = hosts.iter().filter_map(|host| host.as_str());
+        let has_template = hosts.clone().any(|host| host.contains("$("));
+        let effect = if hosts.any(fails) {
+            let is_zero = |share: &&Value| share.as_f64() == Some(0.0);
+            // Clients may still be sent there by a header or by their group.
+            let is_avoided = plugin.values(Meaning::Share).iter().any(is_zero)
+                || plugin.values(Meaning::Fallback).contains(&&Value::Bool(true));
+            let failure = format!("get 503 where {name} sends them to an upstream without targets");
+            match is_avoided {
+                true => Effect::notice(FindingKind::Undecided, format!("may {failure}")),
+                false => Effect::harm(FindingKind::NoBackend, format!("would {failure}")),
+            }
+        } else if has_template && (is_changed() || self.before.upstreams().any(fails)) {
+            let predicate = format!("may lack a backend, since {name} takes the host from a template");
+            Effect::notice(FindingKind::Undecided, predicate)
+        } else {
+            return None;
+        };
+        Some(effect.by(plugin))
+    }
+
     /// A plugin that runs after the change, if it is new or changed.
     fn other_plugin(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
         let name = plugin.name.as_str();
-        let refuses = plugin.kind() == PluginKind::Refuses && !plugin.admits_anonymous();
+        let refuses = plugin.kind().controls_access() && !plugin.admits_anonymous();
         let effect = match old.get(name) {
             Some(before) if self.is_same(before, plugin) => return None,
             Some(before) if refuses && !before.admits_anonymous() => Effect::notice(
@@ -274,11 +311,11 @@ impl Comparison<'_> {
                 format!("would meet a changed {name}, and the sample cannot tell whether they pass"),
             ),
             _ if refuses => Effect::harm(FindingKind::GainsProtection, format!("would have to pass {name}")),
-            Some(_) => Effect::notice(FindingKind::OtherPlugins, format!("would meet a changed {name}")),
-            None if plugin.kind().protects() => {
+            Some(_) => passes("would meet a changed", plugin),
+            None if plugin.kind().protects() && !plugin.is_unknown() => {
                 Effect::notice(FindingKind::GainsProtection, format!("would also pass {name}"))
             }
-            None => Effect::notice(FindingKind::OtherPlugins, format!("would also pass {name}")),
+            None => passes("would also pass", plugin),
         };
         Some(effect.by(plugin))
     }
@@ -287,6 +324,28 @@ impl Comparison<'_> {
         std::ptr::eq(one, other)
             || (self.compares_secrets && one.name == other.name && one.settings() == other.settings())
     }
+}
+
+/// A plugin comes, goes or changes, and is not known to harm by that.
+fn passes(verb: &str, plugin: &Plugin) -> Effect {
+    let (kind, remark) = match plugin.is_unknown() {
+        true => (FindingKind::Undecided, ", whose effect is unknown"),
+        false => (FindingKind::OtherPlugins, ""),
+    };
+    Effect::notice(kind, format!("{verb} {}{remark}", plugin.name)).by(plugin)
+}
+
+/// Those that plugins give to the upstream.
+fn paths<'r>(plugins: &Plugins<'r>) -> Vec<&'r Value> {
+    let all = plugins.values().copied();
+    all.flat_map(|plugin| plugin.values(Meaning::Path)).collect()
+}
+
+fn undecided_path() -> Effect {
+    Effect::notice(
+        FindingKind::Undecided,
+        "may reach their service with another path",
+    )
 }
 
 fn address(service: &Service) -> String {

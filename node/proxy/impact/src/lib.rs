@@ -6,7 +6,7 @@
 //! | `sample.rs` | what is kept of a request, and how a sample is made smaller |
 //! | `sampler.rs`, `recent.rs` | which requests a worker takes, and the last ten minutes of a node |
 //! | `cluster_sample.rs` | samples between nodes, and that of the cluster |
-//! | `configuration.rs`, `plugin_kinds.rs` | routes, services, plugins and targets as far as they matter here |
+//! | `configuration.rs` | routes, services, plugins and targets as far as they matter here |
 //! | `routing.rs` | where a request goes, also if values are missing |
 //! | `effects.rs`, `findings.rs`, `verdict.rs` | what differs for one request, for all, and the result |
 //! | `assess.rs` | all of it in order |
@@ -16,7 +16,6 @@ mod cluster_sample;
 mod configuration;
 mod effects;
 mod findings;
-mod plugin_kinds;
 mod recent;
 mod routing;
 mod sample;

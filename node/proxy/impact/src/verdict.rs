@@ -95,7 +95,9 @@ impl Evidence {
             }
         }
         if self.is_undecided {
-            gaps.push("some requests depend on values that are not sampled".to_owned());
+            gaps.push(
+                "some requests depend on values that are not sampled, or on what a plugin does".to_owned(),
+            );
         }
         if !self.unevaluated.is_empty() {
             gaps.push(format!(

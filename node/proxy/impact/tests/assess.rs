@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::impact::{Impact, Verdict};
 use troop_impact::{Change, ClusterSample, Forwarding, ProposedChange, Routing, SampledRequest, assess};
 use troop_router::{PartialRequest, PossibleRoute, RouteFields, RouteSpec, Router};
+use troop_schema::{Category, Descriptor, Descriptors, Effect, Meaning};
 use troop_store::{Key, MemoryStore, Op, RequestId, Txn, read};
 use uuid::Uuid;
 
@@ -49,6 +50,22 @@ fn tier(write: Write, value: &str) -> Write {
 
 fn deleted(entity: &'static str, number: u128) -> Write {
     (entity, number, Value::Null)
+}
+
+fn descriptors() -> Descriptors {
+    let of = |effect| Descriptor::new(Category::Others, effect);
+    let canary = of(Effect::Reroutes).fields(&[
+        ("host", Meaning::Upstream),
+        ("path", Meaning::Path),
+        ("percentage", Meaning::Share),
+    ]);
+    Descriptors::from_iter([
+        ("acl", of(Effect::Authorizes)),
+        ("canary", canary),
+        ("cors", of(Effect::Transforms)),
+        ("key-auth", of(Effect::Authenticates)),
+        ("request-termination", of(Effect::Terminates)),
+    ])
 }
 
 fn shop() -> Vec<Write> {
@@ -171,6 +188,7 @@ fn impact_for(role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) ->
             let proposed = ProposedChange {
                 view,
                 visible: role.map(|_| visible),
+                descriptors: &descriptors(),
                 sees_secrets: role.is_none(),
                 changes: &writes.iter().map(change).collect::<Vec<_>>(),
                 before: &TestRouting::of(&shop()),
@@ -490,4 +508,32 @@ fn a_new_redirect_is_harmful_and_other_filters_are_named() {
         Verdict::Harmless,
         &[other],
     );
+}
+
+#[test]
+fn a_plugin_that_reroutes_is_followed_to_the_targets() {
+    for (config, verdict) in [
+        (json!({"host": "empty", "percentage": 100}), Verdict::Harmful),
+        (json!({"host": "empty"}), Verdict::Harmful),
+        (json!({"host": "empty", "percentage": 0}), Verdict::Unknown),
+        (json!({"host": "$(headers.a)"}), Verdict::Unknown),
+        (json!({"path": "/other"}), Verdict::Unknown),
+        (json!({"host": "pool"}), Verdict::Harmless),
+    ] {
+        let canary = plugin(22, "canary", json!({"route": id(12), "config": config}));
+        let writes = [("upstreams", 32, json!({"name": "empty"})), canary];
+        assert_eq!(impact_for(None, &writes, traffic()).verdict, verdict, "{config}");
+    }
+}
+
+#[test]
+fn an_unknown_effect_is_never_harmless() {
+    for (name, verdict) in [
+        ("mine", Verdict::Unknown),
+        ("my-rate-limiting", Verdict::Unknown),
+        ("my-auth", Verdict::Harmful),
+    ] {
+        let writes = [plugin(22, name, json!({"route": id(11)}))];
+        assert_eq!(impact_for(None, &writes, traffic()).verdict, verdict, "{name}");
+    }
 }
