@@ -9,7 +9,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::HashSet;
-use troop_schema::{Flavor, Record};
+use troop_schema::{Flavor, Meaning, Record, origin_warnings};
 
 /// Characters that are common in regular expressions and rare in paths.
 const REGEX_SIGNS: &str = r"\^$[](){}|*+?";
@@ -21,8 +21,6 @@ const PATH_HANDLING: &str =
     "has no effect without `router_flavor = traditional`; the same holds for all other routes";
 const NO_PREFLIGHT: &str =
     "does not get the preflight requests of browsers, because the `methods` of its route lack OPTIONS";
-const ORIGIN_WITHOUT_SCHEME: &str =
-    "is the origin of no page: an origin begins with a scheme, as in https://shop.test";
 const REFERENCE_IS_LITERAL: &str =
     "is not looked up in a vault: only some fields accept a reference, and only as the whole value";
 const EJECTS_FOR_EVER: &str =
@@ -37,7 +35,7 @@ pub(crate) fn collect(
     flavor: Flavor,
     warnings: &mut Vec<Diagnostic>,
 ) {
-    let mut warn = |path: &Path, text| diagnostic::add(warnings, WARNINGS_MAX, path, None, text);
+    let mut warn = |path: &Path, text: &str| diagnostic::add(warnings, WARNINGS_MAX, path, None, text);
     let without_options = routes_without_options(validated);
     let mut ignores_path_handling = None;
     for one in validated {
@@ -50,13 +48,12 @@ pub(crate) fn collect(
                 warn(&one.path.key("paths").index(at), text);
             }
         }
-        if one.entity.name() == "plugins" && text(&record, "name") == Some("cors") {
-            for at in origins_without_scheme(&record) {
-                warn(
-                    &one.path.key("config").key("origins").index(at),
-                    ORIGIN_WITHOUT_SCHEME,
-                );
-            }
+        let plugins = one.entity.descriptors();
+        for (field, at, text) in origin_warnings(&record, plugins) {
+            warn(&one.path.key("config").key(field).index(at), &text);
+        }
+        let mut origins = plugins.of_instance(&record).paths(Meaning::Origins);
+        if origins.next().is_some() {
             let route = record.get("route").and_then(Value::as_object);
             let route = route.and_then(|route| text(route, "id"));
             if route.is_some_and(|route| without_options.contains(route)) {
@@ -114,19 +111,6 @@ fn routes_without_options(validated: &[Validated<'_>]) -> HashSet<String> {
         methods.peek().is_some() && methods.all(|(_, method)| method != "OPTIONS")
     });
     lack_it.map(|route| route.id.to_string()).collect()
-}
-
-/// Where `cors` has a name instead of an origin. Regular expressions may mean a host.
-fn origins_without_scheme(plugin: &Record) -> Vec<usize> {
-    let is_plain = |origin: &str| {
-        origin
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b".:-".contains(&byte))
-    };
-    let config = plugin.get("config").and_then(Value::as_object);
-    let origins = config.into_iter().flat_map(|config| strings(config, "origins"));
-    let names = origins.filter(|(_, origin)| is_plain(origin) && *origin != "null");
-    names.map(|(at, _)| at).collect()
 }
 
 fn text<'r>(record: &'r Record, field: &str) -> Option<&'r str> {

@@ -11,6 +11,7 @@ use crate::{
     node::traits::Served,
     parsing::request_options::Match,
     response_headers::ResponseInfo,
+    write_warnings,
 };
 use http::Method;
 use std::{
@@ -84,6 +85,7 @@ impl ApiContext {
                 .map(|prepared| self.approved(request, view, prepared))
                 .transpose()
         };
+        let respond = |result: WriteResult| self.with_warnings(request, result, respond);
         if let Some(batch) = &request.batch {
             let (revision, prepared) =
                 self.prepare(|view, context| batch.add(view, |view| prepare(view, context)));
@@ -152,6 +154,21 @@ impl ApiContext {
             served,
             ..WriteResult::prepared(prepared, revision)
         })
+    }
+
+    fn with_warnings(
+        &self,
+        request: &ApiRequest,
+        result: WriteResult,
+        respond: impl FnOnce(WriteResult) -> ApiResult,
+    ) -> ApiResult {
+        let warnings = match &result.prepared {
+            Some(prepared) if request.method != Method::DELETE => write_warnings::of_values(self, prepared),
+            _ => Vec::new(),
+        };
+        let mut response = respond(result)?;
+        write_warnings::append(&mut response, &warnings);
+        Ok(response)
     }
 
     /// For a dry run. The store checks what is proposed.

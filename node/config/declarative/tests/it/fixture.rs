@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use troop_declarative::{Dialect, Document, Format, LoadError, Loader, Records};
-use troop_schema::{Check, Field, PluginSchema, Record, Registry, WriteContext};
+use troop_schema::{Check, Descriptor, Field, Meaning, PluginSchema, Record, Registry, WriteContext};
 
 pub const NOW_MS: u64 = 1_700_000_000_123;
 
@@ -28,7 +28,8 @@ pub fn registry() -> Registry {
     let acl = PluginSchema::new("acl", vec![("allow", texts()), ("deny", texts()), hides_groups])
         .check(Check::OnlyOneOf(vec!["config.allow", "config.deny"]));
     let cors = PluginSchema::new("cors", vec![("origins", texts()), ("max_age", Field::number())]);
-    let cors = cors.without_consumer();
+    let descriptor = Descriptor::default().fields(&[("origins", Meaning::Origins)]);
+    let cors = cors.without_consumer().described(descriptor);
     let key_auth = PluginSchema::new(
         "key-auth",
         vec![

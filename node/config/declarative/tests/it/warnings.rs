@@ -92,3 +92,11 @@ fn the_error_about_an_unquoted_version_asks_for_quotes() {
         "expected a string"
     );
 }
+
+#[test]
+fn a_wildcard_in_an_origin_is_a_warning() {
+    check(
+        "plugins:\n- name: cors\n  config: {origins: ['https://[^.]+[.]a[.]test', 'https://*.a.test']}\n",
+        &["plugins[0].config.origins[1]: is a regular expression"],
+    );
+}

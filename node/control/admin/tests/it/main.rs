@@ -43,5 +43,6 @@ mod teams;
 #[path = "../support/test_admin.rs"]
 mod test_admin;
 mod unlisted_fields;
+mod warnings;
 #[path = "../support/writes.rs"]
 mod writes;
