@@ -79,6 +79,8 @@ pub enum Meaning {
     Level4,
     /// This value does.
     Level4Value(&'static str),
+    /// Any value needs feature level 5.
+    Level5,
 }
 
 /// Where people look for a plugin, in the order of the console.

@@ -65,6 +65,18 @@ pub fn level_5_needed_by(
     if entity == "plugins" && !is_scripted && plugins.of_instance(record).level == Some(5) {
         return Some(format!("the plugin {}", value_at(record, "name").as_str()?));
     }
+    if entity == "plugins" && !is_scripted {
+        let is_set = |path| {
+            !values_at(value_at(record, "config"), path)
+                .into_iter()
+                .all(is_unset)
+        };
+        for &(path, meaning) in plugins.of_instance(record).fields {
+            if matches!(meaning, Meaning::Level5) && is_set(path) {
+                return Some(format!("config.{path} of {}", value_at(record, "name").as_str()?));
+            }
+        }
+    }
     let mut fields = LEVEL_5_FIELDS.iter().filter(|(owner, _)| *owner == entity);
     let (_, path) = fields.find(|(_, path)| !is_unset(value_at(record, path)))?;
     Some(format!("{path} of {entity}"))

@@ -25,11 +25,12 @@ use endpoints::{Endpoints, Message, PLUGIN};
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
 use troop_plugins_shared::{config::secret, redis_client::RedisClients};
-use troop_schema::{Category, Descriptor, Effect, PluginSchema, Shape};
+use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema, Shape};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("People log in at an identity provider.")
     .level(3)
+    .fields(&[("consumer_groups_claim", Meaning::Level5)])
     .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods");
 
 /// The entity with the keys of cookies.

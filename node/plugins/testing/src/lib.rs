@@ -457,6 +457,14 @@ impl Lookup for TestExchange {
         })))
     }
 
+    fn consumer_group_by_name(&self, name: &str) -> LookupFuture<troop_plugin_api::ConsumerGroup> {
+        let mut records = self.records.iter();
+        let found =
+            records.find(|(entity, _, record)| *entity == "consumer_groups" && record["name"] == name);
+        let group = found.map(|(_, id, _)| troop_plugin_api::ConsumerGroup::new(*id, name.to_owned()));
+        LookupFuture::now(Ok(group.map(Arc::new)))
+    }
+
     fn groups(&self, consumer: Uuid) -> LookupFuture<Groups> {
         let names = self.groups.get(&consumer).into_iter().flatten();
         let names = names.map(|name| name.to_string()).collect();

@@ -236,12 +236,6 @@ pub(super) const FIELDS: &[NewerField] = &[
     ),
     field(
         "openid-connect",
-        "config.consumer_groups_claim",
-        Accepts::Blank,
-        "use `authenticated_groups_claim` with `acl`, or put the consumers into groups",
-    ),
-    field(
-        "openid-connect",
         "config.consumer_claims",
         Accepts::Blank,
         "use `consumer_claim`",
@@ -291,7 +285,7 @@ pub(super) const FIELDS: &[NewerField] = &[
     ),
     without_effect(
         "openid-connect",
-        "config.session_memcached_ssl config.session_memcached_ssl_verify config.cluster_cache_items config.consumer_groups_optional",
+        "config.session_memcached_ssl config.session_memcached_ssl_verify config.cluster_cache_items",
     ),
     // Kong: ignored since 3.2, but still dumped.
     without_effect(

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     authentication::{admit_consumer, admit_without_consumer},
+    claimed_groups::ClaimedGroups,
     users,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -29,6 +30,9 @@ pub(crate) struct SubjectRules {
     pub credential_claim: ClaimPath,
     /// Groups for `acl`.
     pub groups_claim: Option<ClaimPath>,
+    /// The claim that names consumer groups; empty for none.
+    pub consumer_groups_claim: ClaimPath,
+    pub needs_consumer_group: bool,
     /// Headers for the service.
     pub request_headers: Vec<(HeaderName, HeaderSource)>,
     /// Headers for the client.
@@ -84,6 +88,7 @@ pub(crate) struct Subject {
     identifier: Option<HeaderValue>,
     user: Arc<User>,
     groups: Option<Arc<Groups>>,
+    consumer_groups: Vec<String>,
     request_headers: Vec<HeaderEdit>,
     response_headers: Vec<HeaderEdit>,
 }
@@ -103,10 +108,8 @@ impl Subject {
         let credential = Arc::new(credential(issuer, account.unwrap_or_default(), &claims));
         let all_claims = [&claims.access, &claims.id, &claims.user];
         let user = users::of_claims(rules.plugin, name.unwrap_or_default(), &all_claims);
-        let groups = rules.groups_claim.as_ref().map(|path| {
-            let names = claims.words(path);
-            Arc::new(Groups::new(names.into_iter().map(str::to_owned).collect()))
-        });
+        let words = |path: &ClaimPath| Vec::from_iter(claims.words(path).into_iter().map(str::to_owned));
+        let groups = rules.groups_claim.as_ref().map(words);
         let edits = |headers: &[(HeaderName, HeaderSource)]| {
             let edit = |(name, source): &(HeaderName, HeaderSource)| {
                 let value = source.value(&claims, &tokens);
@@ -127,7 +130,8 @@ impl Subject {
             credential,
             user,
             identifier: identifier.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()),
-            groups,
+            groups: groups.map(|names| Arc::new(Groups::new(names))),
+            consumer_groups: words(&rules.consumer_groups_claim),
             request_headers: edits(&rules.request_headers),
             response_headers: edits(&rules.response_headers),
             claims,
@@ -152,12 +156,24 @@ impl Subject {
                 reason: "there is no such consumer",
             });
         }
+        let owner = consumer.as_ref().map_or(Uuid::nil(), |consumer| consumer.id);
+        let claimed = ClaimedGroups::find(exchange, &self.consumer_groups, owner).await;
+        let claimed = claimed.map_err(|error| Refusal::Failed(error.to_string()))?;
+        if claimed.is_none() && rules.needs_consumer_group {
+            return Err(Refusal::Forbidden {
+                is_scope: false,
+                reason: "there is no such consumer group",
+            });
+        }
         let (credential, identifier) = (Arc::clone(&self.credential), self.identifier.clone());
         match consumer {
             Some(consumer) => admit_consumer(exchange, consumer, credential, identifier),
             None => admit_without_consumer(exchange, credential, identifier),
         }
         exchange.vouch_for(Arc::clone(&self.user));
+        if let Some(claimed) = claimed {
+            claimed.apply(exchange);
+        }
         if let Some(groups) = &self.groups {
             exchange.set_authenticated_groups(Arc::clone(groups));
         }

@@ -59,6 +59,8 @@ pub(super) struct Config {
     pub consumer_claim: Vec<String>,
     pub consumer_by: Vec<ConsumerField>,
     pub consumer_optional: bool,
+    pub consumer_groups_claim: Vec<String>,
+    pub consumer_groups_optional: bool,
     pub credential_claim: Vec<String>,
     pub authenticated_groups_claim: Vec<String>,
     pub upstream_headers_claims: Vec<String>,

@@ -291,6 +291,19 @@ fn authorization() -> Fields {
             flag(false).describe("Whether clients are let in if there is no such consumer."),
         ),
         (
+            "consumer_groups_claim",
+            texts()
+                .unlisted()
+                .describe("Path to the claim that names consumer groups of the client; null for none."),
+        ),
+        (
+            "consumer_groups_optional",
+            Field::boolean()
+                .default(false)
+                .unlisted()
+                .describe("Whether clients are let in if none of these groups exists."),
+        ),
+        (
             "credential_claim",
             claim(
                 "sub",

@@ -268,6 +268,8 @@ impl Config {
             },
             credential_claim: self.credential_claim.clone(),
             groups_claim: path(&self.authenticated_groups_claim),
+            consumer_groups_claim: self.consumer_groups_claim.clone(),
+            needs_consumer_group: !self.consumer_groups_claim.is_empty() && !self.consumer_groups_optional,
             request_headers: self.request_headers()?,
             response_headers: self.response_headers()?,
         })

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     authentication::{GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and},
+    claimed_groups::ClaimedGroups,
     openid::{
         cookie_keys::CookieKeys,
         cookies::{self, SET_COOKIE},
@@ -209,6 +210,12 @@ impl SessionHandler {
             reply.headers = self.removals().map(|value| (SET_COOKIE, value)).collect();
             return Ok(reply.into());
         }
+        let claimed = ClaimedGroups::find(exchange, &login.consumer_groups, login.consumer).await;
+        let claimed = claimed.map_err(|error| PluginError::caused_by("group lookup failed", error))?;
+        if claimed.as_ref().map_or(0, |claimed| claimed.names.len()) < login.consumer_groups.len() {
+            // A group was deleted, and the client may have been let in for it.
+            return Ok(Action::Continue);
+        }
         let credential = Credential::new(login.credential, login.consumer, Record::new());
         let (credential, identifier) = (
             Arc::new(credential),
@@ -230,6 +237,9 @@ impl SessionHandler {
         // Several users may have logged in with one credential, such as an application's.
         let user = Subject::new("session", login.credential.to_string());
         exchange.vouch_for(user.with_detail("id", ticket.id.as_bytes()));
+        if let Some(claimed) = claimed {
+            claimed.apply(exchange);
+        }
         if !login.groups.is_empty() {
             let groups = Groups::new(login.groups.clone());
             if let Some(listed) = groups.listed() {
@@ -461,6 +471,7 @@ impl Login {
         Some(Login {
             consumer: identity.consumer.id,
             credential: Some(identity.credential.as_ref()?.id).filter(|id| !id.is_nil())?,
+            consumer_groups: ClaimedGroups::applied_names(shared),
             groups: groups.map(|groups| groups.names().to_vec()).unwrap_or_default(),
         })
     }

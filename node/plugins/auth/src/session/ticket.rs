@@ -13,6 +13,9 @@ pub(super) struct Login {
     pub consumer: Uuid,
     pub credential: Uuid,
     pub groups: Vec<String>,
+    /// Those that a token named.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consumer_groups: Vec<String>,
 }
 
 /// What the record of a stored session holds.

@@ -496,3 +496,22 @@ async fn the_caller_has_the_user_and_the_groups_of_a_token_without_the_credentia
         "{shown}"
     );
 }
+
+#[tokio::test]
+async fn a_token_puts_its_client_into_the_consumer_groups_that_it_names() {
+    let provider = TestProvider::start().await;
+    let gold = uuid::Uuid::from_bytes(*b"the id for gold.");
+    let of = |tiers: Value| TestExchange {
+        records: vec![("consumer_groups", gold, json!({"name": "gold"}))],
+        ..with_token(provider.token(json!({"tier": tiers})))
+    };
+    let handler = ShowsCaller(plugin(&provider, json!({"consumer_groups_claim": ["tier"]})));
+    let shown = caller(&of(json!(["lead", "gold"])).run_waiting(&handler).await);
+    assert!(shown.ends_with("consumer group=the id for gold.;"), "{shown}");
+    let optional = json!({"consumer_groups_claim": ["tier"], "consumer_groups_optional": true});
+    let optional = plugin(&provider, optional);
+    for request in [of(json!("lead")), of(Value::Null)] {
+        check(&request.run_waiting(&handler).await, Some(403));
+        check(&request.run_waiting(&*optional).await, None);
+    }
+}
