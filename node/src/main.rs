@@ -1,66 +1,22 @@
 //! The program `troop`. It only connects the crates.
 //!
-//! [`run`] starts the parts in order and stops them in reverse; [`part_options`] converts the settings;
-//! [`admin_cluster`] and [`admin_node`] give the Admin API access to the cluster and the node.
+//! [`run`] starts the parts in order and stops them in reverse. Each folder imports only later ones of this list:
+//! [`commands`], [`run`], [`initial_config`], [`admin`], [`observe`], [`cluster`], [`sharing`], [`plugins`],
+//! [`options`], [`host`].
 
-mod address;
-mod admin_access;
-mod admin_cluster;
-mod admin_logins;
-mod admin_members;
-mod admin_node;
-mod api_servers;
-mod api_tls;
-mod authority_files;
-mod backup_duty;
-mod backups;
-mod budget_sync;
-mod certificate_expiry;
-mod cluster_tasks;
-mod cluster_traffic;
-mod config_budget;
-mod counter_sync;
-mod declarative_config;
-mod durable_file;
-mod encryption;
-mod endpoints;
-mod error_pages;
-mod expiry;
-mod flavor_check;
-mod freed_memory;
-mod full_disk;
-mod guard_duty;
-mod incidents;
-mod ipv6;
-mod kong_configuration;
-mod kong_database;
-mod kong_listeners;
-mod kong_metrics;
-mod kubernetes;
-mod kubernetes_members;
-mod listener_bounds;
-mod listeners;
-mod log_level;
-mod lua_plugins;
-mod memory_limit;
-mod metrics;
-mod node_queries;
-mod node_versions;
-mod open_files;
-mod part_options;
-mod plugin_check;
-mod plugin_servers;
+mod admin;
+mod cluster;
+mod commands;
+mod host;
+mod initial_config;
+mod observe;
+mod options;
 mod plugins;
-mod recover;
-mod request_logs;
-mod request_samples;
 mod run;
-mod snapshot_files;
+mod sharing;
 mod stop;
-mod stored_endpoints;
-mod upstream_verification;
-mod vaults;
 
+use commands::{plugin_check, recover, snapshot_files};
 use std::process::ExitCode;
 use troop_cli::{Begin, KnownPlugins, begin};
 

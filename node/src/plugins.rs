@@ -1,7 +1,12 @@
 //! The plugins that may be configured on this node. As in Kong, files on the Lua path come before a bundled plugin
 //! of the same name. If they cannot be used, the node does not start: the bundled one would lack their checks.
 
-use crate::{part_options, plugin_servers, stored_endpoints::StoredEndpoints};
+pub mod lua_plugins;
+pub mod plugin_servers;
+mod stored_endpoints;
+
+use self::stored_endpoints::StoredEndpoints;
+use crate::options::part_options;
 use anyhow::{Error, Result, ensure};
 use serde_json::Map;
 use std::{

@@ -5,6 +5,7 @@
 //! A restarted node serves its stored configuration at once, also alone. A new node catches up with the
 //! cluster first.
 
+mod cluster_tasks;
 mod control;
 mod duties;
 mod identity;
@@ -15,12 +16,14 @@ mod proxy;
 mod reload;
 
 use crate::{
-    address::{self, BoundListeners},
-    api_servers::{ApiServers, HeldSockets},
-    api_tls::ApiTls,
-    declarative_config::DeclarativeConfig,
-    error_pages, kong_listeners, part_options,
-    request_logs::RequestLogs,
+    admin::{
+        api_servers::{ApiServers, HeldSockets},
+        api_tls::ApiTls,
+        kong_listeners,
+    },
+    host::address::{self, BoundListeners},
+    initial_config::declarative_config::DeclarativeConfig,
+    options::{error_pages, part_options, request_logs::RequestLogs},
     stop::{DrainTimes, STOP_TIMEOUT, end, stop},
 };
 use anyhow::{Context, Result, anyhow};
@@ -49,7 +52,7 @@ const READINESS_RECENT: Duration = Duration::from_secs(30);
 
 /// Reads the settings. `troop settings` checks them in this way, too.
 pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
-    let loaded = crate::ipv6::leave_out_missing(args.load(&environment())?);
+    let loaded = crate::host::ipv6::leave_out_missing(args.load(&environment())?);
     let prepared = Prepared::read(args, &loaded.settings)?;
     Ok((loaded, prepared))
 }
@@ -65,7 +68,7 @@ pub fn start(args: &StartArgs) -> ExitCode {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
         Ok(ExitReason::Removed) => ExitCode::from(troop_cli::exit::REMOVED),
         Ok(ExitReason::Duplicate) => ExitCode::from(troop_cli::exit::FAILED),
-        Err(error) => report_error(exit_code_of(&error), &*crate::full_disk::with_advice(error)),
+        Err(error) => report_error(exit_code_of(&error), &*crate::host::full_disk::with_advice(error)),
     }
 }
 
@@ -179,7 +182,7 @@ async fn run_parts(
         return Ok((exit_reason, HeldSockets::default()));
     }
 
-    crate::full_disk::reserve_space(settings, process.background());
+    crate::host::full_disk::reserve_space(settings, process.background());
     plugins.servers.started().await;
     let proxy = Proxy::start(
         process,

@@ -4,7 +4,7 @@
 //!
 //! The rest takes milliseconds. A task that takes longer is cancelled and logged.
 
-use crate::api_servers::{ApiServers, HeldSockets};
+use crate::admin::api_servers::{ApiServers, HeldSockets};
 use std::time::Duration;
 use troop_cluster::cluster::Cluster;
 use troop_gateway::Gateway;

@@ -87,7 +87,7 @@ const MAY_CONNECT: [&str; 4] = [
     "node/proxy/gateway/",
     "node/cluster/members/",
     // Asks the kernel for the route to other nodes, and sends nothing.
-    "node/src/address.rs",
+    "node/src/host/address.rs",
 ];
 
 #[test]

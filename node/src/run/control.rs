@@ -2,22 +2,21 @@
 
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, proxy::Proxy};
 use crate::{
-    address::ApiListeners,
-    admin_access::AdminAccess,
-    admin_cluster::AdminCluster,
-    admin_logins::AdminLogins,
-    admin_node::AdminNode,
-    api_servers::{Api, ApiServers, apis, traced},
-    api_tls::ApiTls,
-    backups::AdminBackups,
-    encryption::AdminEncryption,
-    guard_duty,
-    kubernetes::Kubernetes,
-    log_level::LogLevel,
-    metrics::Metrics,
-    node_queries::NodeQueries,
-    part_options, plugins,
-    request_samples::RequestSamples,
+    admin::{
+        admin_access::AdminAccess,
+        admin_cluster::AdminCluster,
+        admin_logins::AdminLogins,
+        admin_node::AdminNode,
+        api_servers::{Api, ApiServers, apis, traced},
+        api_tls::ApiTls,
+        node_queries::NodeQueries,
+    },
+    cluster::{backups::AdminBackups, encryption::AdminEncryption, guard_duty, kubernetes::Kubernetes},
+    host::address::ApiListeners,
+    observe::{log_level::LogLevel, metrics::Metrics},
+    options::part_options,
+    plugins,
+    sharing::request_samples::RequestSamples,
 };
 use anyhow::Result;
 use serde_json::{Map, Value};
@@ -52,7 +51,7 @@ impl Control<'_> {
             ledger: Arc::clone(&self.plugins.ledger),
             traffic: self.proxy.gateway.status().traffic,
             flavor: settings.router_flavor,
-            memory_limit_bytes: crate::memory_limit::bytes(settings),
+            memory_limit_bytes: crate::host::memory_limit::bytes(settings),
             request_samples: self.request_samples(),
             backups: Arc::clone(&self.backups),
             encryption: Arc::clone(&self.member.encryption),

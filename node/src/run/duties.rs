@@ -2,8 +2,11 @@
 
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
 use crate::{
-    admin_node::effective, backups::BackupNode, budget_sync, cluster_traffic, counter_sync, expiry,
-    flavor_check, kubernetes::Kubernetes, log_level::LogLevel, part_options,
+    admin::admin_node::effective,
+    cluster::{backups::BackupNode, expiry, flavor_check, kubernetes::Kubernetes},
+    observe::log_level::LogLevel,
+    options::part_options,
+    sharing::{budget_sync, cluster_traffic, counter_sync},
 };
 use anyhow::Result;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! Who this node is: its identity from the data directory, or a new one from the cluster that it creates or joins.
 
 use super::process::Process;
-use crate::{address, full_disk, part_options, request_logs::make_log_directories};
+use crate::{
+    host::{address, full_disk},
+    options::{part_options, request_logs::make_log_directories},
+};
 use anyhow::Result;
 use std::net::TcpListener;
 use troop_cluster::{

@@ -1,7 +1,11 @@
 //! The plugins that this node may run, and what they share.
 
 use super::{identity::Identity, process::Process};
-use crate::{budget_sync, counter_sync, kong_configuration, part_options, plugins};
+use crate::{
+    options::{kong_configuration, part_options},
+    plugins,
+    sharing::{budget_sync, counter_sync},
+};
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use troop_gateway::Plugins;

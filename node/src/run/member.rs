@@ -1,12 +1,18 @@
 //! This node as a part of its cluster: the store, the peer port, and the configuration that it starts with.
 
 use super::{
+    cluster_tasks,
     identity::Identity,
     process::{ExitReason, Process},
 };
 use crate::{
-    address, cluster_tasks, declarative_config::DeclarativeConfig, encryption, endpoints, kong_database,
-    node_versions::ClusterVersions, part_options, plugins, stop::Background,
+    cluster::{encryption, node_versions::ClusterVersions},
+    host::address,
+    initial_config::{declarative_config::DeclarativeConfig, kong_database},
+    options::part_options,
+    plugins,
+    sharing::endpoints,
+    stop::Background,
 };
 use anyhow::{Context, Result};
 use std::{net::TcpListener, sync::Arc};
@@ -74,7 +80,8 @@ impl Member {
         let background = cluster_tasks::start(&cluster, peer, settings, &process.shutdown, tasks, raft)?;
         let (encryption, records) =
             encryption::start(settings, &cluster, store.clone(), process.background());
-        let budget = crate::config_budget::start(settings, &cluster, plugins.clone(), process.background());
+        let budget =
+            crate::cluster::config_budget::start(settings, &cluster, plugins.clone(), process.background());
         let versions = Arc::new(ClusterVersions(Arc::clone(&cluster)));
         let records = LevelledStore::new(records, versions, Some(budget), plugins.clone());
         let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);

@@ -2,8 +2,11 @@
 
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
 use crate::{
-    api_tls::ApiTls, certificate_expiry::CertificateExpiry, listeners, lua_plugins::LuaPlugins, open_files,
-    part_options, request_logs::RequestLogs, upstream_verification,
+    admin::api_tls::ApiTls,
+    host::open_files,
+    observe::{certificate_expiry::CertificateExpiry, listeners},
+    options::{part_options, request_logs::RequestLogs, upstream_verification},
+    plugins::lua_plugins::LuaPlugins,
 };
 use anyhow::Result;
 use std::sync::Arc;
@@ -41,14 +44,14 @@ impl Proxy {
         options.error_pages = error_pages;
         options.endpoints = Arc::clone(member.cluster.endpoints());
         options.upstream_verification = upstream_verification::read(settings)?;
-        let secrets = troop_vault::Secrets::new(crate::vaults::options(settings)?);
+        let secrets = troop_vault::Secrets::new(crate::options::vaults::options(settings)?);
         plugins.lua.set_secrets(Arc::clone(&secrets));
         options.secrets = Some(secrets);
         options.load_note = Some(settings.data_dir.join("unfinished-loads"));
         options.session_log_format = request_logs.session_line;
-        options.limits.memory_max_bytes = crate::memory_limit::bytes(settings);
+        options.limits.memory_max_bytes = crate::host::memory_limit::bytes(settings);
         open_files::divide(&mut options.limits, options.workers);
-        crate::freed_memory::watch(options.limits.memory_max_bytes);
+        crate::host::freed_memory::watch(options.limits.memory_max_bytes);
         let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
         plugins.lua.set_names(gateway.host_names());
         let status = gateway.status();

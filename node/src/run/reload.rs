@@ -2,7 +2,12 @@
 //!
 //! What is written but not in effect stays in the verdict until a reload finds no such difference.
 
-use crate::{admin_node::effective, ipv6, log_level::LogLevel, part_options, request_logs};
+use crate::{
+    admin::admin_node::effective,
+    host::ipv6,
+    observe::log_level::LogLevel,
+    options::{part_options, request_logs},
+};
 use anyhow::{Context, Result, anyhow};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};

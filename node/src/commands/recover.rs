@@ -5,7 +5,7 @@
 //! Each step can be repeated after a crash.
 
 use crate::{
-    part_options,
+    options::part_options,
     run::{report_error, runtime},
 };
 use anyhow::{Context, Result, bail};
@@ -97,7 +97,7 @@ pub fn address_of(settings: &Settings) -> Result<String> {
             settings.peer_listen
         )
     })?;
-    crate::address::advertise(settings, &peer, &[])
+    crate::host::address::advertise(settings, &peer, &[])
 }
 
 fn is_confirmed(identity: &NodeIdentity, stopped: &StoppedNode) -> Result<bool> {

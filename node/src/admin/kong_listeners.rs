@@ -1,7 +1,7 @@
 //! The listeners of this node as Kong lists them at `GET /`. Kong's ingress controller reads them to find out
 //! which ports and protocols a gateway has.
 
-use crate::address::ApiListener;
+use crate::host::address::ApiListener;
 use serde_json::{Map, Value, json};
 use troop_gateway::{BoundAddress, Gateway};
 use troop_settings::{Listen, Settings, StreamListen};

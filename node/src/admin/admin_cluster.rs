@@ -1,12 +1,9 @@
 //! Gives the Admin API access to the cluster: status, tokens, membership, health.
 
 use crate::{
-    backups::AdminBackups,
-    cluster_traffic,
-    encryption::AdminEncryption,
-    flavor_check,
-    node_queries::{HEALTH, TRAFFIC},
-    request_samples,
+    admin::node_queries::{HEALTH, TRAFFIC},
+    cluster::{backups::AdminBackups, encryption::AdminEncryption, flavor_check},
+    sharing::{cluster_traffic, request_samples},
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{

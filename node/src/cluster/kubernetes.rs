@@ -1,6 +1,8 @@
 //! Starts the Kubernetes controller and the watch of endpoints on a member, and reports on the controller.
 
-use crate::kubernetes_members::{Access, CHECK_INTERVAL, follow_access, release_entities, without_setting};
+use crate::cluster::kubernetes_members::{
+    Access, CHECK_INTERVAL, follow_access, release_entities, without_setting,
+};
 use anyhow::{Context, Result};
 use futures_util::future::BoxFuture;
 use std::{

@@ -1,6 +1,9 @@
 //! Gives the Admin API access to this node: identity, settings, plugins, metrics, log level, upstream health.
 
-use crate::{kong_configuration, log_level::LogLevel, metrics::Metrics};
+use crate::{
+    observe::{log_level::LogLevel, metrics::Metrics},
+    options::kong_configuration,
+};
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

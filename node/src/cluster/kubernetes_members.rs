@@ -1,6 +1,6 @@
 //! What members find out about each other's access to Kubernetes, and what a leader does about it.
 
-use crate::flavor_check::FLAVOR;
+use crate::cluster::flavor_check::FLAVOR;
 use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;

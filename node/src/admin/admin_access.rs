@@ -3,10 +3,11 @@
 //! the node anyway, and has a way in when all other tokens are lost.
 
 use crate::{
-    address::ApiListener,
-    admin_cluster::AdminCluster,
-    api_servers::{Api, ApiServers},
-    durable_file,
+    admin::{
+        admin_cluster::AdminCluster,
+        api_servers::{Api, ApiServers},
+    },
+    host::{address::ApiListener, durable_file},
 };
 use anyhow::Result;
 use rustls::ServerConfig;

@@ -1,7 +1,7 @@
 //! Sends this node's rate-limit counters to the other nodes, every tenth of a second once a counter is in
 //! use. There is one call per node at a time, so a node that does not respond delays no other.
 
-use crate::node_queries::{COUNTS, EDGE_COUNTS};
+use super::subjects::{COUNTS, EDGE_COUNTS};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{sync::Arc, time::Instant};
 use tokio::time::MissedTickBehavior;

@@ -19,7 +19,7 @@ pub fn start(
     plugins: Descriptors,
     (tasks, shutdown): (&TaskSet, &Shutdown),
 ) -> Arc<ConfigBudget> {
-    let own = crate::memory_limit::bytes(settings);
+    let own = crate::host::memory_limit::bytes(settings);
     let budget = Arc::new(troop_gateway::config_budget(own, settings.router_flavor, plugins));
     let following = follow(Arc::clone(cluster), Arc::clone(&budget), own);
     tasks.spawn(

@@ -2,7 +2,7 @@
 //! a budget is configured. Disk and network have a task each, so neither holds up the other. Both do a last round after
 //! the last request.
 
-use crate::node_queries::SPENDING;
+use super::subjects::SPENDING;
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{

@@ -3,7 +3,7 @@
 //! otherwise only while the cluster has no configuration. In a cluster of several nodes, a start applies it only if it
 //! changed since the node's last one. An invalid file that is applied later changes nothing.
 
-use crate::{durable_file, plugins};
+use crate::{host::durable_file, plugins};
 use anyhow::{Context, Result, bail};
 use std::{
     fs,

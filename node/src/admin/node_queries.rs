@@ -1,13 +1,18 @@
 //! Answers queries of other nodes.
 
 use crate::{
-    admin_node::AdminNode,
-    backup_duty::SCHEDULES_BACKUPS,
-    certificate_expiry::CertificateExpiry,
-    flavor_check::FLAVOR,
-    kubernetes::Kubernetes,
-    kubernetes_members::{Access, KUBERNETES_ACCESS},
-    request_samples::{EDGE_REQUEST_SAMPLE, REQUEST_SAMPLE, RequestSamples},
+    admin::admin_node::AdminNode,
+    cluster::{
+        backup_duty::SCHEDULES_BACKUPS,
+        flavor_check::FLAVOR,
+        kubernetes::Kubernetes,
+        kubernetes_members::{Access, KUBERNETES_ACCESS},
+    },
+    observe::certificate_expiry::CertificateExpiry,
+    sharing::{
+        request_samples::{EDGE_REQUEST_SAMPLE, REQUEST_SAMPLE, RequestSamples},
+        subjects::{COUNTS, EDGE_COUNTS, EDGE_TRAFFIC, SPENDING, TRAFFIC_COUNTS},
+    },
 };
 use std::sync::Arc;
 use troop_admin::NodeInfo;
@@ -28,21 +33,6 @@ pub const HEALTH: &str = "upstream_health";
 
 /// Subject: what the proxy of this node has done.
 pub const TRAFFIC: &str = "traffic";
-
-/// Subject: the requests of the last hour by service, route or target, on this node and the edges below it.
-pub const TRAFFIC_COUNTS: &str = "traffic_counts";
-
-/// Subject: the latest of these counts of an edge.
-pub const EDGE_TRAFFIC: &str = "edge_traffic";
-
-/// Subject: rate-limit counters of the sending node.
-pub const COUNTS: &str = "counts";
-
-/// Subject: rate-limit counters of an edge.
-pub const EDGE_COUNTS: &str = "edge_counts";
-
-/// Subject: what has been spent of budgets.
-pub const SPENDING: &str = "spending";
 
 pub struct NodeQueries {
     pub node_info: Arc<AdminNode>,
@@ -102,7 +92,7 @@ impl QueryHandler for NodeQueries {
             .chain(self.node_info.config_warnings())
             .chain(self.encryption.warning());
         ProgramState {
-            incidents: crate::incidents::current(),
+            incidents: crate::observe::incidents::current(),
             memory_limit_bytes: Some(self.memory_limit_bytes),
             is_draining: self.shutdown.is_draining(),
             router_flavor: Some(self.flavor.as_str().to_owned()),
@@ -110,7 +100,7 @@ impl QueryHandler for NodeQueries {
             expiring_files: self.certificates.expiring_in_files(),
             failing_services: self.traffic.failing_services(),
             kubernetes: self.kubernetes.as_deref().map(Kubernetes::state),
-            plugin_servers_down: crate::plugin_servers::down(&self.plugin_servers),
+            plugin_servers_down: crate::plugins::plugin_servers::down(&self.plugin_servers),
             warnings: warnings.collect(),
         }
     }

@@ -4,7 +4,10 @@
 //! Label values never come from clients, so the number of series is bounded. Only those for the `prometheus` plugin
 //! have labels with entity names.
 
-use crate::{certificate_expiry::CertificateExpiry, kong_metrics, kubernetes::Kubernetes};
+use crate::{
+    cluster::kubernetes::Kubernetes,
+    observe::{certificate_expiry::CertificateExpiry, kong_metrics},
+};
 use std::sync::Arc;
 use troop_api_types::cluster::{Check, MemberStatus, ReasonCode, Verdict};
 use troop_backup::Backups;
@@ -47,11 +50,11 @@ impl Metrics {
         self.backups.report(&mut text);
         self.certificates.report(&mut text);
         self.write_config_metrics(&mut text);
-        crate::endpoints::write_metrics(&self.cluster, &mut text);
+        crate::sharing::endpoints::write_metrics(&self.cluster, &mut text);
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.write_metrics(&mut text);
         }
-        crate::vaults::write_metrics(self.gateway.secret_counts(), &mut text);
+        crate::options::vaults::write_metrics(self.gateway.secret_counts(), &mut text);
         write_proxy(&counters, &mut text);
         let bodies = &self.gateway.body_budget;
         text.number(metric::BODY_MEMORY_BYTES, bodies.used_bytes() as u64);

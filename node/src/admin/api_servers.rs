@@ -5,7 +5,9 @@
 //! waits for that.
 
 use crate::{
-    address::ApiListener, admin_cluster::AdminCluster, admin_node::AdminNode, listeners::ListenerProtocols,
+    admin::{admin_cluster::AdminCluster, admin_node::AdminNode},
+    host::address::ApiListener,
+    observe::listeners::ListenerProtocols,
 };
 use anyhow::{Context, Result};
 use rustls::ServerConfig;

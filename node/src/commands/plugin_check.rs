@@ -1,6 +1,6 @@
 //! Loads plugins for `troop plugin check`.
 
-use crate::{kong_configuration, plugins};
+use crate::{options::kong_configuration, plugins};
 use troop_cli::{FoundPlugin, Need, PluginNeeds};
 use troop_settings::Loaded;
 

@@ -2,7 +2,10 @@
 //! prevents the start and not the first handshake. Those in files are read again when they are replaced, also those of
 //! the proxy.
 
-use crate::{authority_files::AuthorityFiles, certificate_expiry::CertificateExpiry, part_options};
+use crate::{
+    observe::certificate_expiry::CertificateExpiry,
+    options::{authority_files::AuthorityFiles, part_options},
+};
 use anyhow::{Context, Result};
 use rustls::ServerConfig;
 use std::{sync::Arc, time::Duration};

@@ -37,7 +37,7 @@ pub fn gateway_options(
         listeners: listeners.chain(streams).collect(),
         datagrams: datagrams.collect(),
         published_ports: settings.port_maps.published.clone(),
-        listener_bounds: crate::listener_bounds::of(settings),
+        listener_bounds: crate::options::listener_bounds::of(settings),
         workers: workers(settings.workers),
         node,
         headers: gateway::HeaderTokens {

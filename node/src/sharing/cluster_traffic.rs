@@ -1,7 +1,7 @@
 //! Traffic by service, route and target in the whole cluster: edges hand their counts to the node that they follow, and
 //! a query adds up those of all members.
 
-use crate::node_queries::{EDGE_TRAFFIC, TRAFFIC_COUNTS};
+use super::subjects::{EDGE_TRAFFIC, TRAFFIC_COUNTS};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
 use troop_api_types::{

@@ -5,9 +5,9 @@
 //! The identity is written last: a directory without one does not start.
 
 use crate::{
-    backups::{StoredRows, is_kept},
-    part_options,
-    recover::{address_of, print},
+    cluster::backups::{StoredRows, is_kept},
+    commands::recover::{address_of, print},
+    options::part_options,
     run::{report_error, runtime},
 };
 use anyhow::{Context, Result, bail};

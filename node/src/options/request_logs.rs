@@ -1,7 +1,7 @@
 //! Log formats and the destination of spans. They are read before anything starts, so that a mistake prevents
 //! the start.
 
-use crate::authority_files::AuthorityFiles;
+use crate::options::authority_files::AuthorityFiles;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use troop_client::trust_authorities;

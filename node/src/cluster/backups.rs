@@ -1,6 +1,6 @@
 //! Connects backups with the cluster, the store and the Admin API.
 
-use crate::backup_duty;
+use crate::cluster::backup_duty;
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc};
 use troop_admin::{BackupInfo, BackupStatus, SnapshotFile};

@@ -3,7 +3,7 @@
 //! continues and a finished one is never repeated. If Postgres cannot be reached, the node does not start: an empty
 //! gateway would take the traffic and answer it with "no route".
 
-use crate::{admin_cluster::AdminCluster, durable_file};
+use crate::{admin::admin_cluster::AdminCluster, host::durable_file};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::{Request, header::CONTENT_TYPE};

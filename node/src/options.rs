@@ -1,0 +1,10 @@
+//! Turns the settings, and the files that they name, into the options of the crates.
+
+pub mod authority_files;
+pub mod error_pages;
+pub mod kong_configuration;
+mod listener_bounds;
+pub mod part_options;
+pub mod request_logs;
+pub mod upstream_verification;
+pub mod vaults;
