@@ -1,11 +1,9 @@
 //! Connects the cluster with the crates that cannot import it.
 
-pub mod backup_duty;
 pub mod backups;
 pub mod config_budget;
 pub mod encryption;
 pub mod expiry;
-pub mod flavor_check;
 pub mod guard_duty;
 pub mod kubernetes;
 pub mod kubernetes_members;

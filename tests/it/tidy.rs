@@ -82,12 +82,10 @@ const OUTGOING: [&str; 13] = [
     "client::legacy",
 ];
 
-const MAY_CONNECT: [&str; 4] = [
+const MAY_CONNECT: [&str; 3] = [
     "node/base/client/",
     "node/proxy/gateway/",
     "node/cluster/members/",
-    // Asks the kernel for the route to other nodes, and sends nothing.
-    "node/src/host/address.rs",
 ];
 
 #[test]

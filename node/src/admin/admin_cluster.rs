@@ -2,7 +2,7 @@
 
 use crate::{
     admin::node_queries::{HEALTH, TRAFFIC},
-    cluster::{backups::AdminBackups, encryption::AdminEncryption, flavor_check},
+    cluster::{backups::AdminBackups, encryption::AdminEncryption},
     sharing::{cluster_traffic, request_samples},
 };
 use futures_util::{FutureExt, future::BoxFuture};
@@ -21,6 +21,7 @@ use troop_api_types::{
 };
 use troop_cluster::{
     cluster::Cluster,
+    flavor_check,
     leadership::TransferError,
     members::{self, MemberChangeError},
     query::NodeReply,

@@ -3,8 +3,6 @@
 use crate::{
     admin::admin_node::AdminNode,
     cluster::{
-        backup_duty::SCHEDULES_BACKUPS,
-        flavor_check::FLAVOR,
         kubernetes::Kubernetes,
         kubernetes_members::{Access, KUBERNETES_ACCESS},
     },
@@ -18,7 +16,7 @@ use std::sync::Arc;
 use troop_admin::NodeInfo;
 use troop_api_types::cluster::ClosedListener;
 use troop_backup::Backups;
-use troop_cluster::cluster::QueryHandler;
+use troop_cluster::{backup_duty::SCHEDULES_BACKUPS, cluster::QueryHandler, flavor_check::FLAVOR};
 use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
 use troop_gateway::TrafficCollector;

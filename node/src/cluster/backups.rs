@@ -1,6 +1,5 @@
 //! Connects backups with the cluster, the store and the Admin API.
 
-use crate::cluster::backup_duty;
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc};
 use troop_admin::{BackupInfo, BackupStatus, SnapshotFile};
@@ -9,7 +8,7 @@ use troop_backup::{
     rows::Rows,
     schedule::{LastBackup, Node, last_key},
 };
-use troop_cluster::{cluster::Cluster, member_records, writer::Writer};
+use troop_cluster::{backup_duty, cluster::Cluster, member_records, writer::Writer};
 use troop_raft_store::{Backup, RaftStore};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, Op, Outcome, ProposeError, Table, state::Pair, state_machine::StateSummary};

@@ -1,11 +1,10 @@
 //! What members find out about each other's access to Kubernetes, and what a leader does about it.
 
-use crate::cluster::flavor_check::FLAVOR;
 use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use troop_catalog::PreparedWrite;
-use troop_cluster::{cluster::Cluster, writer::WRITE_DEADLINE};
+use troop_cluster::{cluster::Cluster, flavor_check::FLAVOR, writer::WRITE_DEADLINE};
 use troop_endpoints::Supply;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;

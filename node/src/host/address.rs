@@ -2,11 +2,11 @@
 //! connect to.
 
 use anyhow::{Context, Result, bail};
-use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::fmt::Display;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use troop_cluster::advertise::{known_elsewhere, outbound_ip};
 use troop_raft_store::RaftStore;
 use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
 use troop_settings::{HostPort, Listen, Settings, StreamListen};
@@ -204,85 +204,9 @@ pub fn keep_known(settings: &Settings, found: String, store: &RaftStore) -> Resu
     Ok(known.to_owned())
 }
 
-/// The address that the members know for the node `id`, if some are on other machines and `found` leads to this one.
-fn known_elsewhere<'a>(found: &str, id: u64, members: &'a BTreeMap<u64, String>) -> Option<&'a str> {
-    let is_here = |address: &str| {
-        let address = address.parse::<SocketAddr>();
-        address.is_ok_and(|address| address.ip().is_loopback())
-    };
-    let known: &str = members.get(&id)?;
-    let has_others = members
-        .iter()
-        .any(|(other, address)| *other != id && !is_here(address));
-    (is_here(found) && !is_here(known) && has_others).then_some(known)
-}
-
-/// The local address of the route to one of `towards`. Some of the names may not exist yet, and one may be this
-/// machine's own, which often leads to loopback. Without a route it is loopback.
-fn outbound_ip(towards: &[HostPort], accepts_ipv6: bool) -> IpAddr {
-    /// Reserved for documentation (RFC 5737, RFC 3849): any address beyond this machine will do.
-    const ANY_REMOTE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
-    let found: Vec<IpAddr> = towards
-        .iter()
-        .filter_map(|target| local_ip(&target.to_string(), accepts_ipv6))
-        .collect();
-    let remote = found.iter().find(|ip| !ip.is_loopback()).or(found.first());
-    let any_remote = || {
-        let mut targets = ANY_REMOTE.into_iter();
-        targets.find_map(|target| local_ip(target, accepts_ipv6))
-    };
-    let remote = remote.copied().or_else(any_remote);
-    remote.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-/// The local address of the route to `target`. Connecting a UDP socket sends nothing. A name can have addresses of both
-/// kinds, and a listener at `0.0.0.0` accepts no IPv6 connections.
-fn local_ip(target: &str, accepts_ipv6: bool) -> Option<IpAddr> {
-    let targets = target.to_socket_addrs().ok()?;
-    let mut targets = targets.filter(|target| accepts_ipv6 || target.is_ipv4());
-    targets.find_map(|target| {
-        let from: SocketAddr = if target.is_ipv4() {
-            ([0, 0, 0, 0], 0).into()
-        } else {
-            ([0u16; 8], 0).into()
-        };
-        let socket = UdpSocket::bind(from).ok()?;
-        socket.connect(target).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_port_that_accepts_only_ipv4_gets_no_ipv6_address() {
-        let towards = [HostPort {
-            host: "::1".into(),
-            port: 7443,
-        }];
-        assert!(outbound_ip(&towards, false).is_ipv4());
-        let has_ipv6 = UdpSocket::bind("[::1]:0").is_ok();
-        assert_eq!(outbound_ip(&towards, true).is_ipv6(), has_ipv6);
-    }
-
-    #[test]
-    fn a_node_without_a_network_keeps_the_address_that_other_machines_know() {
-        let (here, known) = ("127.0.0.1:7443", "10.0.0.1:7443");
-        for (found, own, other, kept) in [
-            (here, known, "10.0.0.2:7443", Some(known)),
-            (here, known, "gw2.internal:7443", Some(known)),
-            ("10.0.0.9:7443", known, "10.0.0.2:7443", None),
-            // All nodes are on one machine.
-            (here, known, "127.0.0.1:7444", None),
-            (here, here, "10.0.0.2:7443", None),
-        ] {
-            let members = BTreeMap::from([(1, own.to_owned()), (2, other.to_owned())]);
-            assert_eq!(known_elsewhere(found, 1, &members), kept, "{found} {own} {other}");
-        }
-        assert_eq!(known_elsewhere(here, 3, &BTreeMap::new()), None);
-    }
 
     #[test]
     fn an_address_error_says_what_to_do() {

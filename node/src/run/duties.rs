@@ -3,7 +3,7 @@
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
 use crate::{
     admin::admin_node::effective,
-    cluster::{backups::BackupNode, expiry, flavor_check, kubernetes::Kubernetes},
+    cluster::{backups::BackupNode, expiry, kubernetes::Kubernetes},
     observe::log_level::LogLevel,
     options::part_options,
     sharing::{budget_sync, cluster_traffic, counter_sync},
@@ -12,7 +12,7 @@ use anyhow::Result;
 use std::sync::Arc;
 use tokio::sync::watch;
 use troop_backup::{Backups, Target};
-use troop_cluster::retention;
+use troop_cluster::{flavor_check, retention};
 use troop_gateway::Gateway;
 use troop_store::Revision;
 use troop_telemetry::LogLevelHandle;
@@ -33,8 +33,8 @@ pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledP
     process.tasks.spawn("counter sync", syncing);
     let syncing = budget_sync::keep_synchronized(cluster(), Arc::clone(&plugins.ledger), shutdown.clone());
     process.tasks.spawn("budget sync", syncing);
-    let checking = flavor_check::watch(cluster(), settings.router_flavor, shutdown.clone());
-    process.tasks.spawn("flavor check", checking);
+    let checking = flavor_check::watch(cluster(), settings.router_flavor.as_str());
+    process.spawn("flavor check", checking);
 }
 
 pub fn deliver_traffic(process: &Process<'_>, member: &Member, gateway: &Gateway) {

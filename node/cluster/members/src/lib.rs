@@ -14,14 +14,17 @@
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
 //! | `endpoint_feed`, `endpoint_relay`, [`endpoint_file`] | endpoints, which are not in the log, on their way to other nodes and to the disk |
-//! | [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
+//! | [`backup_duty`], [`flavor_check`] | settings that nodes ask each other for |
+//! | [`advertise`], [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
 
 mod absent_edges;
 mod address_claims;
 pub mod admit;
+pub mod advertise;
 mod announce;
 pub mod authority;
 pub mod authority_records;
+pub mod backup_duty;
 pub mod bootstrap;
 mod callers;
 mod catch_up;
@@ -46,6 +49,7 @@ mod endpoint_relay;
 mod exclusion;
 pub mod feature_levels;
 pub mod fingerprint;
+pub mod flavor_check;
 mod follow;
 mod former_members;
 mod freshness;

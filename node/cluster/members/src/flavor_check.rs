@@ -3,10 +3,8 @@
 //! A difference is not an error that stops a node: it is normal while the nodes of a cluster are restarted
 //! with a new setting.
 
+use crate::cluster::Cluster;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use troop_cluster::cluster::Cluster;
-use troop_expression::Flavor;
-use troop_runtime::Shutdown;
 
 /// Subject of the query for a node's `router_flavor`.
 pub const FLAVOR: &str = "router_flavor";
@@ -22,18 +20,11 @@ pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
     reported.collect()
 }
 
-/// Runs until the node stops.
-pub async fn watch(cluster: Arc<Cluster>, own: Flavor, shutdown: Shutdown) {
-    tokio::select! {
-        () = shutdown.stopping() => {}
-        () = check_repeatedly(&cluster, own) => {}
-    }
-}
-
-async fn check_repeatedly(cluster: &Cluster, own: Flavor) {
+/// Never returns.
+pub async fn watch(cluster: Arc<Cluster>, own: &str) {
     let mut known = BTreeMap::new();
     loop {
-        let differ = differing(own, flavors(cluster).await);
+        let differ = differing(own, flavors(&cluster).await);
         if differ != known {
             report(own, &differ);
             known = differ;
@@ -42,13 +33,12 @@ async fn check_repeatedly(cluster: &Cluster, own: Flavor) {
     }
 }
 
-fn differing(own: Flavor, mut reported: BTreeMap<u64, String>) -> BTreeMap<u64, String> {
-    reported.retain(|_, flavor| flavor != own.as_str());
+fn differing(own: &str, mut reported: BTreeMap<u64, String>) -> BTreeMap<u64, String> {
+    reported.retain(|_, flavor| flavor != own);
     reported
 }
 
-fn report(own: Flavor, differ: &BTreeMap<u64, String>) {
-    let own = own.as_str();
+fn report(own: &str, differ: &BTreeMap<u64, String>) {
     if differ.is_empty() {
         tracing::info!(router_flavor = own, "the nodes agree on router_flavor");
     } else {
@@ -71,7 +61,7 @@ mod tests {
                 .map(|(node, flavor)| (*node, (*flavor).to_owned()))
                 .collect()
         };
-        let own = Flavor::Expressions;
+        let own = "expressions";
         assert_eq!(differing(own, reported(&[(1, "expressions")])), reported(&[]));
         assert_eq!(
             differing(

@@ -1,7 +1,7 @@
 //! Which node makes the scheduled backups: the leader, or if it has no schedule or no place for them, the first member
 //! that has both.
 
-use troop_cluster::{cluster::Cluster, query::NodeReply};
+use crate::{cluster::Cluster, query::NodeReply};
 
 /// Subject: whether the node is set up for scheduled backups, as one byte.
 pub const SCHEDULES_BACKUPS: &str = "schedules_backups";
