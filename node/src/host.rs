@@ -4,6 +4,5 @@ pub mod address;
 pub mod durable_file;
 pub mod freed_memory;
 pub mod full_disk;
-pub mod ipv6;
 pub mod memory_limit;
 pub mod open_files;

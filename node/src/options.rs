@@ -3,7 +3,6 @@
 pub mod authority_files;
 pub mod error_pages;
 pub mod kong_configuration;
-mod listener_bounds;
 pub mod part_options;
 pub mod request_logs;
 pub mod upstream_verification;

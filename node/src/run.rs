@@ -52,7 +52,7 @@ const READINESS_RECENT: Duration = Duration::from_secs(30);
 
 /// Reads the settings. `troop settings` checks them in this way, too.
 pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
-    let loaded = crate::host::ipv6::leave_out_missing(args.load(&environment())?);
+    let loaded = address::without_missing_ipv6(args.load(&environment())?);
     let prepared = Prepared::read(args, &loaded.settings)?;
     Ok((loaded, prepared))
 }

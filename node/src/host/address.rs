@@ -2,6 +2,7 @@
 //! connect to.
 
 use anyhow::{Context, Result, bail};
+use rustix::io::Errno;
 use std::error::Error as StdError;
 use std::fmt::Display;
 use std::io;
@@ -9,7 +10,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use troop_cluster::advertise::{known_elsewhere, outbound_ip};
 use troop_raft_store::RaftStore;
 use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
-use troop_settings::{HostPort, Listen, Settings, StreamListen};
+use troop_settings::{HostPort, Listen, Loaded, Settings, StreamListen};
 use troop_stdx::ListenAddr;
 
 /// File mode of the Admin API's unix socket: only the user the node runs as, because access to it is full
@@ -130,6 +131,18 @@ fn bind_listener(setting: &str, listen: &Listen, file_mode: u32) -> Result<ApiLi
         tls: listen.ssl,
         http2: listen.http2,
     })
+}
+
+pub fn without_missing_ipv6(loaded: Loaded) -> Loaded {
+    troop_settings::without_missing_ipv6(loaded, is_missing)
+}
+
+/// Wildcard and loopback addresses exist wherever there is IPv6. Others can be missing for other reasons.
+fn is_missing(address: SocketAddr) -> bool {
+    let ip = address.ip();
+    let reasons = [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL].map(|errno| Some(errno.raw_os_error()));
+    let is_general = ip.is_unspecified() || ip.is_loopback();
+    is_general && TcpListener::bind((ip, 0)).is_err_and(|error| reasons.contains(&error.raw_os_error()))
 }
 
 /// There is one address for all peers, so `[::]` accepts IPv4 connections, too.

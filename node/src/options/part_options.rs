@@ -37,7 +37,11 @@ pub fn gateway_options(
         listeners: listeners.chain(streams).collect(),
         datagrams: datagrams.collect(),
         published_ports: settings.port_maps.published.clone(),
-        listener_bounds: crate::options::listener_bounds::of(settings),
+        listener_bounds: gateway::ListenerBounds {
+            ports: settings.listener_ports.ranges().to_vec(),
+            addresses: settings::listener_addresses(settings),
+            own_ports: settings::own_ports(settings),
+        },
         workers: workers(settings.workers),
         node,
         headers: gateway::HeaderTokens {

@@ -4,7 +4,7 @@
 
 use crate::{
     admin::admin_node::effective,
-    host::ipv6,
+    host::address,
     observe::log_level::LogLevel,
     options::{part_options, request_logs},
 };
@@ -110,7 +110,7 @@ fn check(args: &StartArgs, mut loaded: Loaded, mut options: GatewayOptions) -> R
     let mut changes = Changes::default();
     // A pipe would be empty now, and every setting would go back to its default.
     if !args.reads_pipe(&environment) {
-        let new = ipv6::leave_out_missing(args.load(&environment)?);
+        let new = address::without_missing_ipv6(args.load(&environment)?);
         for warning in new
             .warnings
             .iter()

@@ -1,10 +1,11 @@
 //! Which ports and addresses the entities `listeners` may take: what the settings allow, without the node's own ports.
 
+use crate::{listen::Listen, stream_listen::StreamListen, table::Settings};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use troop_gateway::ListenerBounds;
-use troop_settings::{Listen, Settings, StreamListen};
 
-pub fn of(settings: &Settings) -> ListenerBounds {
+/// The ports that the node takes itself, each with the name of its setting.
+pub fn own_ports(settings: &Settings) -> BTreeMap<u16, &'static str> {
     let listens = [
         ("proxy_listen", &settings.proxy_listen),
         ("admin_listen", &settings.admin_listen),
@@ -18,26 +19,21 @@ pub fn of(settings: &Settings) -> ListenerBounds {
     let own = own
         .chain(streams.map(|listen| (listen.address().ip(), "stream_listen")))
         .chain([(Some(settings.peer_listen), "peer_listen")]);
-    ListenerBounds {
-        ports: settings.listener_ports.ranges().to_vec(),
-        addresses: without_covered(addresses(settings)),
-        own_ports: own
-            .filter_map(|(address, name)| Some((address?.port(), name)))
-            .collect(),
-    }
+    own.filter_map(|(address, name)| Some((address?.port(), name)))
+        .collect()
 }
 
 /// By default, listeners can be reached from where the proxy can.
-fn addresses(settings: &Settings) -> Vec<IpAddr> {
+pub fn listener_addresses(settings: &Settings) -> Vec<IpAddr> {
     if !settings.listener_addresses.is_empty() {
-        return settings.listener_addresses.clone();
+        return without_covered(settings.listener_addresses.clone());
     }
     let streams = settings.stream_listen.iter().flat_map(|listen| match listen {
         StreamListen::Tcp(listen) => addresses_of(listen),
         StreamListen::Udp(address) => vec![address.ip()],
     });
     let requests = settings.proxy_listen.iter().flat_map(addresses_of);
-    requests.chain(streams).collect()
+    without_covered(requests.chain(streams).collect())
 }
 
 fn addresses_of(listen: &Listen) -> Vec<IpAddr> {

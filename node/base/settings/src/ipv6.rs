@@ -1,23 +1,11 @@
 //! Listeners on machines without IPv6. Kong's Helm chart lists each port twice, for IPv4 and for IPv6, so the second
 //! address is left out with a warning. One whose port is not listed for IPv4 stays, and prevents the start.
 
-use rustix::io::Errno;
-use std::net::{SocketAddr, TcpListener};
-use troop_settings::Loaded;
+use crate::load::Loaded;
+use std::net::SocketAddr;
 
-pub fn leave_out_missing(loaded: Loaded) -> Loaded {
-    leave_out(loaded, is_missing)
-}
-
-/// Wildcard and loopback addresses exist wherever there is IPv6. Others can be missing for other reasons.
-fn is_missing(address: SocketAddr) -> bool {
-    let ip = address.ip();
-    let reasons = [Errno::AFNOSUPPORT, Errno::ADDRNOTAVAIL].map(|errno| Some(errno.raw_os_error()));
-    let is_general = ip.is_unspecified() || ip.is_loopback();
-    is_general && TcpListener::bind((ip, 0)).is_err_and(|error| reasons.contains(&error.raw_os_error()))
-}
-
-fn leave_out(mut loaded: Loaded, is_missing: fn(SocketAddr) -> bool) -> Loaded {
+/// `is_missing`: whether this machine lacks an address.
+pub fn without_missing_ipv6(mut loaded: Loaded, is_missing: fn(SocketAddr) -> bool) -> Loaded {
     let settings = &mut loaded.settings;
     let mut removed = Vec::new();
     for listens in [
@@ -60,7 +48,7 @@ fn remove<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_settings::{ConfFile, Sources, load};
+    use crate::{ConfFile, Sources, load};
 
     /// As in the pods of Kong's Helm chart, but for the status API.
     const SETTINGS: &str = "\
@@ -81,8 +69,8 @@ status_listen = [::]:8100
             ..Sources::default()
         });
         let loaded = loaded.expect("valid settings");
-        assert_eq!(leave_out(loaded.clone(), |_| false), loaded);
-        let left = leave_out(loaded, |_| true);
+        assert_eq!(without_missing_ipv6(loaded.clone(), |_| false), loaded);
+        let left = without_missing_ipv6(loaded, |_| true);
         let settings = &left.settings;
         let counts = [
             &settings.proxy_listen,
