@@ -6,6 +6,7 @@
 //! * [`Listener`] accepts connections over TCP or a unix socket ([`SocketFile`]); each is a [`Socket`].
 //! * [`bind_port`] binds a TCP or UDP port, or takes one of systemd ([`inherit_sockets`]).
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
+//! * [`start_reserve`] keeps space for a start on a full disk.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
 //! * [`Activity`] shows a watchdog what a thread does.
@@ -25,6 +26,7 @@ mod preface;
 mod shutdown;
 mod signals;
 mod socket;
+pub mod start_reserve;
 mod task_set;
 mod unix_socket;
 
