@@ -2,15 +2,12 @@
 //! prevents the start and not the first handshake. Those in files are read again when they are replaced, also those of
 //! the proxy.
 
-use crate::{
-    observe::certificate_expiry::CertificateExpiry,
-    options::{authority_files::AuthorityFiles, part_options},
-};
+use crate::options::{authority_files::AuthorityFiles, part_options};
 use anyhow::{Context, Result};
 use rustls::ServerConfig;
 use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
-use troop_gateway::{ClientAuthorities, Gateway, OwnCertificates, api_tls_config};
+use troop_gateway::{CertificateExpiry, ClientAuthorities, Gateway, OwnCertificates, api_tls_config};
 use troop_runtime::{Shutdown, TaskSet, listen_for_rotation};
 use troop_settings::{Listen, Settings};
 use troop_stdx::PemSource;

@@ -6,7 +6,6 @@ use crate::{
         kubernetes::Kubernetes,
         kubernetes_members::{Access, KUBERNETES_ACCESS},
     },
-    observe::certificate_expiry::CertificateExpiry,
     sharing::{
         request_samples::{EDGE_REQUEST_SAMPLE, REQUEST_SAMPLE, RequestSamples},
         subjects::{COUNTS, EDGE_COUNTS, EDGE_TRAFFIC, SPENDING, TRAFFIC_COUNTS},
@@ -19,7 +18,7 @@ use troop_backup::Backups;
 use troop_cluster::{backup_duty::SCHEDULES_BACKUPS, cluster::QueryHandler, flavor_check::FLAVOR};
 use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
-use troop_gateway::TrafficCollector;
+use troop_gateway::{CertificateExpiry, TrafficCollector};
 use troop_health::ProgramState;
 use troop_plugins::{ClusterCounters, Ledger, LedgerSync};
 use troop_runtime::Shutdown;

@@ -4,7 +4,7 @@ use super::{installed_plugins::InstalledPlugins, member::Member, process::Proces
 use crate::{
     admin::api_tls::ApiTls,
     host::open_files,
-    observe::{certificate_expiry::CertificateExpiry, listeners},
+    observe::listeners,
     options::{part_options, request_logs::RequestLogs, upstream_verification},
     plugins::lua_plugins::LuaPlugins,
 };
@@ -12,7 +12,7 @@ use anyhow::Result;
 use std::sync::Arc;
 use tokio::sync::watch;
 use troop_export::Exporter;
-use troop_gateway::{ErrorPages, Gateway};
+use troop_gateway::{CertificateExpiry, ErrorPages, Gateway};
 use troop_store::Revision;
 use troop_telemetry::trace::Spans;
 

@@ -4,6 +4,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `certificate_expiry`, `kong_metrics` | warnings and metrics that are drawn from the status |
 //! | `gateway` | start, drain and stop of the data plane |
 //! | `open_ports` | opens and closes the ports of the entities `listeners` |
 //! | `worker` | one thread with its runtime: accept loop and sockets |
@@ -30,6 +31,7 @@
 
 mod admission;
 mod balancing;
+mod certificate_expiry;
 mod config;
 mod downstream;
 #[cfg(any(fuzzing, test))]
@@ -37,6 +39,7 @@ pub mod fuzzing;
 mod gateway;
 mod http;
 mod in_place;
+pub mod kong_metrics;
 mod limits;
 mod lookup;
 mod observe;
@@ -58,6 +61,7 @@ mod worker;
 
 pub use crate::{
     balancing::upstream::{AddressStatus, TargetStatus, UpstreamStatus},
+    certificate_expiry::CertificateExpiry,
     config::{metrics::ConfigMetrics, plugin_set::Plugins, size::config_budget, watcher::Broadcast},
     downstream::{
         listener::{BoundAddress, ListenError},

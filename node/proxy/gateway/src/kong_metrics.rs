@@ -1,7 +1,10 @@
 //! The proxy's metrics under Kong's names, so that dashboards made for Kong keep working.
 
+use crate::{
+    balancing::upstream::{TargetStatus, UpstreamStatus},
+    observe::metrics::CounterSnapshot,
+};
 use std::{collections::BTreeMap, net::SocketAddr};
-use troop_gateway::{CounterSnapshot, TargetStatus, UpstreamStatus};
 use troop_plugin_api::Node;
 use troop_telemetry::{Exposition, Kind};
 
@@ -95,7 +98,7 @@ fn target_states(checks_on: bool, target: &TargetStatus) -> Vec<(String, &'stati
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_gateway::AddressStatus;
+    use crate::AddressStatus;
 
     fn check(checks_on: bool, addresses: &[(&str, bool)], expected: &[(&str, &str)]) {
         let addresses = addresses.iter().map(|(address, up)| {
