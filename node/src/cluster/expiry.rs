@@ -5,20 +5,16 @@
 //! A failed attempt is repeated.
 
 use std::{sync::Arc, time::Duration};
-use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite};
+use troop_catalog::CurrentCatalog;
 use troop_cluster::{cluster::Cluster, writer};
-use troop_schema::Record;
 use troop_stdx::clock;
-use troop_store::{Op, Outcome, ReadView, RequestId, Store, read, stage};
-use troop_writer::stale_rows;
+use troop_store::{Outcome, RequestId, Store, read};
+use troop_writer::expiry::{ROWS_AT_ONCE, next_removal};
 
 /// A record may stay this long after it expired; it is hidden meanwhile.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while one entry does not delete them all. So they are deleted as fast as they can be written.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
-/// Rows of one kind deleted by one entry. A full batch of 256 expired records has at least as many: each record has
-/// a row for its expiry too.
-const ROWS_AT_ONCE: usize = 512;
 
 /// Who made these changes, in the history.
 const ACTOR: &str = "troop";
@@ -69,24 +65,6 @@ fn pause_after(deleted: usize) -> Duration {
     } else {
         BUSY_INTERVAL
     }
-}
-
-/// The next write that deletes expired rows, some hundred at a time.
-fn next_removal(
-    catalog: &Catalog,
-    view: &dyn ReadView,
-    now_ms: u64,
-) -> Result<Option<PreparedWrite>, CatalogError> {
-    let expired = catalog.delete_expired(view, now_ms)?;
-    let begun_before = now_ms.saturating_sub(stage::STAGE_AGE_MAX_MS);
-    let mut rows = stage::stale(view, begun_before, ROWS_AT_ONCE)?;
-    rows.extend(stale_rows(view, now_ms, ROWS_AT_ONCE)?);
-    if rows.is_empty() {
-        return Ok(expired);
-    }
-    let mut write = expired.unwrap_or_else(|| PreparedWrite::of_record(Record::new()));
-    write.ops.extend(rows.into_iter().map(|key| Op::Delete { key }));
-    Ok(Some(write))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod batch;
 mod change_sets;
 mod document;
 mod error;
+pub mod expiry;
 pub mod feature_level;
 mod growth;
 pub mod guards;
