@@ -1,7 +1,6 @@
 //! What a node takes from its machine: addresses, memory, files and disk space.
 
 pub mod address;
-pub mod durable_file;
 pub mod freed_memory;
 pub mod full_disk;
 pub mod memory_limit;

@@ -7,12 +7,13 @@ use crate::{
         admin_cluster::AdminCluster,
         api_servers::{Api, ApiServers},
     },
-    host::{address::ApiListener, durable_file},
+    host::address::ApiListener,
 };
 use anyhow::Result;
 use rustls::ServerConfig;
 use std::{net::SocketAddr, sync::Arc};
 use troop_admin::{AccessControl, Admin, AdminToken, Authenticated, ClusterControl, Service};
+use troop_cluster::durable;
 use troop_console::Console;
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{Listen, Settings};
@@ -42,7 +43,8 @@ impl AdminAccess {
         }
         let token = AdminToken::generate();
         let path = settings.data_dir.join(TOKEN_FILE);
-        if let Err(error) = durable_file::write_secret(&path, &token.to_text()) {
+        let line = format!("{}\n", token.to_text());
+        if let Err(error) = durable::write_private(&path, line.as_bytes()) {
             tracing::warn!(%error, path = %path.display(), "the Admin token of this node cannot be written");
         }
         AdminAccess(AccessControl::new(Arc::clone(admin), token))

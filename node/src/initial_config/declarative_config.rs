@@ -3,7 +3,7 @@
 //! otherwise only while the cluster has no configuration. In a cluster of several nodes, a start applies it only if it
 //! changed since the node's last one. An invalid file that is applied later changes nothing.
 
-use crate::{host::durable_file, plugins};
+use crate::plugins;
 use anyhow::{Context, Result, bail};
 use std::{
     fs,
@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::sleep};
 use troop_cli::StartDocument;
-use troop_cluster::member_records;
+use troop_cluster::{durable, member_records};
 use troop_gateway::Plugins;
 use troop_runtime::{Reloads, Shutdown, TaskSet};
 use troop_schema::Registry;
@@ -110,8 +110,9 @@ impl DeclarativeConfig {
             actor: ACTOR,
             only_first: !self.always,
         };
+        let last = durable::read_line(&self.last).with_context(|| self.last.display().to_string())?;
         // Otherwise the restart of a node with an old file would undo a newer one on all nodes.
-        let is_old = is_new || durable_file::read(&self.last) == DocumentWriter::fingerprint(&self.text);
+        let is_old = is_new || last == DocumentWriter::fingerprint(&self.text);
         // Raft's own list is empty in the first moments of a process.
         let has_others = read(&**store, member_records::nodes)?.len() > 1;
         let mut pending = None;
@@ -191,7 +192,7 @@ fn read_source(source: &StartDocument) -> Result<String> {
 }
 
 fn remember(last: &Path, text: &str) -> Result<()> {
-    let written = durable_file::write(last, &DocumentWriter::fingerprint(text));
+    let written = durable::write_line(last, &DocumentWriter::fingerprint(text));
     written.with_context(|| format!("{} cannot be written", last.display()))
 }
 

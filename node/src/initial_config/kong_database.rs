@@ -3,7 +3,7 @@
 //! continues and a finished one is never repeated. If Postgres cannot be reached, the node does not start: an empty
 //! gateway would take the traffic and answer it with "no route".
 
-use crate::{admin::admin_cluster::AdminCluster, host::durable_file};
+use crate::admin::admin_cluster::AdminCluster;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::{Request, header::CONTENT_TYPE};
@@ -20,7 +20,7 @@ use troop_admin::{
 };
 use troop_catalog::Catalog;
 use troop_cli::{CommandError, OwnAdminApi, Report, import_database};
-use troop_cluster::{cluster::Cluster, member_records::FIRST_NODE_ID};
+use troop_cluster::{cluster::Cluster, durable, member_records::FIRST_NODE_ID};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_runtime::Shutdown;
 use troop_settings::{Database, Settings};
@@ -51,8 +51,8 @@ pub async fn import_once(
         return Ok(());
     }
     let progress = settings.data_dir.join(PROGRESS_FILE);
-    let state = durable_file::read(&progress);
-    let finish = || durable_file::write(&progress, FINISHED).with_context(|| progress.display().to_string());
+    let state = durable::read_line(&progress).with_context(|| progress.display().to_string())?;
+    let finish = || durable::write_line(&progress, FINISHED).with_context(|| progress.display().to_string());
     // Kong: without `pg_host`, the database is on this machine.
     let is_described = settings.pg_host.is_some() || settings.pg_password.is_some();
     if !is_described || settings.database == Some(Database::Off) {
@@ -150,7 +150,7 @@ fn own_api(admin: Arc<Admin>, progress: PathBuf, shutdown: Shutdown) -> OwnAdmin
             return refusal("the node stops");
         }
         // Before the first change, or an interrupted import would look like a configuration.
-        if method != "GET" && !*begun.get_or_init(|| durable_file::write(&progress, BEGUN).is_ok()) {
+        if method != "GET" && !*begun.get_or_init(|| durable::write_line(&progress, BEGUN).is_ok()) {
             return refusal("the data directory cannot be written");
         }
         let request = Request::builder()

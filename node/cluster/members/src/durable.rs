@@ -22,6 +22,20 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, 0o666)
 }
 
+/// Replaces a file of one line without secrets: what a node has to know at its next start.
+pub fn write_line(path: &Path, line: &str) -> io::Result<()> {
+    write_public(path, format!("{line}\n").as_bytes())
+}
+
+/// Empty if the file does not exist.
+pub fn read_line(path: &Path) -> io::Result<String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).trim().to_owned()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(error),
+    }
+}
+
 fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     let temporary = path.with_extension("draft");
@@ -63,6 +77,16 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn a_line_that_cannot_be_read_is_not_a_missing_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("progress");
+        assert_eq!(read_line(&path).unwrap(), "");
+        write_line(&path, "begun").unwrap();
+        assert_eq!(read_line(&path).unwrap(), "begun");
+        assert!(read_line(dir.path()).is_err());
+    }
 
     #[test]
     fn a_file_is_replaced_whole_and_stays_private() {
