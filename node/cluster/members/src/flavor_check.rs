@@ -3,7 +3,7 @@
 //! A difference is not an error that stops a node: it is normal while the nodes of a cluster are restarted
 //! with a new setting.
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, query::NodeReply};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Subject of the query for a node's `router_flavor`.
@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The flavor of each node, by node id. Nodes that do not respond, or do not know the query, are missing.
 pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
     let replies = cluster.query_all(FLAVOR, b"").await.into_iter();
-    let reported = replies.filter_map(|one| Some((one.node, String::from_utf8(one.payload?.to_vec()).ok()?)));
+    let reported = replies.filter_map(|one| Some((one.node, flavor_in(&one)?)));
     reported.collect()
 }
 
@@ -24,7 +24,8 @@ pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
 pub async fn watch(cluster: Arc<Cluster>, own: &str) {
     let mut known = BTreeMap::new();
     loop {
-        let differ = differing(own, flavors(&cluster).await);
+        let replies = cluster.query_all(FLAVOR, b"").await;
+        let differ = differing(own, &known, &replies);
         if differ != known {
             report(own, &differ);
             known = differ;
@@ -33,9 +34,17 @@ pub async fn watch(cluster: Arc<Cluster>, own: &str) {
     }
 }
 
-fn differing(own: &str, mut reported: BTreeMap<u64, String>) -> BTreeMap<u64, String> {
-    reported.retain(|_, flavor| flavor != own);
-    reported
+/// A member that is `known` to differ does so until it says otherwise or leaves.
+fn differing(own: &str, known: &BTreeMap<u64, String>, replies: &[NodeReply]) -> BTreeMap<u64, String> {
+    let other_flavor = |reply: &NodeReply| {
+        let flavor = flavor_in(reply).or_else(|| known.get(&reply.node).cloned())?;
+        (flavor != own).then_some((reply.node, flavor))
+    };
+    replies.iter().filter_map(other_flavor).collect()
+}
+
+fn flavor_in(reply: &NodeReply) -> Option<String> {
+    String::from_utf8(reply.payload.as_ref()?.to_vec()).ok()
 }
 
 fn report(own: &str, differ: &BTreeMap<u64, String>) {
@@ -55,20 +64,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_with_another_flavor_differ() {
-        let reported = |rows: &[(u64, &str)]| -> BTreeMap<u64, String> {
-            rows.iter()
-                .map(|(node, flavor)| (*node, (*flavor).to_owned()))
-                .collect()
+    fn a_node_differs_until_it_reports_the_same_flavor_or_leaves() {
+        let reply = |flavor: Option<&'static str>| {
+            [NodeReply {
+                node: 2,
+                payload: flavor.map(Into::into),
+                is_refused: false,
+            }]
         };
-        let own = "expressions";
-        assert_eq!(differing(own, reported(&[(1, "expressions")])), reported(&[]));
-        assert_eq!(
-            differing(
-                own,
-                reported(&[(1, "expressions"), (2, "traditional"), (5, "new")])
-            ),
-            reported(&[(2, "traditional"), (5, "new")])
-        );
+        let (own, none) = ("expressions", BTreeMap::new());
+        let known = differing(own, &none, &reply(Some("traditional")));
+        assert_eq!(known, BTreeMap::from([(2, "traditional".to_owned())]));
+        assert_eq!(differing(own, &known, &reply(None)), known);
+        assert_eq!(differing(own, &known, &reply(Some(own))), none);
+        assert_eq!(differing(own, &known, &[]), none);
+        assert_eq!(differing(own, &none, &reply(None)), none);
     }
 }
