@@ -7,7 +7,7 @@ use troop_api_types::encryption::{EncryptionState, EncryptionStatus};
 use troop_cluster::{cluster::Cluster, writer::Writer};
 use troop_encryption::{
     Change, EncryptedStore, Keys, Progress, Step,
-    rewriter::{BeginError, Node, Rewriter},
+    rewriter::{BeginError, Node, NodeKeys, Rewriter},
 };
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::Settings;
@@ -48,19 +48,19 @@ impl Node for EncryptionNode {
         self.cluster.check_encryption()
     }
 
-    fn keys_of_nodes(&self) -> BoxFuture<'_, Vec<(String, Vec<String>)>> {
+    fn keys_of_nodes(&self) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>> {
         async move {
-            let (status, edges) = tokio::join!(self.cluster.status(false), self.cluster.edges(false));
+            let status = self.cluster.status().await.map_err(|error| error.to_string())?;
             let members = status.members.into_iter().map(|member| {
                 let keys = member.report.map(|report| report.encryption_keys);
                 (member.name, keys.unwrap_or_default())
             });
             // An edge that is away may proxy requests all the same, and needs the key when it is connected again.
-            let edges = edges.into_iter().map(|edge| {
+            let edges = status.edges.into_iter().map(|edge| {
                 let keys = edge.report.map(|report| report.encryption_keys);
                 (edge.name, keys.unwrap_or_default())
             });
-            members.chain(edges).collect()
+            Ok(members.chain(edges).collect())
         }
         .boxed()
     }
@@ -89,7 +89,11 @@ impl EncryptionControl for AdminEncryption {
                 key: status.operator_key,
                 data_key: status.data_key,
                 plain_history: status.plain_history.map(Revision::get),
-                nodes_without_key: self.0.nodes_without_key().await,
+                nodes_without_key: self
+                    .0
+                    .nodes_without_key()
+                    .await
+                    .map_err(ControlError::Unavailable)?,
             })
         }
         .boxed()

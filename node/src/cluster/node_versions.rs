@@ -8,9 +8,9 @@ use troop_writer::feature_level::{LackingNodes, NodeVersions};
 pub struct ClusterVersions(pub Arc<Cluster>);
 
 impl NodeVersions for ClusterVersions {
-    fn lacking(&self, level: u32) -> BoxFuture<'_, LackingNodes> {
+    fn lacking(&self, level: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
         Box::pin(async move {
-            let (status, edges) = tokio::join!(self.0.status(false), self.0.edges(false));
+            let status = self.0.status().await.map_err(|error| error.to_string())?;
             let mut lacking = LackingNodes::default();
             for member in status.members {
                 match member.report {
@@ -21,12 +21,12 @@ impl NodeVersions for ClusterVersions {
                 }
             }
             // An edge that is away checks the level when it comes back.
-            for edge in edges {
+            for edge in status.edges {
                 if edge.report.is_some_and(|report| report.feature_level < level) {
                     lacking.older.push(edge.name);
                 }
             }
-            lacking
+            Ok(lacking)
         })
     }
 }

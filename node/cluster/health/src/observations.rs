@@ -166,6 +166,8 @@ pub struct Link {
 /// What only a node itself can see.
 #[derive(Clone, Debug, Default)]
 pub struct OwnState {
+    /// Why the list of members and edges cannot be read.
+    pub records_error: Option<String>,
     /// Why the store has stopped.
     pub stopped: Option<String>,
     pub exclusion: Option<Exclusion>,

@@ -26,6 +26,10 @@ pub fn own_reasons(own: &OwnState) -> Vec<Reason> {
         let fix = "Use the Admin API of another node meanwhile";
         reasons.push(reason(Code::LoadingSnapshot, message, fix).failing(&[Writable]));
     }
+    if let Some(error) = &own.records_error {
+        let message = format!("this node cannot read the list of nodes, so it shows no edges: {error}");
+        reasons.push(reason(Code::NodeWarning, message, "Check its disk"));
+    }
     reasons.extend(disk_time(own));
     reasons.extend(disk_space(own));
     reasons.extend(other_claims(own));

@@ -38,7 +38,7 @@ pub(crate) async fn run(cluster: &Cluster) {
 impl Cluster {
     /// Takes an edge off the list until it connects again.
     pub(crate) async fn set_absent(&self, id: u64) -> Result<(), String> {
-        let nodes = read(&*self.store, |view| member_records::nodes(view)).map_err(|e| e.to_string())?;
+        let nodes = self.admitted().map_err(|e| e.to_string())?;
         let Some(node) = nodes.into_iter().find(|node| node.id == id) else {
             return Ok(());
         };
@@ -65,7 +65,7 @@ impl Cluster {
         let Some(row) = read(&*self.store, |view| view.get(&key)).map_err(|e| e.to_string())? else {
             return Ok(());
         };
-        let nodes = read(&*self.store, |view| member_records::nodes(view)).map_err(|e| e.to_string())?;
+        let nodes = self.admitted().map_err(|e| e.to_string())?;
         if nodes.len() >= MEMBER_RECORDS_MAX {
             return Err(format!("the cluster has {MEMBER_RECORDS_MAX} nodes"));
         }

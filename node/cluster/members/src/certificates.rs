@@ -182,7 +182,7 @@ impl Cluster {
     }
 
     async fn address_of_edge(&self, id: u64) -> Result<String, CertificateError> {
-        let edges = self.edges(false).await;
+        let edges = self.edges(false).await?;
         let edge = edges.into_iter().find(|edge| edge.id == id);
         let report = edge.ok_or(CertificateError::Unknown(id))?.report;
         report.map(|report| report.address).ok_or_else(|| {
@@ -219,7 +219,7 @@ impl Cluster {
         let Some(replacement) = &authorities.replacement else {
             return Ok(());
         };
-        let nodes = self.node_certificates().await;
+        let nodes = self.node_certificates().await?;
         if !self.waits_for(&authorities, replacement, &nodes)?.is_empty() {
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl Cluster {
         replacement: &Replacement,
         nodes: &[NodeCertificateStatus],
     ) -> Result<Vec<String>, CertificateError> {
-        let admitted = read(&*self.store, |view| member_records::nodes(view))?;
+        let admitted = self.admitted()?;
         let known = nodes.iter().map(|node| {
             let reason = reason_to_wait(authorities, replacement, node)?;
             Some(format!("node {} ({}) {reason}", node.id, node.name))
@@ -265,7 +265,7 @@ impl Cluster {
     /// The certificates of all nodes and the state of a replacement.
     pub async fn certificates(&self) -> Result<ClusterCertificates, CertificateError> {
         let authorities = read(&*self.store, authority_records::authorities)?;
-        let nodes = self.node_certificates().await;
+        let nodes = self.node_certificates().await?;
         let replacement = authorities.replacement.as_ref().map(|replacement| {
             Ok::<_, CertificateError>(ReplacementStatus {
                 step: match replacement {
@@ -284,21 +284,21 @@ impl Cluster {
     }
 
     /// Members and edges.
-    async fn node_certificates(&self) -> Vec<NodeCertificateStatus> {
-        let (status, edges) = tokio::join!(self.status(false), self.edges(false));
+    async fn node_certificates(&self) -> Result<Vec<NodeCertificateStatus>, MemberRecordsError> {
+        let status = self.status().await?;
         let members = status.members.into_iter().map(|member| NodeCertificateStatus {
             id: member.member.id,
             name: member.name,
             responds: member.report.is_some(),
             certificate: member.report.and_then(|report| report.certificate),
         });
-        let edges = edges.into_iter().map(|edge| NodeCertificateStatus {
+        let edges = status.edges.into_iter().map(|edge| NodeCertificateStatus {
             id: edge.id,
             name: edge.name,
             responds: edge.report.is_some(),
             certificate: edge.report.and_then(|report| report.certificate),
         });
-        members.chain(edges).collect()
+        Ok(members.chain(edges).collect())
     }
 
     pub(crate) fn is_replacing_authority(&self) -> Result<bool, MemberRecordsError> {

@@ -11,6 +11,7 @@ use crate::{
     fingerprint::Fingerprint,
     freshness_marks::Freshness,
     listen::ConnectionOrigin,
+    member_records::{self, Admitted, MemberRecordsError},
     missing_edges::MissingEdges,
     process::{Duplicate, Process},
     sightings::Sightings,
@@ -30,7 +31,7 @@ use troop_health::{Exclusion, OtherCluster, ProgramState};
 use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
 use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
 use troop_stdx::clock::{now_ms, system_ms};
-use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
+use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL, read};
 
 /// Longest one cluster management call to another node may take.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,6 +113,8 @@ pub struct Cluster {
     pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
     /// Why this node is no member any more, although it runs.
     pub(crate) exclusion: watch::Sender<Option<Exclusion>>,
+    /// Why the last read of the admitted nodes failed.
+    pub(crate) records_error: watch::Sender<Option<String>>,
     foreign_connection: Mutex<Option<Instant>>,
     served: OnceLock<watch::Receiver<Revision>>,
     encryption_keys: OnceLock<Vec<String>>,
@@ -157,6 +160,7 @@ impl Cluster {
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
             exclusion: watch::Sender::new(None),
+            records_error: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
             served: OnceLock::new(),
             encryption_keys: OnceLock::new(),
@@ -167,6 +171,14 @@ impl Cluster {
 
     pub fn node_id(&self) -> u64 {
         self.identity.node_id()
+    }
+
+    /// All members and edges, ordered by id. After a failure this node's report has a warning, until a read succeeds.
+    pub fn admitted(&self) -> Result<Vec<Admitted>, MemberRecordsError> {
+        let nodes = read(&*self.store, member_records::nodes);
+        self.records_error
+            .send_replace(nodes.as_ref().err().map(ToString::to_string));
+        nodes
     }
 
     /// Sets the revision that this node's data plane serves.

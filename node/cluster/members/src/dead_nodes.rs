@@ -6,10 +6,7 @@
 //! voters. So the last three voters stay, and the cluster never tolerates less than before.
 
 use crate::{
-    callers::CALLERS,
-    cluster::Cluster,
-    member_records::{self, MEMBER_RECORDS_MAX},
-    members::MemberChangeError,
+    callers::CALLERS, cluster::Cluster, member_records::MEMBER_RECORDS_MAX, members::MemberChangeError,
     voters::VoterChange,
 };
 use futures_util::future::join_all;
@@ -21,7 +18,6 @@ use std::{
 };
 use tokio::time::Instant;
 use troop_health::Exclusion;
-use troop_store::read;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Failed checks in a row, an hour in all, after which an edge makes room for new nodes. One that restarts is back
@@ -63,7 +59,9 @@ impl DeadNodes {
             return;
         }
         self.checked = Some(Instant::now());
-        let nodes = read(&*cluster.store, |view| member_records::nodes(view)).map_or(0, |nodes| nodes.len());
+        let Ok(nodes) = cluster.admitted().map(|nodes| nodes.len()) else {
+            return self.reset();
+        };
         let is_counted = self.checks.is_some() || nodes > COUNTED_FROM;
         if !is_counted || !cluster.store.status().quorum {
             return self.reset();
@@ -73,6 +71,7 @@ impl DeadNodes {
             .iter()
             .map(|member| async move { (member.id, cluster.report_of(member).await.is_ok()) });
         let (members_respond, edges) = tokio::join!(join_all(responses), cluster.edges(false));
+        let Ok(edges) = edges else { return self.reset() };
         // A member that is out of reach may have connected edges.
         let knows_all_edges = members_respond.iter().all(|(_, responds)| *responds);
         if self.checks.is_none() && !knows_all_edges {

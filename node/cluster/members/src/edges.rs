@@ -3,8 +3,8 @@
 use crate::{
     cluster::{Cluster, within},
     edge_leases::merged,
-    member_records,
-    members::{ServedBy, WaitScope},
+    member_records::{Admitted, MemberRecordsError},
+    members::{EdgeStatus, ServedBy, WaitScope},
     token::Role,
 };
 use futures_util::future::join_all;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, edges_client::EdgesClient};
 use troop_raft_store::{Connector, MemberInfo, TrafficClass, network::CallMetadata};
-use troop_store::{Revision, feature_level::KNOWN_LEVEL, read};
+use troop_store::{Revision, feature_level::KNOWN_LEVEL};
 
 /// Edges between an edge and the member that its entries come from. Each one adds its own delay.
 pub const RELAYS_MAX: usize = 3;
@@ -22,15 +22,6 @@ pub const RELAYS_MAX: usize = 3;
 const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) type EdgesPeer = EdgesClient<InterceptedService<Channel, CallMetadata>>;
-
-/// An edge as the cluster knows it.
-#[derive(Clone, Debug)]
-pub struct EdgeStatus {
-    pub id: u64,
-    pub name: String,
-    /// Its own report; none when it is not connected.
-    pub report: Option<wire::EdgeReport>,
-}
 
 /// What the members know of the edges.
 #[derive(Default)]
@@ -47,20 +38,23 @@ impl Cluster {
     }
 
     /// All edges of the cluster. With `alone` no other node is called.
-    pub async fn edges(&self, alone: bool) -> Vec<EdgeStatus> {
-        let mut reports = self.edge_reports(0, Duration::ZERO, alone).await.live;
-        let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
-        let admitted = admitted.into_iter().filter(|node| node.row.role == Role::Edge);
-        admitted
-            .map(|node| EdgeStatus {
-                id: node.id,
-                name: node.row.name,
-                report: reports
-                    .iter()
-                    .position(|report| report.node_id == node.id)
-                    .map(|at| reports.swap_remove(at)),
-            })
-            .collect()
+    pub async fn edges(&self, alone: bool) -> Result<Vec<EdgeStatus>, MemberRecordsError> {
+        let mut reports = self.edge_reports(0, Duration::ZERO, alone).await?.live;
+        let edges = self.admitted_edges()?.into_iter().map(|node| EdgeStatus {
+            id: node.id,
+            name: node.row.name,
+            report: reports
+                .iter()
+                .position(|report| report.node_id == node.id)
+                .map(|at| reports.swap_remove(at)),
+        });
+        Ok(edges.collect())
+    }
+
+    pub(crate) fn admitted_edges(&self) -> Result<Vec<Admitted>, MemberRecordsError> {
+        let mut nodes = self.admitted()?;
+        nodes.retain(|node| node.row.role == Role::Edge);
+        Ok(nodes)
     }
 
     /// Waits until every member and edge that responds, or more than half of the voters, serve `revision`, or
@@ -69,10 +63,15 @@ impl Cluster {
         let edges = async {
             match scope {
                 WaitScope::All => self.edges_serving(revision.get(), limit).await,
-                WaitScope::Majority => EdgeReports::default(),
+                WaitScope::Majority => Ok(EdgeReports::default()),
             }
         };
         let (mut out, edges) = tokio::join!(self.members_serving(revision, scope, limit), edges);
+        let Ok(edges) = edges else {
+            // There may be edges that do not serve it.
+            out.complete = false;
+            return out;
+        };
         out.complete &= edges.moving.is_empty();
         out.behind.extend(edges.moving);
         for edge in edges.live {
@@ -91,25 +90,28 @@ impl Cluster {
     }
 
     /// Like [`Cluster::edge_reports`], and also waits for edges that change their source.
-    async fn edges_serving(&self, revision: u64, limit: Duration) -> EdgeReports {
+    async fn edges_serving(&self, revision: u64, limit: Duration) -> Result<EdgeReports, MemberRecordsError> {
         let until = Instant::now() + limit;
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            let reports = self.edge_reports(revision, left, false).await;
+            let reports = self.edge_reports(revision, left, false).await?;
             if reports.moving.is_empty() || Instant::now() + MOVE_PAUSE >= until {
-                return reports;
+                return Ok(reports);
             }
             sleep(MOVE_PAUSE).await;
         }
     }
 
     /// Reports of the live edges, once they serve `revision` or the time is over.
-    async fn edge_reports(&self, revision: u64, limit: Duration, alone: bool) -> EdgeReports {
-        let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
-        let edges = admitted.iter().filter(|node| node.row.role == Role::Edge);
-        let listed: Vec<u64> = edges.map(|node| node.id).collect();
+    async fn edge_reports(
+        &self,
+        revision: u64,
+        limit: Duration,
+        alone: bool,
+    ) -> Result<EdgeReports, MemberRecordsError> {
+        let listed: Vec<u64> = self.admitted_edges()?.iter().map(|node| node.id).collect();
         if listed.is_empty() {
-            return EdgeReports::default();
+            return Ok(EdgeReports::default());
         }
         let ask = |member: MemberInfo| async move {
             let request = wire::WaitServedRequest {
@@ -133,7 +135,7 @@ impl Cluster {
             self.moving_edges(&listed, &replies)
         };
         let live = merged(replies.into_iter().filter_map(|(_, edges)| edges).flatten());
-        EdgeReports { live, moving }
+        Ok(EdgeReports { live, moving })
     }
 
     /// `replies`: of each member, its edges if it has replied.

@@ -81,9 +81,9 @@ impl Cluster {
         if now.level >= most {
             return Ok(());
         }
-        let (status, edges) = tokio::join!(self.status(false), self.edges(false));
+        let status = self.status().await?;
         // An edge that is away checks the level when it comes back.
-        let edges = edges.iter().filter_map(|edge| edge.report.as_ref());
+        let edges = status.edges.iter().filter_map(|edge| edge.report.as_ref());
         let edges = edges.map(|report| report.feature_level);
         let level = known_by_all(&status.members)
             .min(edges.min().unwrap_or(most))
@@ -191,7 +191,7 @@ impl Cluster {
     async fn wait_until_prepared(&self) -> Result<(), FeatureLevelError> {
         let until = Instant::now() + PREPARE_TIMEOUT;
         loop {
-            let status = self.status(false).await;
+            let status = self.status().await?;
             let is_newer = |member: &&MemberStatus| {
                 let certificate = member
                     .report

@@ -21,8 +21,11 @@ const TOLD_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Runs until Raft stops or this node leaves the cluster.
 pub(crate) async fn run(cluster: &Cluster) {
     while !cluster.is_edge() && cluster.store.status().stopped.is_none() && !cluster.has_departed() {
-        let mut former =
-            read(&*cluster.store, |view| member_records::former_members(view)).unwrap_or_default();
+        let Ok(mut former) = read(&*cluster.store, member_records::former_members) else {
+            // The warning about those that were running stays.
+            tokio::time::sleep(ROUND_PAUSE).await;
+            continue;
+        };
         let members = cluster.store.members();
         let is_free = |address: &str| members.iter().all(|member| member.address != address);
         former.retain(|(_, tombstone)| is_to_be_told(tombstone) && is_free(&tombstone.address));

@@ -138,7 +138,9 @@ impl Maintenance {
     /// One membership change per check.
     async fn promote(&mut self, last_log_index: u64) {
         let members = self.cluster.store.members();
-        let admitted = read(&*self.cluster.store, |view| member_records::nodes(view)).unwrap_or_default();
+        let Ok(admitted) = self.cluster.admitted() else {
+            return;
+        };
         let ready = self.ready_to_vote(&members, &admitted, last_log_index).await;
         if ready.is_empty() {
             // The times are not updated while no learner is ready, so they would be outdated.

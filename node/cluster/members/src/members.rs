@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
-    member_records::{self, Tombstone},
+    member_records::{self, MemberRecordsError, Tombstone},
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{collections::BTreeSet, time::Duration};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use troop_api_types::cluster::ClosedListener;
 use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
-use troop_raft_store::{MemberInfo, MembershipError, RaftStatus};
+use troop_raft_store::{MemberInfo, MembershipError};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, ProposeError, Revision, Store, read};
 
@@ -32,9 +32,17 @@ pub struct MemberStatus {
 /// The cluster as one node sees it.
 #[derive(Clone, Debug)]
 pub struct ClusterStatus {
-    /// Raft's state on the reporting node.
-    pub raft: RaftStatus,
     pub members: Vec<MemberStatus>,
+    pub edges: Vec<EdgeStatus>,
+}
+
+/// An edge as the cluster knows it.
+#[derive(Clone, Debug)]
+pub struct EdgeStatus {
+    pub id: u64,
+    pub name: String,
+    /// Its own report; none when it is not connected.
+    pub report: Option<wire::EdgeReport>,
 }
 
 #[derive(Debug, Error)]
@@ -106,34 +114,23 @@ enum Progress {
 }
 
 impl Cluster {
-    /// The state of all members that respond. With `alone` no other node is called.
-    pub async fn status(&self, alone: bool) -> ClusterStatus {
-        let names = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
+    /// All members and edges, with the reports of those that respond.
+    pub async fn status(&self) -> Result<ClusterStatus, MemberRecordsError> {
+        let names = self.admitted()?;
         let name_of = |id| {
             let found = names.iter().find(|node| node.id == id);
             found.map_or_else(|| format!("node-{id}"), |node| node.row.name.clone())
         };
-        let ask = |member: MemberInfo| async move {
-            let report = if alone && member.id != self.node_id() {
-                None
-            } else {
-                self.report_of(&member).await.ok()
-            };
-            (member, report)
+        let ask = |member: MemberInfo| {
+            let name = name_of(member.id);
+            async move {
+                let report = self.report_of(&member).await.ok();
+                MemberStatus { member, name, report }
+            }
         };
-        let members = join_all(self.store.members().into_iter().map(ask)).await;
-        let members = members
-            .into_iter()
-            .map(|(member, report)| MemberStatus {
-                name: name_of(member.id),
-                member,
-                report,
-            })
-            .collect();
-        ClusterStatus {
-            raft: self.store.status(),
-            members,
-        }
+        let members = join_all(self.store.members().into_iter().map(ask));
+        let (members, edges) = tokio::join!(members, self.edges(false));
+        edges.map(|edges| ClusterStatus { members, edges })
     }
 
     pub(crate) async fn report_of(&self, member: &MemberInfo) -> Result<wire::NodeReport, tonic::Status> {
@@ -338,7 +335,8 @@ impl Cluster {
             return Err(MemberChangeError::NotLeader(status.leader));
         }
         let members = self.store.members();
-        let known = read(&*self.store, |view| member_records::nodes(view))
+        let known = self
+            .admitted()
             .map_err(|e| MemberChangeError::Unavailable(e.to_string()))?;
         let row = known
             .iter()
@@ -444,3 +442,6 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

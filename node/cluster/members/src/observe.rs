@@ -1,7 +1,7 @@
 //! Gathers the observations from which `troop_health` draws the verdict: from memory for probes and metrics, and by
 //! asking all nodes for the status. Nothing is judged here.
 
-use crate::{cluster::Cluster, member_records, reports, token::Role};
+use crate::{cluster::Cluster, reports, token::Role};
 use futures_util::future::join_all;
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, ReasonCode, Verdict};
 use troop_health::{Contact, Node, Observations};
 use troop_raft_store::{MemberInfo, RaftStatus};
-use troop_store::{Store, read};
+use troop_store::Store;
 
 /// For the leader to confirm a read: a new connection and two round trips across the world. Probes wait 3 seconds.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -75,7 +75,7 @@ impl Cluster {
             last_log_index: raft.last_log_index,
             applied_index: raft.applied_index,
             served_revision: self.served().map_or(0, |served| served.borrow().get()),
-            feature_level: Some(seen.feature_level),
+            feature_level: self.feature_level().ok().map(|now| now.level),
             members: troop_health::members(&seen),
             warnings: troop_health::sentences(&verdict.reasons),
             verdict: Some(verdict),
@@ -149,7 +149,8 @@ impl Cluster {
         let mut reports: BTreeMap<_, _> = replies.into_iter().flatten().collect();
         // An edge behind a load balancer or another edge may never reach the members at their own addresses.
         let is_blind = alone || (self.is_edge() && reports.is_empty() && self.store.status().quorum);
-        let edges = edges.into_iter();
+        // If the edges are unknown, this node's report says so.
+        let edges = edges.into_iter().flatten();
         reports.extend(edges.filter_map(|edge| Some((edge.id, reports::of_edge(edge.report?)))));
         self.nodes(&members, |id, _| match reports.remove(&id) {
             Some(report) => Contact::Reported(report),
@@ -165,7 +166,7 @@ impl Cluster {
         mut contact: impl FnMut(u64, MemberRole) -> Contact,
     ) -> Vec<Node> {
         // If the store cannot be read, this node's report says so.
-        let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
+        let admitted = self.admitted().unwrap_or_default();
         let name_of = |id| {
             let found = admitted.iter().find(|node| node.id == id);
             found.map_or_else(|| format!("node-{id}"), |node| node.row.name.clone())

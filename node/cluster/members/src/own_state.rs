@@ -73,7 +73,9 @@ impl Cluster {
         });
         let certificate_left_ms = self.certificate_expires_at_ms().saturating_sub(now_ms());
         let other_cluster = self.other_cluster.borrow().clone();
+        let records_error = self.records_error.borrow().clone();
         OwnState {
+            records_error,
             stopped: self.store.status().stopped,
             exclusion: self.exclusion(),
             freshness: self.freshness(),

@@ -8,7 +8,6 @@ use crate::{
     callers::CALLERS,
     cluster::{Cluster, within},
     cluster_time::TIME,
-    member_records,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -17,7 +16,6 @@ use tokio::task::spawn_blocking;
 use tonic::{Code, Status};
 use troop_proto::peer as wire;
 use troop_raft_store::MemberInfo;
-use troop_store::read;
 
 /// What a slow query may take more than others.
 const SLOW_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -102,9 +100,10 @@ impl Cluster {
         ids.filter(|id| *id != self.node_id()).collect()
     }
 
-    /// The names of all members and edges by their ids, whether or not they run.
+    /// The names of all members and edges by their ids, whether or not they run. Only for display: if they cannot be
+    /// read there are none, and this node's report says so.
     pub fn node_names(&self) -> BTreeMap<u64, String> {
-        let admitted = read(&*self.store, |view| member_records::nodes(view)).unwrap_or_default();
+        let admitted = self.admitted().unwrap_or_default();
         admitted
             .into_iter()
             .map(|node| (node.id, node.row.name))

@@ -37,7 +37,7 @@ pub(crate) async fn run(cluster: &Cluster) {
     while cluster.store.status().stopped.is_none() && !cluster.has_departed() {
         // Nothing is known before the authority is written.
         if let Ok(Some(row)) = read(&*cluster.store, |view| view.get(&member_records::authority_key())) {
-            let nodes = read(&*cluster.store, |view| member_records::nodes(view));
+            let nodes = cluster.admitted();
             if row.created < RESTORED_FROM || nodes.is_ok_and(|nodes| nodes.len() > 1) {
                 break;
             }

@@ -6,7 +6,7 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
-    member_records::{self, Admitted, NodeRow, Tombstone},
+    member_records::{Admitted, NodeRow, Tombstone},
     members::MemberChangeError,
     token::Role,
 };
@@ -17,7 +17,7 @@ use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError};
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, ProposeError, read};
+use troop_store::{Guard, Op, Outcome, ProposeError};
 
 /// A learner has caught up when it is at most this many entries behind: less than one append message.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 250;
@@ -249,7 +249,8 @@ impl Cluster {
             return Err(MemberChangeError::NotLeader(status.leader));
         }
         let members = self.store.members();
-        let admitted = read(&*self.store, |view| member_records::nodes(view))
+        let admitted = self
+            .admitted()
             .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
         let states = self
             .member_states(&members, &admitted, status.last_log_index)

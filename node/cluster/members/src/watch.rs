@@ -3,9 +3,8 @@
 use crate::{
     cluster::Cluster,
     cluster_time::{self, Comparison},
-    member_records, reports,
+    reports,
     require_member::exclusion_in,
-    token::Role,
 };
 use futures_util::future::join_all;
 use std::{
@@ -17,7 +16,6 @@ use troop_api_types::cluster::ReasonCode;
 use troop_health::{Exclusion, Report, clocks};
 use troop_raft_store::MemberInfo;
 use troop_stdx::clock::Origin;
-use troop_store::read;
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
@@ -59,11 +57,10 @@ impl Cluster {
     }
 
     fn record_edges(&self, replies: &[(u64, Option<Report>)]) {
-        let Ok(nodes) = read(&*self.store, |view| member_records::nodes(view)) else {
+        let Ok(edges) = self.admitted_edges() else {
             return;
         };
-        let edges = nodes.iter().filter(|node| node.row.role == Role::Edge);
-        let listed: Vec<u64> = edges.map(|node| node.id).collect();
+        let listed: Vec<u64> = edges.iter().map(|node| node.id).collect();
         let mut found = BTreeMap::new();
         for (member, report) in replies {
             let Some(report) = report else { continue };

@@ -44,7 +44,7 @@ pub struct LackingNodes {
 
 /// Asks the other nodes for their versions.
 pub trait NodeVersions: Send + Sync + 'static {
-    fn lacking(&self, level: u32) -> BoxFuture<'_, LackingNodes>;
+    fn lacking(&self, level: u32) -> BoxFuture<'_, Result<LackingNodes, String>>;
 }
 
 pub struct LevelledStore {
@@ -108,7 +108,8 @@ impl LevelledStore {
                 "{needs}, and the cluster is prepared for an older version; `troop downgrade --cancel` ends that"
             )));
         }
-        let LackingNodes { older, silent } = self.nodes.lacking(level).await;
+        let LackingNodes { older, silent } =
+            self.nodes.lacking(level).await.map_err(ProposeError::Refused)?;
         if !older.is_empty() {
             let text = format!("{needs}: upgrade {} first", older.join(", "));
             return Err(ProposeError::FeatureLevel(text));
@@ -293,8 +294,8 @@ mod tests {
     use troop_store::MemoryStore;
 
     impl NodeVersions for LackingNodes {
-        fn lacking(&self, _: u32) -> BoxFuture<'_, LackingNodes> {
-            Box::pin(ready(self.clone()))
+        fn lacking(&self, _: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
+            Box::pin(ready(Ok(self.clone())))
         }
     }
 
