@@ -5,7 +5,7 @@ use crate::{
     cluster::{backups::AdminBackups, encryption::AdminEncryption},
     sharing::{cluster_traffic, request_samples},
 };
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
@@ -16,7 +16,7 @@ use troop_admin::{
     NodeTraffic, Served, Serving, TokenInfo, TokenRequest, WaitScope,
 };
 use troop_api_types::{
-    cluster::Verdict,
+    cluster::{MemberStatus, Verdict},
     traffic::{TrafficQuery, TrafficReport},
 };
 use troop_cluster::{
@@ -128,6 +128,13 @@ impl ClusterControl for AdminCluster {
     fn status(&self, alone: bool) -> BoxFuture<'_, Result<ClusterStatus, ControlError>> {
         let flavors = flavor_check::flavors(&self.cluster);
         self.cluster.judged_status(alone, flavors).map(Ok).boxed()
+    }
+
+    fn nodes_for_change(&self) -> BoxFuture<'_, Result<Vec<MemberStatus>, ControlError>> {
+        let nodes = self.cluster.nodes_for_change();
+        nodes
+            .map_err(|error| ControlError::Unavailable(error.to_string()))
+            .boxed()
     }
 
     fn create_token(&self, request: TokenRequest) -> BoxFuture<'_, Result<NewToken, ControlError>> {

@@ -48,9 +48,14 @@ impl Node for EncryptionNode {
         self.cluster.check_encryption()
     }
 
-    fn keys_of_nodes(&self) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>> {
+    fn keys_of_nodes(&self, ask_again: bool) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>> {
         async move {
-            let status = self.cluster.status().await.map_err(|error| error.to_string())?;
+            let status = if ask_again {
+                self.cluster.status_for_change().await
+            } else {
+                self.cluster.status().await
+            };
+            let status = status.map_err(|error| error.to_string())?;
             let members = status.members.into_iter().map(|member| {
                 let keys = member.report.map(|report| report.encryption_keys);
                 (member.name, keys.unwrap_or_default())
@@ -91,7 +96,7 @@ impl EncryptionControl for AdminEncryption {
                 plain_history: status.plain_history.map(Revision::get),
                 nodes_without_key: self
                     .0
-                    .nodes_without_key()
+                    .nodes_without_key(false)
                     .await
                     .map_err(ControlError::Unavailable)?,
             })

@@ -10,7 +10,11 @@ pub struct ClusterVersions(pub Arc<Cluster>);
 impl NodeVersions for ClusterVersions {
     fn lacking(&self, level: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
         Box::pin(async move {
-            let status = self.0.status().await.map_err(|error| error.to_string())?;
+            let status = self
+                .0
+                .status_for_change()
+                .await
+                .map_err(|error| error.to_string())?;
             let mut lacking = LackingNodes::default();
             for member in status.members {
                 match member.report {

@@ -43,8 +43,8 @@ pub trait Node: Send + Sync + 'static {
     /// The guard that all nodes can read encrypted values, or why they cannot.
     fn require_support(&self) -> Result<Guard, String>;
 
-    /// Of each member and edge.
-    fn keys_of_nodes(&self) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>>;
+    /// Of each member and edge. With `ask_again`, a silent member gets a moment more.
+    fn keys_of_nodes(&self, ask_again: bool) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>>;
 
     fn write(&self, step: Step) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 }
@@ -164,7 +164,7 @@ impl Rewriter {
         self.rewrite(conversion).await?;
         let renewed = read(&*self.store, |view| self.keys.change_operator_key(view));
         if let Some(step) = renewed.map_err(|error| error.to_string())? {
-            let lacking = self.nodes_without_key().await?.join(", ");
+            let lacking = self.nodes_without_key(false).await?.join(", ");
             if !lacking.is_empty() {
                 return Err(format!(
                     "these nodes do not respond or do not have the new encryption_key yet: {lacking}"
@@ -213,7 +213,10 @@ impl Rewriter {
         let plan = || read(&*self.store, |view| self.keys.change(view, change));
         let needs_keys = change != Change::Off && matches!(plan(), Ok(Some(_)) | Err(ChangeError::NoKey));
         if needs_keys {
-            let lacking = self.nodes_without_key().await.map_err(BeginError::Unavailable)?;
+            let lacking = self
+                .nodes_without_key(true)
+                .await
+                .map_err(BeginError::Unavailable)?;
             if !lacking.is_empty() {
                 return Err(BeginError::Conflict(format!(
                     "every node needs the same encryption_key, and these do not respond, have none or have another one: {}. Set it there and restart them, or remove them",
@@ -238,11 +241,11 @@ impl Rewriter {
     }
 
     /// Names of members and edges that do not have the current key of this node, or do not respond.
-    pub async fn nodes_without_key(&self) -> Result<Vec<String>, String> {
+    pub async fn nodes_without_key(&self, ask_again: bool) -> Result<Vec<String>, String> {
         let fingerprints = self.keys.fingerprints();
         let own = fingerprints.first();
         let has = |keys: &[String]| own.is_some_and(|own| keys.contains(own));
-        let nodes = self.node.keys_of_nodes().await?.into_iter();
+        let nodes = self.node.keys_of_nodes(ask_again).await?.into_iter();
         let lacking = nodes.filter(|(_, keys)| !has(keys));
         Ok(lacking.map(|(name, _)| name).collect())
     }

@@ -2,7 +2,10 @@
 //! first, because the leader takes no more writes once the transfer has started. If it fails all the same, an
 //! election follows.
 
-use crate::cluster::{Cluster, within};
+use crate::{
+    cluster::{Cluster, within},
+    probes::{self, REPEAT_FOR},
+};
 use futures_util::future::join_all;
 use std::time::Duration;
 use thiserror::Error;
@@ -90,7 +93,8 @@ impl Cluster {
 
     /// Transfers leadership, if this node has it. Fails when no other node takes over in time.
     pub async fn transfer_leadership(&self) -> Result<(), TransferError> {
-        match self.transfer_as_leader(None).await {
+        // A node that stops does not wait for members that may have stopped before it.
+        match self.transfer_probing(None, Duration::ZERO).await {
             Err(TransferError::NotLeader(_)) => Ok(()),
             other => other,
         }
@@ -124,6 +128,11 @@ impl Cluster {
 
     /// Transfers leadership if this node has it.
     pub(crate) async fn transfer_as_leader(&self, to: Option<u64>) -> Result<(), TransferError> {
+        self.transfer_probing(to, REPEAT_FOR).await
+    }
+
+    /// `repeat_for`: how long silent successors are asked again.
+    async fn transfer_probing(&self, to: Option<u64>, repeat_for: Duration) -> Result<(), TransferError> {
         let status = self.store.status();
         if status.leader != Some(self.node_id()) {
             return Err(TransferError::NotLeader(status.leader));
@@ -131,7 +140,7 @@ impl Cluster {
         if to == Some(self.node_id()) {
             return Ok(());
         }
-        let successor = self.successor(to).await?;
+        let successor = self.successor(to, repeat_for).await?;
         let limit = self.store.reply_timeout(successor, HAND_OVER_TIMEOUT);
         if to.is_some() {
             self.wait_until_it_has(successor, status.applied_index, limit)
@@ -163,7 +172,7 @@ impl Cluster {
     }
 
     /// The named voter, or the most up-to-date one, among those that respond.
-    pub(crate) async fn successor(&self, wanted: Option<u64>) -> Result<u64, TransferError> {
+    async fn successor(&self, wanted: Option<u64>, repeat_for: Duration) -> Result<u64, TransferError> {
         let members = self.store.members();
         if let Some(id) = wanted {
             let member = members.iter().find(|member| member.id == id);
@@ -178,7 +187,12 @@ impl Cluster {
             Some(id) => member.id == id,
             None => member.voter && member.id != me,
         };
-        let responding = self.responding(members.into_iter().filter(fits)).await;
+        let candidates: Vec<MemberInfo> = members.into_iter().filter(fits).collect();
+        let probe = || self.responding(candidates.clone().into_iter());
+        let responding: Vec<_> = probes::repeat(repeat_for, probe, |found| {
+            candidates.is_empty() || !found.is_empty()
+        })
+        .await;
         // A node with a nearly full disk would accept no writes.
         let fittest = responding
             .iter()

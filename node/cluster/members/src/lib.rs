@@ -15,7 +15,7 @@
 //! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
 //! | `endpoint_feed`, `endpoint_relay`, [`endpoint_file`] | endpoints, which are not in the log, on their way to other nodes and to the disk |
 //! | [`backup_duty`], [`flavor_check`] | settings that nodes ask each other for |
-//! | [`advertise`], [`port`], [`listen`], [`service`], [`connect`], `peer_names`, [`query`], [`writer`] | calls between nodes, and writes |
+//! | [`advertise`], [`port`], [`listen`], [`service`], [`connect`], `peer_names`, `probes`, [`query`], [`writer`] | calls between nodes, and writes |
 
 mod absent_edges;
 mod address_claims;
@@ -67,6 +67,7 @@ mod own_state;
 pub mod peer;
 mod peer_names;
 pub mod port;
+mod probes;
 mod process;
 pub mod query;
 pub mod recover;

@@ -3,6 +3,7 @@
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
     member_records::{self, MemberRecordsError, Tombstone},
+    probes::{self, REPEAT_FOR},
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{collections::BTreeSet, time::Duration};
@@ -131,6 +132,17 @@ impl Cluster {
         let members = join_all(self.store.members().into_iter().map(ask));
         let (members, edges) = tokio::join!(members, self.edges(false));
         edges.map(|edges| ClusterStatus { members, edges })
+    }
+
+    /// The same for a change that needs all members: silent ones are asked again.
+    pub async fn status_for_change(&self) -> Result<ClusterStatus, MemberRecordsError> {
+        let has_silent = |status: &ClusterStatus| status.members.iter().any(|member| member.report.is_none());
+        probes::repeat(
+            REPEAT_FOR,
+            || self.status(),
+            |status| !status.as_ref().is_ok_and(has_silent),
+        )
+        .await
     }
 
     pub(crate) async fn report_of(&self, member: &MemberInfo) -> Result<wire::NodeReport, tonic::Status> {
@@ -351,7 +363,12 @@ impl Cluster {
         if row.is_none() && address.is_none() && absent.is_none() {
             return Err(MemberChangeError::Unknown(id));
         }
-        self.leaves_a_quorum(&members, id).await?;
+        if members.iter().all(|member| !member.voter || member.id == id) {
+            return Err(MemberChangeError::Refused(format!(
+                "node {id} is the only voter: a cluster needs one"
+            )));
+        }
+        probes::repeat(REPEAT_FOR, || self.leaves_a_quorum(&members, id), Result::is_ok).await?;
         if id == self.node_id() {
             self.transfer_leadership()
                 .await
@@ -387,11 +404,6 @@ impl Cluster {
             .filter(|member| member.voter && member.id != id)
             .collect();
         let was_voter = members.iter().any(|member| member.voter && member.id == id);
-        if left.is_empty() {
-            return Err(MemberChangeError::Refused(format!(
-                "node {id} is the only voter: a cluster needs one"
-            )));
-        }
         let replies = join_all(left.iter().map(|member| self.takes_part(member))).await;
         let alive = replies.into_iter().filter(|takes_part| *takes_part).count();
         if was_voter && alive < left.len() / 2 + 1 {

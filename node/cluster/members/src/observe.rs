@@ -1,10 +1,17 @@
 //! Gathers the observations from which `troop_health` draws the verdict: from memory for probes and metrics, and by
 //! asking all nodes for the status. Nothing is judged here.
 
-use crate::{cluster::Cluster, reports, token::Role};
+use crate::{
+    cluster::Cluster,
+    member_records::MemberRecordsError,
+    probes::{self, REPEAT_FOR},
+    reports,
+    token::Role,
+};
 use futures_util::future::join_all;
 use std::{
     collections::BTreeMap,
+    future::ready,
     time::{Duration, Instant},
 };
 use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, ReasonCode, Verdict};
@@ -80,6 +87,15 @@ impl Cluster {
             warnings: troop_health::sentences(&verdict.reasons),
             verdict: Some(verdict),
         }
+    }
+
+    /// All nodes, for a change that needs the version of each member: silent ones are asked again.
+    pub async fn nodes_for_change(&self) -> Result<Vec<MemberStatus>, MemberRecordsError> {
+        self.admitted()?;
+        let is_known = |node: &MemberStatus| node.feature_level.is_some() || node.role == MemberRole::Edge;
+        let probe = || self.judged_status(false, ready(BTreeMap::new()));
+        let status = probes::repeat(REPEAT_FOR, probe, |status| status.members.iter().all(is_known)).await;
+        Ok(status.members)
     }
 
     fn expiring_certificates(&self) -> Option<String> {

@@ -8,6 +8,7 @@ use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
     member_records::{Admitted, NodeRow, Tombstone},
     members::MemberChangeError,
+    probes::{self, REPEAT_FOR},
     token::Role,
 };
 use futures_util::future::join_all;
@@ -102,6 +103,15 @@ impl VoterChange {
             }
         }
         self.with_odd_result(members)?.with_quorum(members)
+    }
+
+    /// Whether it is refused, and would not be if the silent members responded and had caught up.
+    fn lacks_only_replies(&self, members: &[MemberState]) -> bool {
+        let mut responding = members.to_vec();
+        for member in responding.iter_mut().filter(|member| !member.responds) {
+            (member.responds, member.entries_behind) = (true, 0);
+        }
+        self.clone().checked(members).is_err() && self.clone().checked(&responding).is_ok()
     }
 
     fn with_odd_result(mut self, members: &[MemberState]) -> Result<Self, MemberChangeError> {
@@ -252,9 +262,15 @@ impl Cluster {
         let admitted = self
             .admitted()
             .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
-        let states = self
-            .member_states(&members, &admitted, status.last_log_index)
-            .await;
+        // The removal of dead nodes is repeated anyway, and must not hold up the leader's other work.
+        let limit = if exclusion.is_some() {
+            Duration::ZERO
+        } else {
+            REPEAT_FOR
+        };
+        let probe = || self.member_states(&members, &admitted, status.last_log_index);
+        let states: Vec<MemberState> =
+            probes::repeat(limit, probe, |states| !change.lacks_only_replies(states)).await;
         let change = change.checked(&states)?;
         if change.is_empty() {
             return Ok(());

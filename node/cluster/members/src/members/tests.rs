@@ -1,8 +1,10 @@
 //! A cluster with one voter, in this process and without a peer port.
 
 use super::*;
-use crate::{cluster::ClusterAddresses, connect::PeerConnector, data_dir::DataDir, testing};
-use std::{path::Path, sync::Arc};
+use crate::{
+    cluster::ClusterAddresses, connect::PeerConnector, data_dir::DataDir, testing, voters::VoterChange,
+};
+use std::{net::TcpListener, path::Path, sync::Arc};
 use tokio::{runtime::Handle, sync::watch};
 use troop_raft_store::{Options, RaftStore};
 
@@ -52,5 +54,39 @@ async fn an_unreadable_list_of_nodes_is_not_an_empty_one() {
             .await;
         assert_eq!(served.complete, is_readable);
     }
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_is_not_refused_after_one_missed_probe() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    cluster.store.add_learner(9, &address).await.unwrap();
+    while cluster.others().is_empty() {
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let began = Instant::now();
+    let promotion = async {
+        let change = VoterChange {
+            promote: BTreeSet::from([9]),
+            demote: BTreeSet::from([1]),
+            remove: false,
+        };
+        let refusal = cluster.change_voters(change).await.unwrap_err().to_string();
+        assert!(refusal.contains("node 9 does not respond"), "{refusal}");
+        began.elapsed()
+    };
+    let status = async {
+        assert_eq!(cluster.status_for_change().await.unwrap().members.len(), 2);
+        began.elapsed()
+    };
+    let nodes = async {
+        assert_eq!(cluster.nodes_for_change().await.unwrap().len(), 2);
+        began.elapsed()
+    };
+    let waited: [Duration; 3] = tokio::join!(promotion, status, nodes).into();
+    assert!(waited.iter().all(|time| *time > REPORT_TIMEOUT * 2), "{waited:?}");
     cluster.store.stop().await;
 }

@@ -27,7 +27,7 @@ pub(super) async fn check_nodes(api: &ApiContext, what: &str) -> Result<(), ApiE
     if read(&*api.whole_store, read_level)?.level >= CLAIMS_LEVEL {
         return Ok(());
     }
-    let members = api.cluster.status(false).await?.members;
+    let members = api.cluster.nodes_for_change().await?;
     let names = |is_meant: fn(&MemberStatus) -> bool| {
         let meant = members.iter().filter(|member| is_meant(member));
         meant.map(|member| &*member.name).collect::<Vec<_>>().join(", ")

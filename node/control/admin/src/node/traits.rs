@@ -93,6 +93,12 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// unless `alone`.
     fn status(&self, alone: bool) -> BoxFuture<'_, Result<ClusterStatus, ControlError>>;
 
+    /// All nodes, for a change that needs the version of each member. Silent ones may be asked again.
+    fn nodes_for_change(&self) -> BoxFuture<'_, Result<Vec<MemberStatus>, ControlError>> {
+        let status = self.status(false);
+        Box::pin(async move { status.await.map(|status| status.members) })
+    }
+
     fn create_token(&self, request: TokenRequest) -> BoxFuture<'_, Result<NewToken, ControlError>>;
 
     /// The valid tokens.
