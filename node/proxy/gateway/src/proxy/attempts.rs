@@ -58,8 +58,12 @@ impl RequestState<'_> {
         routed: &RoutedRequest<'_>,
         service: &Service,
         policy: &Policy,
-        body: OptionalBody,
+        mut body: OptionalBody,
     ) -> Forwarded {
+        // Once for all attempts, so that each can read it from the start. Nor is the client's time the service's.
+        if !service.http2 && body.length().is_none() && routed.found.payload.settings.request_buffering {
+            body.buffer(true).await?;
+        }
         let Some(retry) = policy.retry.as_deref() else {
             return self.attempt(routed, service, policy, body).await;
         };
@@ -107,16 +111,12 @@ impl RequestState<'_> {
         routed: &RoutedRequest<'_>,
         service: &Service,
         policy: &Policy,
-        mut body: OptionalBody,
+        body: OptionalBody,
     ) -> Forwarded {
         self.attempt_log.failure = None;
         let Some(timeout) = policy.attempt_timeout else {
             return boxed(|| self.forward(routed, service, body)).await;
         };
-        // The time that the client takes for a buffered body is not the service's.
-        if !service.http2 && body.length().is_none() && routed.found.payload.settings.request_buffering {
-            body.buffer(true).await?;
-        }
         let forwarding = boxed(|| self.forward(routed, service, body));
         let forwarded = until(Some(Instant::now() + timeout), forwarding).await;
         forwarded.unwrap_or_else(|| Err(self.timed_out(service, "attempt")))

@@ -91,6 +91,25 @@ async fn a_large_chunked_body_is_sent_with_its_length() {
     harness.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retry_of_a_route_takes_a_large_chunked_body_past_a_dead_target() {
+    let (_directory, options) = buffering();
+    let (harness, origin) = gateway(options).await;
+    let targets = [origin.address, troop_test_kit::ports::free()].map(|address| address.to_string());
+    harness.upstream(&targets, json!({})).await;
+    let service = harness.insert("services", json!({"host": "u"})).await;
+    harness
+        .route("/retried", Some(service), json!({"retry": {"attempts": 1}}))
+        .await;
+    let body = text(3 * MIB);
+    for _ in 0..2 {
+        let response = upload(&harness, "POST /retried", &body).await;
+        assert_eq!(framing(&response, &body), [Some(body.len().to_string()), None]);
+    }
+    assert!(harness.gateway.status().counters().retries_total > 0);
+    harness.close().await;
+}
+
 /// Reads a request that has a length and ends with this body.
 async fn read_request(stream: &mut TcpStream, body: &str) {
     let mut received = Vec::new();
