@@ -90,6 +90,7 @@ use crate::{
 };
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
+use tokio::time::timeout_at;
 use troop_plugin_api::{
     AccessResult, Action, Client as PluginClient, Edits, Exchange, Identity, Peer, Phases, Reply,
     Request as PluginRequest, RequestEdits, RequestInfo, Scope, Shared, UriCapture,
@@ -393,15 +394,21 @@ impl<'c> RequestState<'c> {
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);
         exchange.secrets = &self.chain.secrets;
         let chain = Rc::clone(&self.chain);
-        let AccessOutcome { chain, result } = chains
-            .access(
-                &routed.config.instances,
-                scope,
-                chain,
-                &routed.request.headers,
-                &mut exchange,
-            )
-            .await;
+        let (instances, headers) = (&routed.config.instances, &routed.request.headers);
+        // The deadline is in here, so that logs still learn what the plugins so far have hidden.
+        let AccessOutcome { chain, result } = match route.policy.as_ref().and_then(|own| own.request_timeout)
+        {
+            None => {
+                chains
+                    .access(instances, scope, chain, headers, &mut exchange)
+                    .await
+            }
+            Some(timeout) => {
+                let running = Box::pin(chains.access(instances, scope, chain, headers, &mut exchange));
+                let outcome = Box::pin(timeout_at((self.started + timeout).into(), running)).await;
+                outcome.unwrap_or_else(|_| AccessOutcome::late(&self.chain))
+            }
+        };
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
         // What they replace is empty and owns no memory, but dropping it is not free.
@@ -420,6 +427,13 @@ impl<'c> RequestState<'c> {
         match result {
             Ok(None) => Ok(()),
             Ok(Some((plugin, reply))) => Err(self.charged_reply(plugin, reply, body)),
+            Err((plugins::LATE, _)) => {
+                tracing::error!(
+                    request = id.as_str(),
+                    "plugins have not finished within the timeout of the route"
+                );
+                Err(ProxyError::UpstreamTimeout.into())
+            }
             Err((plugins::SHED, _)) => Err(ProxyError::Refused(Refusal::RouteShed).into()),
             Err((plugin, failure)) => Err(plugin_failed(plugin, &id, &failure)),
         }

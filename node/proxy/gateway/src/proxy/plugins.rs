@@ -20,6 +20,8 @@ use uuid::Uuid;
 const GROUPS: &str = "consumer groups";
 /// The same when the watchdog sheds the route.
 pub(crate) const SHED: &str = "shed route";
+/// The same when the route's timeout has passed.
+pub(crate) const LATE: &str = "timeout of the route";
 
 pub(crate) struct PluginChain {
     /// Of this worker.
@@ -217,6 +219,15 @@ pub(crate) struct AccessOutcome {
     /// For the phases after `access`.
     pub chain: Rc<PluginChain>,
     pub result: PhaseResult,
+}
+
+impl AccessOutcome {
+    pub fn late(chain: &Rc<PluginChain>) -> Self {
+        AccessOutcome {
+            chain: Rc::clone(chain),
+            result: Err((LATE, PluginError::new(LATE))),
+        }
+    }
 }
 
 /// The response, if a plugin ended the phase, or its failure. Both with the name of the plugin.
