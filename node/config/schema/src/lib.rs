@@ -39,6 +39,7 @@ mod operations;
 mod origin_warnings;
 pub mod page;
 pub mod password;
+pub mod pattern;
 pub mod pki;
 mod plugin;
 mod record;

@@ -16,7 +16,6 @@ pub mod limits;
 pub mod log_fields;
 pub mod media_type;
 pub mod named_file;
-pub mod pattern;
 pub mod redis_client;
 pub mod redis_fields;
 pub mod renewed;
@@ -27,3 +26,5 @@ pub mod stop;
 pub mod unambiguous_json;
 mod unreadable;
 pub mod usage;
+
+pub use troop_schema::pattern;

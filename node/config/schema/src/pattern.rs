@@ -3,10 +3,10 @@
 //! What `regex` can compile matches in linear time. The rest, such as look-around, runs in PCRE2 with a limit on its
 //! steps. A search that reaches it is [`Undecided`], which a plugin that protects takes for a reason to refuse.
 
+use crate::field_errors::FieldError;
 use regex::{Captures, Regex};
 use serde_json::Value;
 use std::{borrow::Cow, sync::LazyLock};
-use troop_schema::FieldError;
 
 /// For a search on a worker: about 2 ms.
 pub const HEADER_STEPS_MAX: u32 = 100_000;
