@@ -67,6 +67,8 @@ pub enum Meaning {
     Template,
     /// A regular expression that is compiled.
     Pattern,
+    /// One that is stored even if it does not compile, as in Kong.
+    UncheckedPattern,
     /// Origins of pages whose preflight requests the plugin has to get.
     Origins,
     /// A name under which instances share counters.

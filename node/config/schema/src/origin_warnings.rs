@@ -1,7 +1,8 @@
-//! Warnings about origins that are valid, but do not match the pages that their author meant.
+//! Warnings about origins and patterns that are stored, but do not match what their author meant.
 
 use crate::{
     descriptor::{Descriptors, Meaning},
+    pattern::{BODY_STEPS_MAX, Pattern},
     record::{Record, value_at, values_at},
 };
 
@@ -11,13 +12,23 @@ const WITHOUT_SCHEME: &str =
 /// For a plugin instance: the field of its configuration, the index in it, and the warning.
 pub fn origin_warnings(instance: &Record, plugins: &Descriptors) -> Vec<(&'static str, usize, String)> {
     let mut warnings = Vec::new();
-    for field in plugins.of_instance(instance).paths(Meaning::Origins) {
-        let origins = values_at(value_at(instance, "config"), field);
-        for (at, origin) in origins.into_iter().enumerate() {
-            warnings.extend(origin.as_str().and_then(about).map(|text| (field, at, text)));
+    for &(field, meaning) in plugins.of_instance(instance).fields {
+        let warning: fn(&str) -> Option<String> = match meaning {
+            Meaning::Origins => about,
+            Meaning::UncheckedPattern => about_pattern,
+            _ => continue,
+        };
+        let values = values_at(value_at(instance, "config"), field);
+        for (at, value) in values.into_iter().enumerate() {
+            warnings.extend(value.as_str().and_then(warning).map(|text| (field, at, text)));
         }
     }
     warnings
+}
+
+fn about_pattern(text: &str) -> Option<String> {
+    let is_invalid = Pattern::new(text, BODY_STEPS_MAX).is_err();
+    is_invalid.then(|| "is not a regular expression, so every request gets a 500".to_owned())
 }
 
 /// Kong: an origin with a `*` is a regular expression, so `https://*.a.test` matches `xa.test` and not `x.a.test`.

@@ -35,6 +35,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authori
     .fields(&[
         ("allow_patterns", Meaning::Pattern),
         ("deny_patterns", Meaning::Pattern),
+        ("allow_patterns", Meaning::UncheckedPattern),
+        ("deny_patterns", Meaning::UncheckedPattern),
     ]);
 
 /// For all searches that backtrack. Each has a limit of its own, but a request may have any number of texts.
@@ -310,5 +312,15 @@ mod tests {
             history,
             false,
         );
+    }
+
+    #[test]
+    fn a_pattern_that_does_not_compile_gets_a_warning() {
+        let config = json!({"allow_patterns": ["("], "deny_patterns": ["a(?!b)", "[a"]});
+        let instance = json!({"name": "ai-prompt-guard", "config": config});
+        let plugins = troop_schema::Descriptors::of([AiPromptGuard.schema()]);
+        let warnings = troop_schema::origin_warnings(instance.as_object().unwrap(), &plugins);
+        let places: Vec<_> = warnings.iter().map(|(field, at, _)| (*field, *at)).collect();
+        assert_eq!(places, [("allow_patterns", 0), ("deny_patterns", 1)]);
     }
 }
