@@ -138,7 +138,10 @@ impl Rule {
             Rule::Gt(bound) => ensure(number(value) > *bound, || text::gt(*bound)),
             Rule::Timestamp => ensure(number(value) > 0.0, || text::TIMESTAMP.into()),
             Rule::Uuid => ensure(is_uuid(value), || text::UUID.into()),
-            Rule::IsRegex => ensure(is_regex(value), || text::not_a_regex(value)),
+            Rule::IsRegex => ensure(
+                value.is_string() && crate::pattern::validate(value).is_ok(),
+                || text::not_a_regex(value),
+            ),
             Rule::Between(low, high) => {
                 let n = number(value);
                 ensure(*low <= n && n <= *high, || text::between(*low, *high))
@@ -192,10 +195,6 @@ fn length(value: &Value) -> usize {
         Value::Object(map) => map.len(),
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
-}
-
-fn is_regex(value: &Value) -> bool {
-    value.as_str().is_some_and(|text| Regex::new(text).is_ok())
 }
 
 /// Kong: 36 characters with dashes, any version, any case.

@@ -4,7 +4,10 @@ use super::known;
 use regex::RegexSet;
 use serde::Deserialize;
 use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Reply};
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::{
+    config::wrong,
+    pattern::{HEADER_STEPS_MAX, Pattern, Undecided},
+};
 
 #[derive(Deserialize)]
 pub(super) struct Options {
@@ -13,14 +16,14 @@ pub(super) struct Options {
 }
 
 pub(super) struct BotCheck {
-    allow: RegexSet,
-    deny: RegexSet,
+    allow: Patterns,
+    deny: Patterns,
 }
 
 impl BotCheck {
     pub fn configure(config: Options) -> Result<Self, Misconfigured> {
         let patterns = |field, list: Vec<String>| {
-            RegexSet::new(list).map_err(|_| wrong(field, "not a list of regular expressions"))
+            Patterns::new(&list).ok_or_else(|| wrong(field, "not a list of regular expressions"))
         };
         Ok(BotCheck {
             allow: patterns("allow", config.allow)?,
@@ -28,8 +31,35 @@ impl BotCheck {
         })
     }
 
+    /// A search that is not decided counts against the client.
     fn admits(&self, agent: &str) -> bool {
-        self.allow.is_match(agent) || !(self.deny.is_match(agent) || known::is_known(agent))
+        self.allow.search(agent).any(|found| found == Ok(true))
+            || (self.deny.search(agent).all(|found| found == Ok(false)) && !known::is_known(agent))
+    }
+}
+
+struct Patterns {
+    /// Searched in one pass: lists of bots have hundreds of entries.
+    linear: RegexSet,
+    backtracking: Vec<Pattern>,
+}
+
+impl Patterns {
+    fn new(texts: &[String]) -> Option<Self> {
+        let (mut linear, mut backtracking) = (Vec::new(), Vec::new());
+        for text in texts {
+            match Pattern::new(text, HEADER_STEPS_MAX).ok()? {
+                Pattern::Linear(regex) => linear.push(regex.as_str().to_owned()),
+                pattern @ Pattern::Backtracking(_) => backtracking.push(pattern),
+            }
+        }
+        let linear = RegexSet::new(linear).ok()?;
+        Some(Patterns { linear, backtracking })
+    }
+
+    fn search(&self, agent: &str) -> impl Iterator<Item = Result<bool, Undecided>> {
+        let others = self.backtracking.iter().map(move |own| own.is_match(agent));
+        std::iter::once(Ok(self.linear.is_match(agent))).chain(others)
     }
 }
 
@@ -64,7 +94,8 @@ mod tests {
             headers: agents.iter().map(|agent| ("user-agent", *agent)).collect(),
             ..TestExchange::default()
         };
-        let config = json!({"allow": ["Googlebot"], "deny": ["evil", "^x\\d+"]});
+        let config =
+            json!({"allow": ["Googlebot"], "deny": ["evil", "shop(?!-app)", "(?=z)(z+)+$", "^x\\d+"]});
         let result = exchange.run(&*configured(&BotDetection, config));
         assert_eq!(result.refused().map(|(status, _)| status), refused, "{agents:?}");
     }
@@ -85,5 +116,12 @@ mod tests {
     fn a_request_may_have_no_user_agent_but_not_two() {
         check(&[], None);
         check(&["a", "b"], Some(400));
+    }
+
+    #[test]
+    fn a_pattern_can_look_ahead_and_an_undecided_search_refuses() {
+        check(&["shop-app"], None);
+        check(&["shop-scan"], Some(403));
+        check(&["zzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz!"], Some(403));
     }
 }
