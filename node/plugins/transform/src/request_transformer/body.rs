@@ -43,12 +43,13 @@ impl BodyEditor {
         !self.fields.has(|_| true)
     }
 
-    /// Changes the body. If that is a web form, returns what of it may be copied to the query.
+    /// Changes the body. If that is a web form and `moves_form` is set, returns what of it is copied to the query.
     pub async fn run(
         &self,
         content_type: &str,
+        moves_form: bool,
         values: &mut RequestValues<'_, '_>,
-    ) -> Result<Option<Bytes>, Stop> {
+    ) -> Result<Option<Arguments>, Stop> {
         let mut types = 0;
         let request = &values.exchange.request;
         request.each_header("content-type", &mut |_| types += 1);
@@ -77,11 +78,17 @@ impl BodyEditor {
         if let Some(changed) = &changed {
             values.exchange.request.body().replace(changed.clone());
         }
-        // Kong: the query gets the form as it was sent. But not what the advanced plugin does not allow.
-        let form = changed
-            .filter(|_| self.edition == Edition::Advanced)
-            .unwrap_or(raw);
-        Ok((format == Format::Form).then_some(form))
+        if !moves_form || format != Format::Form {
+            return Ok(None);
+        }
+        if self.edition == Edition::Advanced {
+            return Ok(Some(Arguments::read(&changed.unwrap_or(raw))));
+        }
+        // Kong: the query gets the form as it was sent. But not the values that are removed or replaced.
+        let mut form = Arguments::read(&raw);
+        let render = |(template, _): &(Template, JsonType)| template.render(values);
+        self.fields.changes.apply(Operation::hides, &mut form, render)?;
+        Ok(Some(form))
     }
 
     fn hides(&self) -> bool {

@@ -236,10 +236,10 @@ impl Transformer {
             };
             String::from_utf8_lossy(content_type.unwrap_or_default()).into_owned()
         };
-        let form = self.body.run(&content_type, &mut values).await?;
-        let moved = form
-            .filter(|_| self.moves_form())
-            .map(|form| Arguments::read(&form));
+        let moved = self
+            .body
+            .run(&content_type, self.moves_form(), &mut values)
+            .await?;
         let moved = moved.filter(|arguments| !arguments.is_empty());
         Ok(self.finish(&mut values, moved, rest)?)
     }

@@ -257,3 +257,19 @@ fn a_body_from_which_a_field_cannot_be_removed_is_refused() {
         assert_eq!(added.refused().is_some(), body == TOO_LARGE, "{body}");
     }
 }
+
+#[test]
+fn removed_and_replaced_values_of_a_form_do_not_reach_the_query() {
+    let form = TestExchange {
+        target: "/x",
+        headers: vec![("content-type", "application/x-www-form-urlencoded")],
+        body: "a=1&secret=2&role=admin",
+        ..TestExchange::default()
+    };
+    let config = json!({
+        "http_method": "GET",
+        "remove": {"body": ["secret"]},
+        "replace": {"body": ["role:user"]},
+    });
+    assert_eq!(run(config, &form).query.as_deref(), Some("a=1&role=user"));
+}
