@@ -11,7 +11,6 @@ use futures_util::{FutureExt, future::LocalBoxFuture};
 use http::{HeaderName, HeaderValue};
 use serde_json::Value;
 use std::{
-    cell::RefCell,
     collections::HashMap,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
@@ -420,6 +419,10 @@ impl BodySource for TestBody {
             }
             Ok(body)
         })
+    }
+
+    fn is_known_empty(&self) -> bool {
+        self.replaced.as_ref().unwrap_or(&self.bytes).is_empty()
     }
 
     fn limit(&mut self, max_bytes: u64) {

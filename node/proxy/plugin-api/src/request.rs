@@ -278,4 +278,9 @@ pub trait BodySource {
 
     /// Replaces the body that is sent to the upstream.
     fn replace(&mut self, body: Bytes);
+
+    /// Whether it is certain, without reading, that the body has no bytes.
+    fn is_known_empty(&self) -> bool {
+        false
+    }
 }

@@ -379,9 +379,8 @@ impl Handler for CacheHandler {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let request = &exchange.request;
-        if RequestBody::is_expected(request)
-            && self.is_cacheable(exchange, &self.directives(&request.edited()))
+        if RequestBody::is_expected(&mut exchange.request)
+            && self.is_cacheable(exchange, &self.directives(&exchange.request.edited()))
         {
             return AccessResult::later(self.look_up_with_body(exchange));
         }

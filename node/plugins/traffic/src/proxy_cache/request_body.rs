@@ -16,16 +16,10 @@ pub(super) struct RequestBody {
 }
 
 impl RequestBody {
-    /// Some services read the body of a `GET` too.
-    pub fn is_expected(request: &Request<'_>) -> bool {
-        let arrived = request.arrived();
-        !matches!(
-            (arrived.method(), request.method()),
-            ("GET" | "HEAD", "GET" | "HEAD")
-        ) || arrived
-            .first("content-length")
-            .is_some_and(|length| length != b"0")
-            || arrived.first("transfer-encoding").is_some()
+    /// Some services read the body of a `GET` too. In HTTP/2, no header has to announce it.
+    pub fn is_expected(request: &mut Request<'_>) -> bool {
+        let methods = (request.arrived().method(), request.method());
+        !matches!(methods, ("GET" | "HEAD", "GET" | "HEAD")) || !request.body().is_known_empty()
     }
 
     /// `None` if it cannot be compared. The service still gets all of it.

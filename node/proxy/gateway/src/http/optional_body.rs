@@ -86,6 +86,10 @@ impl BodySource for OptionalBody {
         }
     }
 
+    fn is_known_empty(&self) -> bool {
+        self.length() == Some(0)
+    }
+
     fn limit(&mut self, max_bytes: u64) {
         if let Some(body) = &mut self.body {
             body.limit(max_bytes);

@@ -316,17 +316,19 @@ fn a_message_removes_one_response_or_all() {
 #[test]
 fn the_body_distinguishes_requests() {
     let cache = cache(&ProxyCache::default(), json!({"request_method": ["GET", "POST"]}));
-    for (method, headers) in [("POST", vec![]), ("GET", vec![("transfer-encoding", "chunked")])] {
+    for method in ["POST", "GET"] {
         for (body, status) in [
             ("one", "Miss"),
             ("two", "Miss"),
             ("one", "Hit"),
+            ("", "Miss"),
+            ("", "Hit"),
             (TOO_LARGE, "Bypass"),
         ] {
             let request = TestExchange {
                 method: Some(method),
                 body,
-                ..exchange("/x", headers.clone(), vec![])
+                ..exchange("/x", vec![], vec![])
             };
             check(&cache, &request, status);
         }
