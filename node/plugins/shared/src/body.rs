@@ -5,7 +5,10 @@
 
 pub use crate::unreadable::Unreadable;
 
-use crate::{large_bodies, unambiguous_json};
+use crate::{
+    json_object::{JsonNode, JsonObject},
+    large_bodies, unambiguous_json,
+};
 use bytes::Bytes;
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use http::header::CONTENT_ENCODING;
@@ -64,11 +67,28 @@ pub fn reserve_parsed(exchange: &Exchange<'_>, text: &[u8]) -> Result<Option<Cha
     charge_parsed(charge_if_large(exchange, text), text)
 }
 
+/// The same for a [`JsonNode`] of which at most `depth_max` levels are taken apart.
+pub fn reserve_edited(
+    exchange: &Exchange<'_>,
+    text: &[u8],
+    depth_max: usize,
+) -> Result<Option<Charge>, Unreadable> {
+    charge_structure(charge_if_large(exchange, text), text, edited_bytes(depth_max))
+}
+
+fn charge_parsed(charge: Option<Charge>, text: &[u8]) -> Result<Option<Charge>, Unreadable> {
+    charge_structure(charge, text, parsed_bytes)
+}
+
 /// Raises `charge` by what JSON of many small values takes beyond the copies that the gateway charges for.
-pub fn charge_parsed(mut charge: Option<Charge>, text: &[u8]) -> Result<Option<Charge>, Unreadable> {
+fn charge_structure(
+    mut charge: Option<Charge>,
+    text: &[u8],
+    cost: impl FnMut(u8) -> usize,
+) -> Result<Option<Charge>, Unreadable> {
     let has_values = matches!(text.trim_ascii_start().first(), Some(b'{' | b'['));
     if has_values && let Some(charge) = &mut charge {
-        let bytes = charge.bytes() + structure_bytes(text).saturating_sub(text.len());
+        let bytes = charge.bytes() + structure_bytes(text, cost).saturating_sub(text.len());
         grow(charge, bytes)?;
     }
     Ok(charge)
@@ -152,23 +172,44 @@ fn grow(charge: &mut Charge, bytes: usize) -> Result<(), Unreadable> {
     fits.then_some(()).ok_or(Unreadable::MemoryShort)
 }
 
-/// About what a parsed document takes beside its strings.
-fn structure_bytes(text: &[u8]) -> usize {
+/// About what a parsed document takes beside its strings. `cost` gets each byte outside of them.
+fn structure_bytes(text: &[u8], mut cost: impl FnMut(u8) -> usize) -> usize {
     let (mut bytes, mut is_in_string) = (0, false);
     let mut rest = text.iter();
     while let Some(byte) = rest.next() {
         match (*byte, is_in_string) {
             (b'"', _) => is_in_string = !is_in_string,
             (b'\\', true) => _ = rest.next(),
-            // A value or a name, in a list or a node that may be half empty.
-            (b',' | b':', false) => bytes += 2 * size_of::<Value>(),
-            // A list starts with room for four values, and a B-tree with room for eleven members.
-            (b'[', false) => bytes += 4 * size_of::<Value>(),
-            (b'{', false) => bytes += 11 * size_of::<(String, Value)>(),
+            (byte, false) => bytes += cost(byte),
             _ => {}
         }
     }
     bytes
+}
+
+fn parsed_bytes(byte: u8) -> usize {
+    match byte {
+        // A value or a name, in a list or a node that may be half empty.
+        b',' | b':' => 2 * size_of::<Value>(),
+        // A list starts with room for four values, and a B-tree with room for eleven members.
+        b'[' => 4 * size_of::<Value>(),
+        b'{' => 11 * size_of::<(String, Value)>(),
+        _ => 0,
+    }
+}
+
+fn edited_bytes(depth_max: usize) -> impl FnMut(u8) -> usize {
+    let mut depth = 0_usize;
+    move |byte| {
+        depth += usize::from(matches!(byte, b'[' | b'{'));
+        depth = depth.saturating_sub(usize::from(matches!(byte, b']' | b'}')));
+        match byte {
+            _ if depth > depth_max => 0,
+            b',' => 2 * size_of::<JsonNode>(),
+            b'[' | b'{' => size_of::<JsonObject>() + 4 * size_of::<JsonNode>(),
+            _ => 0,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -219,5 +260,18 @@ mod tests {
         for header in ["br", "gzip, gzip", "identity,zstd"] {
             assert!(Encoding::parse(header).is_err(), "{header}");
         }
+    }
+
+    #[test]
+    fn the_editor_is_charged_for_the_levels_that_it_takes_apart() {
+        let budget = Budget::new(1 << 20, Box::new(|_, _| {}));
+        let charged = |count: usize, depth: usize| {
+            let text = format!(r#"{{"a":[],"b":[{}0]}}"#, "0,".repeat(count));
+            charge_structure(Some(budget.charge(1)), text.as_bytes(), edited_bytes(depth))
+                .map(|charge| charge.unwrap().bytes())
+        };
+        assert_eq!(charged(50_000, 1).unwrap(), 0);
+        assert!(charged(1_000, 2).unwrap() > 1_000 * size_of::<JsonNode>());
+        assert!(matches!(charged(50_000, 2), Err(Unreadable::TooLarge)));
     }
 }

@@ -39,6 +39,8 @@ impl FormBody {
             return None;
         }
         let body = exchange.request.body().read().await.ok()?;
+        let depth = usize::from(body.trim_ascii_start().starts_with(b"{"));
+        let _charge = crate::body::reserve_edited(exchange, &body, depth).ok()?;
         FormBody::read(&content_type, &body)
     }
 

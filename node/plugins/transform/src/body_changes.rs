@@ -24,6 +24,17 @@ impl<V> BodyChanges<V> {
         self.is_restricted() || self.changes.of(is_wanted).next().is_some()
     }
 
+    /// How many levels of a document the changes may take apart.
+    pub fn depth_in(&self, text: &[u8]) -> usize {
+        let is_list = text.trim_ascii_start().starts_with(b"[");
+        let changed = self.changes.names().filter_map(|name| self.naming.steps(name));
+        let changed = changed.filter(|steps| is_list != matches!(steps[0], Step::Member(_)));
+        let allowed = self.allowed.iter().filter_map(|name| self.naming.steps(name));
+        // Each step of an allowed name may lead through a list first.
+        let allowed = allowed.map(|steps| 2 * steps.len() - usize::from(!is_list));
+        changed.map(|steps| steps.len()).chain(allowed).max().unwrap_or(0)
+    }
+
     /// Whether a more lenient parser may find something in invalid JSON that is to be hidden.
     pub fn may_hide_in(&self, invalid: &[u8]) -> bool {
         let text = String::from_utf8_lossy(invalid);

@@ -127,6 +127,7 @@ impl BodyEditor {
             None if self.edition == Edition::Basic => return unread(self.fields.may_hide_in(raw)),
             None => return unread(self.hides()),
         };
+        let _charge = body::reserve_edited(values.exchange, raw, self.fields.depth_in(raw))?;
         let render = |(template, kind): &(Template, JsonType)| {
             let value = kind.value(&String::from_utf8_lossy(&template.render(values)?));
             value.ok_or_else(|| Stop::from(Reply::error(400, "A value for the body is not a number")))
