@@ -142,20 +142,15 @@ fn storage_config() -> Field {
         .one_of(["token", "kubernetes"])
         .default("token")
         .describe(UNUSED);
-    let vault = vec![
-        ("https", switch(false)),
-        ("host", typedef::host().describe(UNUSED)),
-        ("port", port()),
-        ("kv_path", text()),
-        ("timeout", number()),
-        ("token", token()),
+    let mut vault = consul.clone();
+    vault.extend([
         ("tls_verify", switch(true)),
         ("tls_server_name", text()),
         ("auth_method", method),
         ("auth_path", text()),
         ("auth_role", text()),
         ("jwt_path", text()),
-    ];
+    ]);
     record(vec![
         (
             "shm",
