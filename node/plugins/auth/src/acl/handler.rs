@@ -18,9 +18,7 @@ static IDENTITY_HEADERS: [HeaderName; 2] = [CONSUMER_GROUPS, GROUPS_HEADER];
 
 pub(super) struct GroupCheck {
     list: List,
-    hide_header: bool,
-    prefers_token: bool,
-    includes_consumer_groups: bool,
+    config: Config,
 }
 
 enum List {
@@ -30,27 +28,21 @@ enum List {
 
 #[derive(Deserialize)]
 pub(super) struct Config {
-    allow: Option<Vec<String>>,
-    deny: Option<Vec<String>>,
+    allow: Vec<String>,
+    deny: Vec<String>,
     hide_groups_header: bool,
     always_use_authenticated_groups: bool,
-    include_consumer_groups: Option<bool>,
+    include_consumer_groups: bool,
 }
 
 impl GroupCheck {
     pub fn configure(config: Config) -> Result<Self, Misconfigured> {
-        let filled = |list: Option<Vec<String>>| list.filter(|list| !list.is_empty());
-        let list = match (filled(config.allow), filled(config.deny)) {
-            (Some(allow), None) => List::Allow(allow),
-            (None, Some(deny)) => List::Deny(deny),
+        let list = match (config.allow.is_empty(), config.deny.is_empty()) {
+            (false, true) => List::Allow(config.allow.clone()),
+            (true, false) => List::Deny(config.deny.clone()),
             _ => return Err(wrong("allow", "exactly one of allow and deny must be set")),
         };
-        Ok(GroupCheck {
-            list,
-            hide_header: config.hide_groups_header,
-            prefers_token: config.always_use_authenticated_groups,
-            includes_consumer_groups: config.include_consumer_groups == Some(true),
-        })
+        Ok(GroupCheck { list, config })
     }
 
     /// With groups that may have to be read from the store.
@@ -67,7 +59,7 @@ impl GroupCheck {
             }
             (None, None) => None,
         };
-        if self.includes_consumer_groups {
+        if self.config.include_consumer_groups {
             let found = exchange.consumer_groups().await.map_err(failed)?;
             for group in found.iter().flat_map(|groups| groups.iter()) {
                 let names = names.get_or_insert_default();
@@ -94,7 +86,9 @@ impl GroupCheck {
 
     #[inline]
     fn groups_of_token<'a>(&self, caller: Caller<'a>) -> Option<&'a Groups> {
-        let counts = self.prefers_token || caller.consumer().is_none() || caller.credential().is_none();
+        let counts = self.config.always_use_authenticated_groups
+            || caller.consumer().is_none()
+            || caller.credential().is_none();
         if counts { caller.groups() } else { None }
     }
 
@@ -106,7 +100,7 @@ impl GroupCheck {
     }
 
     fn set_upstream_headers(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) {
-        match groups.listed().filter(|_| !self.hide_header) {
+        match groups.listed().filter(|_| !self.config.hide_groups_header) {
             Some(listed) if is_of_token => exchange.request.set_header(GROUPS_HEADER, listed),
             Some(listed) => exchange.request.set_header(CONSUMER_GROUPS, listed),
             None => {}
@@ -132,7 +126,7 @@ impl Handler for GroupCheck {
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         // The groups are nearly always at hand: then there is no future.
-        if !self.includes_consumer_groups {
+        if !self.config.include_consumer_groups {
             if let Some(groups) = self.groups_of_token(exchange.caller()).cloned() {
                 return AccessResult::Done(Ok(self.check(exchange, &groups, true)));
             }

@@ -44,10 +44,8 @@ pub(super) struct PasswordCheck {
     results: Arc<ResultCache>,
     /// For how long an answer is used again.
     life: Duration,
-    attribute: String,
-    base_dn: String,
     scheme: String,
-    hide: bool,
+    config: Config,
 }
 
 struct Credentials {
@@ -87,7 +85,7 @@ impl PasswordCheck {
         };
         Ok(PasswordCheck {
             directory: Directory {
-                host: config.ldap_host,
+                host: config.ldap_host.clone(),
                 port: config.ldap_port,
                 encryption,
                 verify: config.verify_ldap_host,
@@ -98,10 +96,8 @@ impl PasswordCheck {
             results: Arc::clone(results),
             life: Duration::try_from_secs_f64(config.cache_ttl.max(0.0))
                 .map_err(|_| wrong("cache_ttl", "out of range"))?,
-            attribute: config.attribute,
-            base_dn: config.base_dn,
-            scheme: config.header_type.unwrap_or_else(|| "ldap".to_owned()),
-            hide: config.hide_credentials,
+            scheme: config.header_type.as_deref().unwrap_or("ldap").to_owned(),
+            config,
         })
     }
 
@@ -120,9 +116,9 @@ impl PasswordCheck {
     async fn is_valid(&self, credentials: &Credentials) -> Result<bool, LdapError> {
         let dn = format!(
             "{}={},{}",
-            self.attribute,
+            self.config.attribute,
             escape(&credentials.username),
-            self.base_dn
+            self.config.base_dn
         );
         let directory = &self.directory;
         let (host, port) = (directory.host.as_bytes(), directory.port.to_be_bytes());
@@ -138,11 +134,14 @@ impl PasswordCheck {
     }
 
     fn admit(&self, exchange: &mut Exchange<'_>, username: &str) {
-        if self.hide {
+        if self.config.hide_credentials {
             exchange.request.remove_header(AUTHORIZATION);
             exchange.request.remove_header(PROXY_AUTHORIZATION);
         }
-        let id = format!("ldap://{}/{}#{username}", self.directory.host, self.base_dn);
+        let id = format!(
+            "ldap://{}/{}#{username}",
+            self.directory.host, self.config.base_dn
+        );
         admit_user(exchange, "ldap-auth", &id, username);
     }
 }

@@ -74,17 +74,14 @@ pub(super) struct Verified {
 pub(super) struct CertificateCheck {
     request: CertificateRequest,
     rules: Rules,
-    need: Need,
     cache_ttl_s: u64,
     subject_pattern: Option<Regex>,
     error_page: Option<HeaderValue>,
-    sends_ssl_headers: bool,
-    sends_certificate: bool,
-    anonymous: Option<String>,
     consumers: Consumers,
     revocation: Arc<Revocation>,
     caches: Arc<Caches>,
     identity_headers: Vec<HeaderName>,
+    config: Config,
 }
 
 impl CertificateCheck {
@@ -95,20 +92,20 @@ impl CertificateCheck {
     ) -> Result<Self, Misconfigured> {
         let config: Config = setup.read(plugin)?;
         let pattern = config.subject_regex.as_deref().map(Regex::new).transpose();
-        let error_page = config.error_page.map(HeaderValue::try_from).transpose();
+        let error_page = config
+            .error_page
+            .as_deref()
+            .map(HeaderValue::try_from)
+            .transpose();
         Ok(CertificateCheck {
-            request: CertificateRequest::new(config.ca_certificates, config.send_ca_dn),
+            request: CertificateRequest::new(config.ca_certificates.clone(), config.send_ca_dn),
             rules: Rules {
                 allows_partial: config.allow_partial_chain,
                 intermediates_max: config.verify_depth.unwrap_or(INTERMEDIATES_MAX),
             },
-            need: config.verify_client,
             cache_ttl_s: config.cache_ttl.ceil() as u64,
             subject_pattern: pattern.map_err(|_| wrong("subject_regex", "not a valid regex"))?,
             error_page: error_page.map_err(|_| wrong("error_page", "not a header value"))?,
-            sends_ssl_headers: config.ssl_client_headers,
-            sends_certificate: config.pass_certificate,
-            anonymous: config.anonymous,
             consumers: setup.read::<Consumers>(plugin)?.configure()?,
             revocation: Revocation::configure(
                 setup.read(plugin)?,
@@ -124,6 +121,7 @@ impl CertificateCheck {
                 ISSUER,
                 CERTIFICATE,
             ]),
+            config,
         })
     }
 
@@ -131,10 +129,10 @@ impl CertificateCheck {
         let sent = exchange.info.tls.map(|tls| tls.certificates).unwrap_or_default();
         let Some(own) = sent.first() else {
             self.set_ssl_headers(exchange, "NONE", None);
-            if self.need != Need::On && self.anonymous.is_none() {
+            if self.config.verify_client != Need::On && self.config.anonymous.is_none() {
                 return self.check_subject("");
             }
-            if self.anonymous.is_none() {
+            if self.config.anonymous.is_none() {
                 exchange.shared.put(Shared::LACKS_CERTIFICATE, ());
             }
             return Err(self.refusal("No required TLS certificate was sent"));
@@ -220,7 +218,7 @@ impl CertificateCheck {
     ) -> Result<(), AuthError> {
         let subject = subject_of(own);
         // The service of an anonymous consumer must not take it for verified.
-        let is_let_in = self.need == Need::OptionalNoCa && invalid.is_of_unknown_authority;
+        let is_let_in = self.config.verify_client == Need::OptionalNoCa && invalid.is_of_unknown_authority;
         let shown = subject
             .as_ref()
             .filter(|_| is_let_in)
@@ -229,7 +227,7 @@ impl CertificateCheck {
         if is_let_in {
             exchange.vouch_for(holder("mtls-auth", "", own));
         }
-        if is_let_in && self.anonymous.is_none() {
+        if is_let_in && self.config.anonymous.is_none() {
             // Anybody can write any name into such a certificate.
             return self.check_subject("");
         }
@@ -269,15 +267,15 @@ impl CertificateCheck {
             }
         };
         // Also with the certificate alone, which may be one of an unknown CA.
-        if self.sends_ssl_headers || self.sends_certificate {
+        if self.config.ssl_client_headers || self.config.pass_certificate {
             set(VERIFY, result);
         }
         let Some((der, subject)) = certificate else { return };
-        if self.sends_ssl_headers {
+        if self.config.ssl_client_headers {
             set(SUBJECT, &subject.name);
             set(ISSUER, &subject.issuer_name);
         }
-        if self.sends_certificate {
+        if self.config.pass_certificate {
             set(CERTIFICATE, &query::encoded(&pem(der)));
         }
     }
@@ -320,12 +318,12 @@ impl Handler for CertificateCheck {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        if is_satisfied(exchange, self.anonymous.as_deref()) {
+        if is_satisfied(exchange, self.config.anonymous.as_deref()) {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(async move {
             let outcome = self.authenticate(exchange).await;
-            finish(exchange, outcome, self.anonymous.as_deref()).await
+            finish(exchange, outcome, self.config.anonymous.as_deref()).await
         })
     }
 }
