@@ -22,11 +22,6 @@ pub(super) struct PasswordCheck {
     hide_credentials: bool,
 }
 
-struct Credentials {
-    username: String,
-    password: String,
-}
-
 impl CredentialCheck for PasswordCheck {
     fn scheme(&self) -> Option<&str> {
         Some("Basic")
@@ -36,15 +31,14 @@ impl CredentialCheck for PasswordCheck {
     /// unknown.
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         for field in [PROXY_AUTHORIZATION, AUTHORIZATION] {
-            let Some(credentials) = self.take(exchange, field) else {
+            let Some((username, given)) = self.take(exchange, field) else {
                 continue;
             };
-            let Some(credential) =
-                find_credential(exchange, CREDENTIALS, "username", &credentials.username).await?
+            let Some(credential) = find_credential(exchange, CREDENTIALS, "username", &username).await?
             else {
                 continue;
             };
-            if !credentials.matches(&credential) {
+            if !matches(&given, &credential) {
                 break;
             }
             let identifier = header_value(&credential, "username")?;
@@ -58,8 +52,8 @@ impl CredentialCheck for PasswordCheck {
 }
 
 impl PasswordCheck {
-    fn take(&self, exchange: &mut Exchange<'_>, field: HeaderName) -> Option<Credentials> {
-        let credentials = Credentials::read(&exchange.request.header(field.as_str())?)?;
+    fn take(&self, exchange: &mut Exchange<'_>, field: HeaderName) -> Option<(String, String)> {
+        let credentials = read(&exchange.request.header(field.as_str())?)?;
         if self.hide_credentials {
             exchange.request.remove_header(field);
         }
@@ -67,22 +61,19 @@ impl PasswordCheck {
     }
 }
 
-impl Credentials {
-    /// Kong: the scheme may begin with a lower-case letter, and the space after it is optional.
-    fn read(value: &[u8]) -> Option<Credentials> {
-        let text = std::str::from_utf8(value).ok()?.trim();
-        let coded = text
-            .strip_prefix("Basic")
-            .or_else(|| text.strip_prefix("basic"))?;
-        let (username, password) = name_and_password(coded)?;
-        Some(Credentials { username, password })
-    }
+/// Kong: the scheme may begin with a lower-case letter, and the space after it is optional.
+fn read(value: &[u8]) -> Option<(String, String)> {
+    let text = std::str::from_utf8(value).ok()?.trim();
+    let coded = text
+        .strip_prefix("Basic")
+        .or_else(|| text.strip_prefix("basic"))?;
+    name_and_password(coded)
+}
 
-    fn matches(&self, credential: &Credential) -> bool {
-        let stored = credential.text("password").unwrap_or_default();
-        let credentials = password::of_consumer(&self.password, &credential.consumer.to_string());
-        credentials.as_bytes().ct_eq(stored.as_bytes()).into()
-    }
+fn matches(given: &str, credential: &Credential) -> bool {
+    let stored = credential.text("password").unwrap_or_default();
+    let credentials = password::of_consumer(given, &credential.consumer.to_string());
+    credentials.as_bytes().ct_eq(stored.as_bytes()).into()
 }
 
 #[cfg(test)]

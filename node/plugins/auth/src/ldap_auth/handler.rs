@@ -48,11 +48,6 @@ pub(super) struct PasswordCheck {
     config: Config,
 }
 
-struct Credentials {
-    username: String,
-    password: String,
-}
-
 impl CredentialCheck for PasswordCheck {
     fn scheme(&self) -> Option<&str> {
         // Kong: only its own scheme is in capitals.
@@ -63,12 +58,12 @@ impl CredentialCheck for PasswordCheck {
     /// Kong: `Proxy-Authorization` counts first.
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         for name in [PROXY_AUTHORIZATION, AUTHORIZATION] {
-            let Some(credentials) = self.read(exchange, &name) else {
+            let Some((username, password)) = self.read(exchange, &name) else {
                 continue;
             };
-            let is_valid = self.is_valid(&credentials).await;
+            let is_valid = self.is_valid(&username, &password).await;
             if is_valid.map_err(|error| PluginError::caused_by("cannot check a password", error))? {
-                self.admit(exchange, &credentials.username);
+                self.admit(exchange, &username);
                 return Ok(());
             }
         }
@@ -101,30 +96,28 @@ impl PasswordCheck {
         })
     }
 
-    fn read(&self, exchange: &Exchange<'_>, name: &HeaderName) -> Option<Credentials> {
+    fn read(&self, exchange: &Exchange<'_>, name: &HeaderName) -> Option<(String, String)> {
         let value = exchange.request.header(name.as_str())?;
         let text = std::str::from_utf8(&value).ok()?.trim();
         let (scheme, coded) = text.split_once(char::is_whitespace)?;
         if !scheme.eq_ignore_ascii_case(&self.scheme) {
             return None;
         }
-        let (username, password) = name_and_password(coded)?;
         // RFC 4513 §5.1.2: servers accept every name without a password, as an anonymous user.
-        (!password.is_empty()).then_some(Credentials { username, password })
+        name_and_password(coded).filter(|(_, password)| !password.is_empty())
     }
 
-    async fn is_valid(&self, credentials: &Credentials) -> Result<bool, LdapError> {
+    async fn is_valid(&self, username: &str, password: &str) -> Result<bool, LdapError> {
         let dn = format!(
             "{}={},{}",
             self.config.attribute,
-            escape(&credentials.username),
+            escape(username),
             self.config.base_dn
         );
         let directory = &self.directory;
         let (host, port) = (directory.host.as_bytes(), directory.port.to_be_bytes());
         // An answer that came without a verified certificate must not count where one is required.
         let tls = [directory.encryption as u8, u8::from(directory.verify)];
-        let password = &credentials.password;
         let question = [host, &port, &tls, dn.as_bytes(), password.as_bytes()];
         let asking = directory.accepts(&dn, password);
         // Includes the time in which this request waits for the answer to another one: if that fails, the next
