@@ -1,17 +1,15 @@
 //! The connection to an external authorizer: its fields, and the client that they make.
 
+use crate::openid::config::http_client;
 use serde::Deserialize;
 use std::sync::Arc;
-use troop_client::{HttpClient, Trust};
+use troop_client::HttpClient;
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     client_certificate::ClientCertificate,
     config::{Milliseconds, flag, wrong},
 };
 use troop_schema::{Field, typedef};
-
-/// A decision is small, but a refusal may be a whole login page.
-const RESPONSE_MAX_BYTES: usize = 1 << 20;
 
 /// Every request makes a call, so there are as many connections as requests that wait for one.
 const IDLE_MAX: usize = 256;
@@ -53,14 +51,9 @@ struct Config {
 
 pub(crate) fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<HttpClient, Misconfigured> {
     let config: Config = setup.read(plugin)?;
-    let trust = match (config.ssl_verify, config.ssl_trusted_certificate.as_deref()) {
-        (false, _) => Trust::Nothing,
-        (true, Some(pem)) => Trust::Own(pem),
-        (true, None) => Trust::System,
-    };
+    let authorities = config.ssl_trusted_certificate.as_deref();
     let timeout = Milliseconds::or(config.timeout, TIMEOUT_MS.into());
-    let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
-    let client = client.map_err(|reason| wrong("ssl_trusted_certificate", reason))?;
+    let client = http_client(authorities, config.ssl_verify, timeout, "ssl_trusted_certificate")?;
     let client = client.keeping_idle_up_to(IDLE_MAX);
     Ok(match &config.client_certificate_id {
         None => client,

@@ -9,7 +9,6 @@ use crate::openid::{
     options::{Methods, Options, UserInfoUse},
     provider::ProviderOptions,
     refusal::{Answer, RefusalOptions},
-    session::SessionOptions,
     signature::TokenRules,
     subject::{HeaderSource, SubjectRules},
 };
@@ -130,7 +129,6 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
         },
         scopes: scope.split_whitespace().map(str::to_owned).collect(),
         subject: subject(config)?,
-        session: SessionOptions::new("session"),
         login: LoginOptions {
             callback_path: Some(callback.map_or(CallbackPath::Toggled, CallbackPath::Fixed)),
             ..LoginOptions::new("authorization")

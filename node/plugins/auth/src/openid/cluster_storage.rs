@@ -101,6 +101,6 @@ fn id(key: &str) -> Uuid {
     Uuid::new_v5(&Uuid::NAMESPACE_OID, key.as_bytes())
 }
 
-fn as_record(value: Value) -> Record {
+pub(crate) fn as_record(value: Value) -> Record {
     value.as_object().cloned().unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::config::{named_header, wrong};
 use troop_schema::Field;
 
-/// Discovery documents and key sets have some KiB.
+/// Discovery documents and key sets have some KiB. An authorizer's refusal may be a whole login page.
 pub(crate) const RESPONSE_MAX_BYTES: usize = 1024 * 1024;
 
 /// Whole seconds of a field that may have a fraction. Null and negative numbers are 0.
@@ -35,7 +35,7 @@ pub(crate) fn trusted_certificate() -> Field {
     )
 }
 
-/// A client for the provider.
+/// A client for the provider, or for an external authorizer.
 pub(crate) fn http_client(
     authorities: Option<&str>,
     is_verified: bool,

@@ -2,6 +2,7 @@
 //! made a week before it is used; older ones still decrypt for some weeks.
 //! Data is bound to a purpose, so that one cookie cannot stand for another.
 
+use super::cluster_storage::as_record;
 use arc_swap::ArcSwap;
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey},
@@ -216,9 +217,7 @@ async fn read_or_make(
     }
     let secret = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
     let record = json!({ "period": name, "secret": secret, "ttl": PERIOD_S * (OLDER_MAX + 3) });
-    let made = records
-        .insert(entity, record.as_object().cloned().unwrap_or_default())
-        .await;
+    let made = records.insert(entity, as_record(record)).await;
     let record = match made {
         Ok(record) => Some(record),
         // Another node was faster.

@@ -278,12 +278,7 @@ impl Engine {
         })?;
         let mut claims = self.claims(&calls, &mut tokens, None).await?;
         claims.user = self.user_info(&calls, &tokens, &claims).await?;
-        Ok(Subject::new(
-            &self.options.subject,
-            provider.configured_issuer(),
-            claims,
-            tokens,
-        ))
+        Ok(self.subject(&provider, claims, tokens))
     }
 
     /// A client of whose token only the provider knows what it means.
@@ -313,12 +308,7 @@ impl Engine {
             ends_s,
             ..Tokens::default()
         };
-        Ok(Subject::new(
-            &self.options.subject,
-            provider.configured_issuer(),
-            sort(found),
-            tokens,
-        ))
+        Ok(self.subject(provider, sort(found), tokens))
     }
 
     /// A client with a token that is checked here.
@@ -352,12 +342,12 @@ impl Engine {
             ends_s: time(&claims.access, "exp"),
             ..Tokens::default()
         };
-        Ok(Subject::new(
-            &self.options.subject,
-            provider.configured_issuer(),
-            claims,
-            tokens,
-        ))
+        Ok(self.subject(provider, claims, tokens))
+    }
+
+    fn subject(&self, provider: &Provider, claims: Claims, tokens: Tokens) -> Subject {
+        let issuer = provider.configured_issuer();
+        Subject::new(&self.options.subject, issuer, claims, tokens)
     }
 
     fn check_kind(&self, kind: Option<TokenKind>) -> Result<(), Refusal> {

@@ -1,6 +1,7 @@
 //! Key pairs of the cluster, for clients that sign and have no key in their configuration.
 //! They are one record, so all nodes have the same. Providers get the public halves from the Admin API.
 
+use super::cluster_storage::as_record;
 use arc_swap::ArcSwapOption;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
@@ -184,10 +185,6 @@ impl OwnKey {
 
 fn id(record: &Record) -> Option<Uuid> {
     record.get("id")?.as_str()?.parse().ok()
-}
-
-fn as_record(value: Value) -> Record {
-    value.as_object().cloned().unwrap_or_default()
 }
 
 fn text(keys: &[OwnKey]) -> String {

@@ -18,7 +18,6 @@ use crate::openid::{
     subject::{ConsumerRules, HeaderSource, SubjectRules},
 };
 use http::{HeaderName, Uri, Version, header::AUTHORIZATION};
-use regex::RegexSet;
 use std::{sync::Arc, time::Duration};
 use troop_client::{HttpClient, HttpProxy, Proxies};
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
@@ -51,9 +50,8 @@ pub(super) fn read(
             client.certificate_http = Some(Arc::clone(&unverified));
         }
     }
+    let provider = config.provider(issuer)?;
     let options = Options {
-        providers: vec![config.provider(issuer)?],
-        clients,
         client_argument: config.client_arg.clone(),
         methods,
         places: config.places(),
@@ -69,8 +67,6 @@ pub(super) fn read(
             leeway_s: config.leeway.0,
             ..TokenRules::default()
         },
-        audiences: None,
-        accepts_id_tokens: false,
         possession: config.possession(),
         checks_active: config.introspection_check_active,
         user_info: UserInfoUse::required_if(
@@ -85,9 +81,8 @@ pub(super) fn read(
         anonymous: config.anonymous.clone(),
         on_preflight: config.run_on_preflight,
         hides_credentials: config.hide_credentials,
-        skips_authenticated: false,
-        open_paths: RegexSet::empty(),
         cache_lifetime: Duration::from_secs(config.cache_ttl.0),
+        ..Options::new(vec![provider], clients, "kong")
     };
     Ok((options, http))
 }
@@ -161,10 +156,7 @@ impl Config {
 
     fn provider(&self, issuer: &str) -> Result<ProviderOptions, Misconfigured> {
         Ok(ProviderOptions {
-            issuer: issuer.to_owned(),
-            document_url: None,
             has_document: !self.using_pseudo_issuer,
-            names_itself: false,
             more_issuers: self.issuers_allowed.clone(),
             endpoints: Endpoints {
                 authorization: self.authorization_endpoint.clone(),
@@ -193,6 +185,7 @@ impl Config {
             },
             lifetime: Duration::from_secs(self.cache_ttl.0),
             interval: Duration::from_secs(self.rediscovery_lifetime.0),
+            ..ProviderOptions::new(issuer)
         })
     }
 

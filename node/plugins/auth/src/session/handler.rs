@@ -10,6 +10,7 @@ use crate::{
     authentication::{GROUPS_HEADER, admit_consumer, admit_without_consumer, consumer_headers_and},
     claimed_groups::ClaimedGroups,
     openid::{
+        cluster_storage::as_record,
         cookie_keys::CookieKeys,
         cookies::{self, SET_COOKIE},
     },
@@ -458,10 +459,6 @@ impl SessionStore {
         self.tasks.spawn("store a session", Box::pin(task));
         Some(())
     }
-}
-
-fn as_record(value: serde_json::Value) -> Record {
-    value.as_object().cloned().unwrap_or_default()
 }
 
 impl Login {
