@@ -72,10 +72,10 @@ pub(super) async fn connect(
 
 async fn open(lua: &Lua, address: &Address) -> std::result::Result<Transport, Failed> {
     let connected = match address {
-        Address::Unix(path) => connect_unix(path).await.map(Transport::Unix),
+        Address::Unix(path) => connect_unix(path).await.map(Transport::Right),
         Address::Host(host, port) => {
             let addresses = names::resolve(lua, host, *port).await?;
-            connect_tcp(&addresses).await.map(Transport::Tcp)
+            connect_tcp(&addresses).await.map(Transport::Left)
         }
     };
     connected.map_err(|error| error_text(&error))

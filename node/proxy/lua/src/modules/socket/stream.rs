@@ -14,6 +14,7 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 use troop_client::TrustGeneration;
 
 /// A failed operation: the text for the script.
@@ -22,10 +23,7 @@ pub(super) type Failed = String;
 /// Bytes that one read takes from a connection: the size of a TLS record.
 const READ_BYTES: usize = 16 * 1024;
 
-pub(super) enum Transport {
-    Tcp(TcpStream),
-    Unix(UnixStream),
-}
+pub(super) type Transport = Either<TcpStream, UnixStream>;
 
 pub(super) enum Stream {
     Plain(Transport),
@@ -57,8 +55,8 @@ impl Stream {
     pub fn set_option(&self, name: &str, value: &Value) -> Result<(), Failed> {
         let flag = !matches!(value, Value::Nil | Value::Boolean(false)) && value.as_usize() != Some(0);
         let socket = match self.transport() {
-            Transport::Tcp(stream) => SockRef::from(stream),
-            Transport::Unix(stream) => SockRef::from(stream),
+            Transport::Left(stream) => SockRef::from(stream),
+            Transport::Right(stream) => SockRef::from(stream),
         };
         let number = value
             .as_usize()
@@ -108,8 +106,7 @@ pub(super) fn error_text(error: &io::Error) -> Failed {
 macro_rules! forward {
     ($stream:expr, $method:ident($($argument:expr),*)) => {
         match $stream.get_mut() {
-            Stream::Plain(Transport::Tcp(stream)) => Pin::new(stream).$method($($argument),*),
-            Stream::Plain(Transport::Unix(stream)) => Pin::new(stream).$method($($argument),*),
+            Stream::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Stream::Tls(stream, _) => Pin::new(stream).$method($($argument),*),
         }
     };
@@ -136,38 +133,5 @@ impl AsyncWrite for Stream {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         forward!(self, poll_shutdown(cx))
-    }
-}
-
-macro_rules! forward_transport {
-    ($stream:expr, $method:ident($($argument:expr),*)) => {
-        match $stream.get_mut() {
-            Transport::Tcp(stream) => Pin::new(stream).$method($($argument),*),
-            Transport::Unix(stream) => Pin::new(stream).$method($($argument),*),
-        }
-    };
-}
-
-impl AsyncRead for Transport {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        forward_transport!(self, poll_read(cx, buffer))
-    }
-}
-
-impl AsyncWrite for Transport {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        forward_transport!(self, poll_write(cx, bytes))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        forward_transport!(self, poll_flush(cx))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        forward_transport!(self, poll_shutdown(cx))
     }
 }
