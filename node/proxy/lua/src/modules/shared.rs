@@ -6,7 +6,7 @@ pub(super) mod lock;
 
 use dictionary::{Dictionary, Found, Full, Item};
 use mlua::{
-    Error, FromLuaMulti, IntoLua, Lua, LuaString, MultiValue, Result, Table, UserData, UserDataMethods, Value,
+    Error, FromLuaMulti, Lua, LuaString, MultiValue, Result, Table, UserData, UserDataMethods, Value,
 };
 use std::{
     collections::BTreeMap,
@@ -177,22 +177,19 @@ impl UserData for Handle {
         add(methods, "incr", incr);
         add(methods, "ttl", |lua, handle, key, ()| {
             let ttl = handle.with(|dictionary| dictionary.ttl(key));
-            outcome(lua, ttl.ok_or("not found"))
+            lua.pack_multi(ttl.ok_or("not found"))
         });
         add(methods, "expire", |lua, handle, key, seconds: f64| {
             let ttl = time_to_live(Some(seconds))?;
             let found = handle.with(|dictionary| dictionary.expire(key, ttl));
-            outcome(lua, if found { Ok(true) } else { Err("not found") })
+            lua.pack_multi(if found { Ok(true) } else { Err("not found") })
         });
         for (name, at_front) in [("lpush", true), ("rpush", false)] {
             add(methods, name, move |lua, handle, key, value: Value| {
                 let Some(item) = item_of(&value).filter(|item| !matches!(item, Item::Boolean(_))) else {
-                    return outcome::<usize>(lua, Err("bad value type"));
+                    return lua.pack_multi((Value::Nil, "bad value type"));
                 };
-                outcome(
-                    lua,
-                    handle.with(|dictionary| dictionary.push(key, item, at_front)),
-                )
+                lua.pack_multi(handle.with(|dictionary| dictionary.push(key, item, at_front)))
             });
         }
         for (name, at_front) in [("lpop", true), ("rpop", false)] {
@@ -205,7 +202,7 @@ impl UserData for Handle {
             });
         }
         add(methods, "llen", |lua, handle, key, ()| {
-            outcome(lua, handle.with(|dictionary| dictionary.length(key)))
+            lua.pack_multi(handle.with(|dictionary| dictionary.length(key)))
         });
         methods.add_method("get_keys", |lua, handle, max: Option<usize>| {
             // nginx: 1024 unless another number is asked for, 0 for all.
@@ -265,13 +262,6 @@ fn add<M: UserDataMethods<Handle>, A: FromLuaMulti>(
 
 /// nginx's limit.
 const KEY_MAX_BYTES: usize = 65_535;
-
-fn outcome<T: IntoLua>(lua: &Lua, result: std::result::Result<T, &'static str>) -> Result<MultiValue> {
-    match result {
-        Ok(value) => lua.pack_multi(value),
-        Err(error) => lua.pack_multi((Value::Nil, error)),
-    }
-}
 
 fn item_of(value: &Value) -> Option<Item> {
     Some(match value {
