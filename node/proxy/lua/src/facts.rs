@@ -1,6 +1,5 @@
 //! Copies of what the gateway shows of a request in one phase and not in a later one.
 
-use base64::{Engine, prelude::BASE64_STANDARD as STANDARD};
 use bytes::Bytes;
 use http::Version;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -58,18 +57,6 @@ impl TlsFacts {
             certificates: &self.certificates,
         }
     }
-}
-
-/// A certificate as text.
-pub(crate) fn pem(der: &[u8]) -> String {
-    const LINE: usize = 64;
-    let encoded = STANDARD.encode(der);
-    let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-    for line in encoded.as_bytes().chunks(LINE) {
-        pem.extend(line.iter().copied().map(char::from));
-        pem.push('\n');
-    }
-    pem + "-----END CERTIFICATE-----\n"
 }
 
 #[derive(Clone, Debug)]

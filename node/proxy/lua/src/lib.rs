@@ -41,6 +41,7 @@ mod mirrored;
 mod modules;
 mod nginx;
 mod pdk;
+mod pem;
 mod phase;
 mod plain;
 mod plugin_server;

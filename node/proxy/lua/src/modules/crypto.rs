@@ -12,7 +12,7 @@ pub(super) mod number;
 pub(super) mod pkey;
 pub(super) mod random;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use crate::pem::pem;
 use mlua::{IntoLuaMulti, Lua, MultiValue, Result, Value};
 
 /// A value for the script, or nil and why there is none.
@@ -30,16 +30,4 @@ fn bytes(lua: &Lua, bytes: Outcome<Vec<u8>>) -> Result<MultiValue> {
         Ok(bytes) => lua.pack_multi(lua.create_string(bytes)?),
         Err(error) => lua.pack_multi((Value::Nil, error)),
     }
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let lines: Vec<&str> = (0..text.len())
-        .step_by(64)
-        .map(|start| &text[start..text.len().min(start + 64)])
-        .collect();
-    format!(
-        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
-        lines.join("\n")
-    )
 }

@@ -7,11 +7,11 @@ use super::{
     upstream,
 };
 use crate::{
-    facts::pem,
     headers::{
         each_request_header, each_request_header_like, each_response_header, facts, normalized, request_head,
         size, status,
     },
+    pem::pem,
     phase::Phase,
     stage::{Stage, exchange, on_exchange, on_record, within},
 };
@@ -253,7 +253,10 @@ fn of_connection(stage: &mut dyn Stage, name: &str) -> Result<Option<String>> {
     }
     let facts = facts(stage)?;
     let tls = facts.tls.as_ref();
-    let certificate = || tls.and_then(|tls| tls.certificates.first()).map(|der| pem(der));
+    let certificate = || {
+        tls.and_then(|tls| tls.certificates.first())
+            .map(|der| pem("CERTIFICATE", der))
+    };
     Ok(match name {
         "host" => Some(request::host(stage)?),
         "server_name" => Some(facts.host.clone()),

@@ -2,9 +2,9 @@
 
 use crate::{
     database::Database,
-    facts::pem,
     headers::{facts, identity},
     kept::Kept,
+    pem::pem,
     phase::Phase,
     records::from_json,
     runtime::Runtime,
@@ -66,7 +66,7 @@ fn certificates(_: &Lua, (): ()) -> Result<Option<String>> {
         let facts = facts(stage)?;
         let chain = facts.tls.as_ref().map(|tls| tls.certificates.as_slice());
         let chain = chain.unwrap_or_default();
-        Ok((!chain.is_empty()).then(|| chain.iter().map(|der| pem(der)).collect()))
+        Ok((!chain.is_empty()).then(|| chain.iter().map(|der| pem("CERTIFICATE", der)).collect()))
     })
 }
 
