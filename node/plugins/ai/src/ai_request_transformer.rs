@@ -3,7 +3,7 @@
 use crate::{
     call::TextTransformer,
     request::{BodyLimit, refusal, too_large},
-    schema::{call_checks, call_fields},
+    schema::call_schema,
 };
 use serde::Deserialize;
 use std::sync::Arc;
@@ -41,11 +41,8 @@ impl Plugin for AiRequestTransformer {
         let prompt = Field::string()
             .required()
             .describe("What the model shall do with the body.");
-        let fields = [("prompt", prompt)].into_iter().chain(call_fields());
-        let schema = PluginSchema::new(NAME, fields.collect()).without_consumer();
-        call_checks()
-            .into_iter()
-            .fold(schema, PluginSchema::check)
+        call_schema(NAME, vec![("prompt", prompt)])
+            .without_consumer()
             .described(DESCRIPTOR)
     }
 

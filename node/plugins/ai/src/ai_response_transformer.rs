@@ -1,10 +1,6 @@
 //! `ai-response-transformer`: lets a model change response bodies, and on request status and headers too.
 
-use crate::{
-    call::TextTransformer,
-    request::error,
-    schema::{call_checks, call_fields},
-};
+use crate::{call::TextTransformer, request::error, schema::call_schema};
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
@@ -40,7 +36,7 @@ impl Plugin for AiResponseTransformer {
 
     /// Kong's fields and defaults.
     fn schema(&self) -> PluginSchema {
-        let own = [
+        let own = vec![
             (
                 "prompt",
                 Field::string()
@@ -54,12 +50,7 @@ impl Plugin for AiResponseTransformer {
                 ),
             ),
         ];
-        let fields = own.into_iter().chain(call_fields());
-        let schema = PluginSchema::new(NAME, fields.collect());
-        call_checks()
-            .into_iter()
-            .fold(schema, PluginSchema::check)
-            .described(DESCRIPTOR)
+        call_schema(NAME, own).described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

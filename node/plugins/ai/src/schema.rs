@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use troop_plugins_shared::pattern;
-use troop_schema::{Branch, Check, Field, Masking, Match, Record, Shape, typedef};
+use troop_schema::{Branch, Check, Field, Masking, Match, PluginSchema, Record, Shape, typedef};
 
 /// In the order in which messages list them.
 const PROVIDERS: [&str; 9] = [
@@ -332,8 +332,25 @@ fn checks() -> Vec<Check> {
     ]
 }
 
+/// The schema of a plugin that calls a model itself. Its own fields come first.
+pub(crate) fn call_schema(name: &'static str, mut fields: Vec<(&'static str, Field)>) -> PluginSchema {
+    fields.extend(call_fields());
+    let is_chat = Check::conditional(
+        "config.llm.route_type",
+        Match::not_one_of(["llm/v1/chat"]),
+        "config.llm.route_type",
+        Match::eq("llm/v1/chat"),
+    )
+    .or_say("'config.llm.route_type' must be 'llm/v1/chat' for AI transformer plugins");
+    let both = |host, port| Check::MutuallyRequired(vec![host, port]);
+    PluginSchema::new(name, fields)
+        .check(is_chat)
+        .check(both("config.http_proxy_host", "config.http_proxy_port"))
+        .check(both("config.https_proxy_host", "config.https_proxy_port"))
+}
+
 /// The proxies and limits of plugins that call a model themselves.
-pub(crate) fn call_fields() -> Vec<(&'static str, Field)> {
+fn call_fields() -> Vec<(&'static str, Field)> {
     let host = |text| Field::string().describe(text);
     let port = |text| typedef::port().describe(text);
     vec![
@@ -364,21 +381,6 @@ pub(crate) fn call_fields() -> Vec<(&'static str, Field)> {
             "llm",
             Field::record_of(model_shape(Vec::new())).describe("The model that is called."),
         ),
-    ]
-}
-
-/// The checks of those fields.
-pub(crate) fn call_checks() -> [Check; 3] {
-    [
-        Check::conditional(
-            "config.llm.route_type",
-            Match::not_one_of(["llm/v1/chat"]),
-            "config.llm.route_type",
-            Match::eq("llm/v1/chat"),
-        )
-        .or_say("'config.llm.route_type' must be 'llm/v1/chat' for AI transformer plugins"),
-        Check::MutuallyRequired(vec!["config.http_proxy_host", "config.http_proxy_port"]),
-        Check::MutuallyRequired(vec!["config.https_proxy_host", "config.https_proxy_port"]),
     ]
 }
 
