@@ -2,7 +2,7 @@
 
 use crate::{
     json::Json,
-    native::{ClientFormat, Message},
+    native::{ClientFormat, Prompt},
     request::{BodyLimit, read_json, refusal},
     schema::{llm_format_field, max_body_field},
 };
@@ -70,12 +70,12 @@ impl Plugin for AiPromptDecorator {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(Decorator::configure(setup.read(self)?)))
+        Ok(Arc::new(setup.read::<Decorator>(self)?))
     }
 }
 
 #[derive(Deserialize)]
-struct Options {
+struct Decorator {
     prompts: Prompts,
     llm_format: ClientFormat,
     max_request_body_size: BodyLimit,
@@ -87,35 +87,13 @@ struct Prompts {
     append: Vec<Prompt>,
 }
 
-#[derive(Deserialize)]
-struct Prompt {
-    role: String,
-    content: String,
-}
-
-struct Decorator {
-    before: Vec<Message>,
-    after: Vec<Message>,
-    format: ClientFormat,
-    max_bytes: usize,
-}
-
 impl Decorator {
-    fn configure(config: Options) -> Self {
-        let messages = |list: Vec<Prompt>| list.into_iter().map(|one| (one.role, one.content)).collect();
-        Decorator {
-            before: messages(config.prompts.prepend),
-            after: messages(config.prompts.append),
-            format: config.llm_format,
-            max_bytes: config.max_request_body_size.0,
-        }
-    }
-
     async fn decorate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let document = read_json::<Json>(exchange, self.max_bytes).await?;
+        let document = read_json::<Json>(exchange, self.max_request_body_size.0).await?;
         let (mut document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
-        if !self.format.decorate(&mut document, &self.before, &self.after) {
+        let Prompts { prepend, append } = &self.prompts;
+        if !self.llm_format.decorate(&mut document, prepend, append) {
             return Err(refusal("this LLM route only supports llm/chat type requests"));
         }
         exchange.request.body().replace(document.to_string().into());

@@ -18,6 +18,13 @@ pub(crate) enum ClientFormat {
 /// Role and text.
 pub(crate) type Message = (String, String);
 
+/// A message that a configuration adds.
+#[derive(Deserialize)]
+pub(crate) struct Prompt {
+    role: String,
+    content: String,
+}
+
 /// Reads `llm_format`.
 impl From<Option<String>> for ClientFormat {
     fn from(name: Option<String>) -> Self {
@@ -62,16 +69,16 @@ impl ClientFormat {
     }
 
     /// Adds messages before and after the others. `false` if the request has no messages.
-    pub fn decorate(self, request: &mut Json, before: &[Message], after: &[Message]) -> bool {
+    pub fn decorate(self, request: &mut Json, before: &[Prompt], after: &[Prompt]) -> bool {
         let Some(Json::List(list)) = request.get_mut(self.list()).filter(|list| !list.is_empty()) else {
             return false;
         };
         let (mut system, mut all) = (Vec::new(), Vec::new());
-        let mut add = |messages: &[Message], all: &mut Vec<Json>| {
-            for (role, text) in messages {
-                match self.message(role, text) {
+        let mut add = |messages: &[Prompt], all: &mut Vec<Json>| {
+            for Prompt { role, content } in messages {
+                match self.message(role, content) {
                     Some(message) => all.push(message),
-                    None => system.push(object! {"text": &**text}),
+                    None => system.push(object! {"text": &**content}),
                 }
             }
         };
@@ -127,12 +134,16 @@ mod tests {
     #[track_caller]
     fn check(format: ClientFormat, request: Value, expected: Value) {
         let mut request = Json::from(request);
-        let system = [("system".to_owned(), "s".to_owned())];
-        let user = [("user".to_owned(), "u".to_owned())];
+        let prompt = |role: &str, content: &str| Prompt {
+            role: role.to_owned(),
+            content: content.to_owned(),
+        };
+        let system = [prompt("system", "s")];
+        let user = [prompt("user", "u")];
         assert!(format.decorate(&mut request, &system, &user));
         assert_eq!(json!(request), expected);
         let messages = format.messages(&expected).expect("messages");
-        assert_eq!(messages.last(), Some(&user[0]));
+        assert_eq!(messages.last(), Some(&("user".to_owned(), "u".to_owned())));
         assert!(!format.decorate(&mut object! {"prompt": "x"}, &system, &user));
     }
 
