@@ -3,7 +3,10 @@
 //! `{services={[2]="…",{host="required field missing"}}}`: members sorted, no blanks, elements by number once
 //! there was a gap. The multi-line form of the Admin API's messages is in `troop-schema`.
 
-use troop_schema::{FieldError, FieldErrors};
+use troop_schema::{
+    FieldError, FieldErrors,
+    lua::{key, list_members, quoted},
+};
 
 pub(crate) fn table(errors: &FieldErrors) -> String {
     let members = errors
@@ -21,40 +24,17 @@ fn value(error: &FieldError) -> String {
 }
 
 fn elements(list: &[Option<FieldError>]) -> Vec<String> {
-    let gap = list.iter().position(Option::is_none).unwrap_or(list.len());
-    list.iter()
-        .enumerate()
-        .filter_map(|(at, error)| {
-            let value = value(error.as_ref()?);
-            Some(if at < gap {
-                value
-            } else {
-                format!("[{}]={value}", at + 1)
-            })
+    list_members(list)
+        .into_iter()
+        .map(|(key, error)| match key {
+            Some(key) => format!("{key}={}", value(error)),
+            None => value(error),
         })
         .collect()
 }
 
 fn braced(members: Vec<String>) -> String {
     format!("{{{}}}", members.join(","))
-}
-
-fn key(name: &str) -> String {
-    let letters = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    if name.chars().all(letters) && !name.starts_with(|c: char| c.is_ascii_digit()) {
-        name.to_owned()
-    } else {
-        format!("[{}]", quoted(name))
-    }
-}
-
-/// In quotes, or in long brackets if it has several lines.
-fn quoted(text: &str) -> String {
-    if text.contains('\n') {
-        format!("[[{text}]]")
-    } else {
-        format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
-    }
 }
 
 #[cfg(test)]

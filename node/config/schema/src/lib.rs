@@ -28,7 +28,7 @@ mod function;
 mod infer;
 pub mod json_schema;
 mod layers;
-mod lua;
+pub mod lua;
 pub mod managed;
 mod masking;
 mod masking_rule;

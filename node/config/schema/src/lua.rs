@@ -41,7 +41,7 @@ fn write_error(out: &mut String, error: &FieldError, depth: usize) {
 }
 
 /// Elements before the first gap have no key, those after it their number.
-fn list_members(list: &[Option<FieldError>]) -> Vec<(Option<String>, &FieldError)> {
+pub fn list_members(list: &[Option<FieldError>]) -> Vec<(Option<String>, &FieldError)> {
     let gap = list.iter().position(Option::is_none).unwrap_or(list.len());
     list.iter()
         .enumerate()
@@ -71,7 +71,7 @@ fn indent(out: &mut String, depth: usize) {
     out.extend(std::iter::repeat_n("  ", depth));
 }
 
-fn key(name: &str) -> String {
+pub fn key(name: &str) -> String {
     let plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
         && !name.starts_with(|c: char| c.is_ascii_digit());
     if plain {
@@ -82,7 +82,7 @@ fn key(name: &str) -> String {
 }
 
 /// In quotes, or in long brackets if it has several lines.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     if text.contains('\n') {
         return format!("[[{text}]]");
     }
