@@ -135,7 +135,12 @@ pub(crate) fn reference(value: &Value) -> Option<Uuid> {
     value.get("id")?.as_str()?.parse().ok()
 }
 
-pub(crate) fn id_of(record: &Record) -> Option<Uuid> {
+/// The id of the record that `field` refers to.
+pub fn parent_id(record: &Record, field: &str) -> Option<Uuid> {
+    reference(record.get(field)?)
+}
+
+pub fn id_of(record: &Record) -> Option<Uuid> {
     record.get("id")?.as_str()?.parse().ok()
 }
 

@@ -36,6 +36,7 @@ pub use bulk::{BulkWrite, Conditions};
 pub use catalog::{Catalog, Found, Parent, Selector, decode};
 pub use current::CurrentCatalog;
 pub use error::{CatalogError, Unresolved};
+pub use layout::{id_of, parent_id};
 pub use page::{Page, PageQuery, page_size};
 pub use plugin_code::{LIBRARY_DIRECTORY, PLUGIN_CODE, PluginCode, PluginCodeError, StoredCode};
 pub use prepared_write::PreparedWrite;

@@ -3,7 +3,7 @@
 
 use crate::roles::{role::EntityRights, visible::is_parent};
 use serde_json::Value;
-use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector};
+use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector, id_of, parent_id};
 use troop_schema::{Entity, MEMBERSHIPS, Record, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::ReadView;
@@ -179,7 +179,7 @@ impl ProtectedPlugins<'_> {
         for service in self.services(before)? {
             plugins.extend(self.in_force("service", service, before)?);
         }
-        plugins.extend(self.in_force("route", id(before.get("id")), before)?);
+        plugins.extend(self.in_force("route", id_of(before), before)?);
         Ok(plugins.into_iter().find(|plugin| {
             let runs_for = |protocol: &Value| protocols(plugin).contains(protocol);
             protocols(before).iter().any(runs_for) && !added.iter().copied().all(runs_for)
@@ -204,7 +204,7 @@ impl ProtectedPlugins<'_> {
             let route = parent_id(plugin, "route").filter(|_| field == "service");
             self.is_protected(plugin)
                 && plugin.get("enabled") != Some(&Value::Bool(false))
-                && route.is_none_or(|route| Some(route) == id(record.get("id")))
+                && route.is_none_or(|route| Some(route) == id_of(record))
         };
         let mut found = Vec::new();
         loop {
@@ -234,12 +234,4 @@ fn protocols(record: &Record) -> &[Value] {
         .get("protocols")
         .and_then(Value::as_array)
         .map_or(&[], Vec::as_slice)
-}
-
-fn parent_id(record: &Record, field: &str) -> Option<Uuid> {
-    id(record.get(field)?.get("id"))
-}
-
-fn id(value: Option<&Value>) -> Option<Uuid> {
-    value?.as_str()?.parse().ok()
 }

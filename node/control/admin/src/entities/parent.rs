@@ -10,7 +10,7 @@ use crate::{
 };
 use http::{Method, StatusCode};
 use serde_json::Value;
-use troop_catalog::{Found, PreparedWrite, Selector};
+use troop_catalog::{Found, PreparedWrite, Selector, parent_id};
 use troop_schema::{Entity, Record, WriteContext};
 use troop_store::ReadView;
 use uuid::Uuid;
@@ -60,7 +60,7 @@ impl Reference<'_, '_> {
 
     fn find(&self, view: &dyn ReadView, now_ms: u64) -> Result<Option<Found>, ApiError> {
         let child = self.scope.find(view, now_ms)?.ok_or(ApiError::NotFound)?;
-        match referred(&child.record, self.field) {
+        match parent_id(&child.record, self.field) {
             Some(id) => self.find_parent(view, id, now_ms),
             None => Ok(None),
         }
@@ -117,8 +117,4 @@ impl Reference<'_, '_> {
             context,
         )?))
     }
-}
-
-fn referred(record: &Record, field: &str) -> Option<Uuid> {
-    record.get(field)?.get("id")?.as_str()?.parse().ok()
 }

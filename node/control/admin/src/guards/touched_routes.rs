@@ -7,7 +7,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::HashSet;
-use troop_catalog::Catalog;
+use troop_catalog::{Catalog, parent_id};
 use troop_schema::{Record, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision};
@@ -88,14 +88,14 @@ impl TouchedRoutes {
 
     fn add(&mut self, parents: &mut Parents, entity: &str, id: Uuid, versions: &[Option<Record>; 2]) {
         for record in versions.iter().flatten() {
-            match (entity, parent(record, "route"), parent(record, "service")) {
+            match (entity, parent_id(record, "route"), parent_id(record, "service")) {
                 ("routes", ..) => self.routes.extend([id]),
                 ("services", ..) => {
                     parents.services.insert(id);
                     parents.service_names.extend(text(record, "name"));
                 }
                 ("upstreams", ..) => parents.upstream_names.extend(text(record, "name")),
-                ("targets", ..) => parents.upstreams.extend(parent(record, "upstream")),
+                ("targets", ..) => parents.upstreams.extend(parent_id(record, "upstream")),
                 (_, Some(route), _) => self.routes.extend([route]),
                 (_, None, Some(service)) => parents.services.extend([service]),
                 (_, None, None) => self.is_all = true,
@@ -144,7 +144,7 @@ impl TouchedRoutes {
         }
         if !parents.services.is_empty() {
             catalog.each(view, "routes", now_ms, &mut |id, route| {
-                let service = parent(&route, "service").unwrap_or_default();
+                let service = parent_id(&route, "service").unwrap_or_default();
                 let is_touched = |name: &str| parents.service_names.contains(&name.to_ascii_lowercase());
                 if parents.services.contains(&service) || backend_services(&route).any(is_touched) {
                     self.routes.insert(id);
@@ -172,10 +172,6 @@ fn matches_less(before: &Record, after: &Record) -> bool {
         old != new
     };
     MATCHED_LISTS.iter().any(is_shorter) || MATCHED_VALUES.iter().any(differs)
-}
-
-fn parent(record: &Record, field: &str) -> Option<Uuid> {
-    record.get(field)?.get("id")?.as_str()?.parse().ok()
 }
 
 /// Host names are compared without case.
