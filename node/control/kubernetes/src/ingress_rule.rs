@@ -64,6 +64,11 @@ impl Plugin {
 }
 
 impl Rule {
+    pub fn as_written(&self) -> Option<(PathType, &str)> {
+        let (path_type, path) = self.written.as_ref()?;
+        Some((*path_type, path.as_str()))
+    }
+
     /// The first reason stays.
     pub fn close(&mut self, reason: impl Into<String>) {
         self.closed.get_or_insert_with(|| reason.into());

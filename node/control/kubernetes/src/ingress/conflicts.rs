@@ -22,10 +22,7 @@ pub fn resolve<'a>(
     });
     for rule in rules.iter().filter(|rule| rule.suffix.is_empty()) {
         let host = rule.host.as_deref().unwrap_or_default();
-        let path = rule
-            .written
-            .as_ref()
-            .map(|(path_type, path)| (*path_type, path.as_str()));
+        let path = rule.as_written();
         let oldest = classes.oldest::<Ingress>(view, BY_PATH, &path_key(&ingress.meta, host, path));
         if let Some(older) = oldest.filter(|oldest| oldest.meta.age_order() < ingress.meta.age_order()) {
             let what = path.map_or("the default backend".to_owned(), |(_, path)| {

@@ -52,10 +52,7 @@ pub fn report(cx: &mut Context<'_, '_>, rules: &[Rule]) {
     cx.or_warn(cookie_rules(annotations).map(Some));
     for rule in rules {
         let host = rule.host.as_deref().unwrap_or_default();
-        let path = rule
-            .written
-            .as_ref()
-            .map(|(path_type, path)| (*path_type, path.as_str()));
+        let path = rule.as_written();
         let main = cx
             .classes
             .oldest::<Ingress>(cx.view, BY_PATH, &path_key(meta, host, path));

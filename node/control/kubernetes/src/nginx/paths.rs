@@ -50,10 +50,7 @@ pub fn select(cx: &Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) {
 /// The router prefers a regex to a prefix, but an older Ingress of another namespace must keep the same path.
 fn regex_priority(cx: &Context<'_, '_>, rule: &Rule, path: &str) -> i64 {
     let meta = &cx.ingress.meta;
-    let as_written = rule
-        .written
-        .as_ref()
-        .map(|(path_type, path)| (*path_type, path.as_str()));
+    let as_written = rule.as_written();
     let key = path_key(meta, rule.host.as_deref().unwrap_or_default(), as_written);
     match cx.classes.oldest::<Ingress>(cx.view, BY_PATH, &key) {
         Some(oldest) if oldest.meta.namespace != meta.namespace => length(path.trim_end_matches('/')) - 1,
