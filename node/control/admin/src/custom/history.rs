@@ -79,12 +79,7 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (since, before) = (moment("since")?, moment("before")?);
     let size = request.query.size(SIZE_DEFAULT, SIZE_MAX)?;
     let run_time = request.query.is_on("run_time");
-    let entities: Vec<String> = request
-        .query
-        .get("entity")
-        .map(str::to_owned)
-        .into_iter()
-        .collect();
+    let entity = request.query.get("entity").map(str::to_owned);
     api.ready_to_read(request).await?;
     let (revision, floor, page) = reading(api, move |catalog, view| {
         let (history, now) = (view.history(), view.revision());
@@ -92,7 +87,7 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         let query = EntryQuery {
             filter: RecordFilter {
                 run_time,
-                ..RecordFilter::of(catalog, view, &entities, now_ms)?
+                ..RecordFilter::of(catalog, view, entity.as_slice(), now_ms)?
             },
             after: since.map_or(Ok(Revision::ZERO), |since| since.revision_or_start(history, now))?,
             before: match before {
@@ -161,12 +156,7 @@ async fn diff(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .get("to")
         .map(|text| Moment::parse("to", text, now_ms));
     let (to, run_time) = (to.transpose()?, request.query.is_on("run_time"));
-    let entities: Vec<String> = request
-        .query
-        .get("entity")
-        .map(str::to_owned)
-        .into_iter()
-        .collect();
+    let entity = request.query.get("entity").map(str::to_owned);
     api.ready_to_read(request).await?;
     let (head, records) = reading(api, move |catalog, view| {
         let (history, now) = (view.history(), view.revision());
@@ -179,7 +169,7 @@ async fn diff(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         }
         let filter = RecordFilter {
             run_time,
-            ..RecordFilter::of(catalog, view, &entities, now_ms)?
+            ..RecordFilter::of(catalog, view, entity.as_slice(), now_ms)?
         };
         let records = ChangedRecords::between(history, catalog.registry(), (from, to), &filter)?;
         Ok((
