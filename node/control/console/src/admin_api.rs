@@ -202,9 +202,7 @@ impl AdminApi {
 
     /// `body` is sent as JSON, unless it is null. An answer without a body is null.
     pub(crate) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, Refused> {
-        let response = self.response(method, path, Some(body)).await;
-        self.note(&response);
-        document(path, response).await
+        self.change(method, path, body, HeaderMap::new()).await
     }
 
     /// The same with further headers.
