@@ -296,3 +296,15 @@ fn a_failing_authorizer_fails_the_request_and_holds_up_no_other() {
         .expect("a response")
         .expecting(500);
 }
+
+#[test]
+fn the_request_timeout_of_a_route_covers_the_wait_for_the_authorizer() {
+    let (origin, node) = (Origin::start("origin"), Node::single(&[]));
+    let silent = Listener::start(|mut stream, _| stream.read_to_end(&mut Vec::new()).map(drop));
+    protect(&node, "r", &origin, silent.address(), json!({"timeout": 60_000}));
+    let limited = json!({"timeouts": {"request": 500}});
+    node.admin().patch("/routes/r?wait=all", &limited).expecting(200);
+    // The plugin's own timeout would give a 500.
+    node.proxy(&get("/r", "ann")).expecting(504);
+    assert_eq!(origin.hits(), 0);
+}
