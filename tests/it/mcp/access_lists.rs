@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use troop_tests::{
     deadline::{DEADLINE, eventually},
     http_server::HttpServer,
+    identity_provider::IdentityProvider,
     node::Node,
     origin::{Origin, echoed},
     wire::Request,
@@ -173,4 +174,38 @@ fn a_server_gets_only_allowed_calls_and_its_lists_are_filtered() {
         listed["rpc"][0]["response_body_size"].as_u64() > Some(0),
         "{listed}"
     );
+}
+
+#[test]
+fn the_groups_in_a_token_count_for_both_lists() {
+    let (origin, provider, node) = (
+        Origin::start("origin"),
+        IdentityProvider::start(3600),
+        Node::single(&[]),
+    );
+    for group in ["staff", "guests"] {
+        create(&node, "/consumer_groups", json!({"name": group}));
+    }
+    let tools = json!([
+        {"name": "inner", "description": "d", "acl": {"allow": ["staff"]}},
+        {"name": "outer", "description": "d", "acl": {"deny": ["staff"]}},
+    ]);
+    for field in ["authenticated_groups_claim", "consumer_groups_claim"] {
+        let config = json!({"mode": "conversion-listener", "include_consumer_groups": true, "tools": tools});
+        add_route_with(&node, field, origin.address(), PLUGIN, config);
+        let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"], field: ["groups"]});
+        let login = json!({"name": "openid-connect", "config": config});
+        create(&node, &format!("/routes/{field}/plugins"), login);
+        let path = format!("/{field}");
+        for (group, allowed, denied) in [("staff", "inner", "outer"), ("guests", "outer", "inner")] {
+            let token = provider.token(json!({"sub": "ann", "groups": [group]}));
+            let with_token = |request: Request| request.header("Authorization", &format!("Bearer {token}"));
+            assert_eq!(names(&node, &with_token(list(&path))), [allowed], "{field}");
+            for (tool, status) in [(allowed, 200), (denied, 403)] {
+                node.proxy(&with_token(call(&path, tool, json!({}))))
+                    .expecting(status);
+            }
+        }
+    }
+    assert_eq!(origin.hits(), 4);
 }
