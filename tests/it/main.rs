@@ -90,6 +90,7 @@ mod one_route;
 mod opa;
 mod openid_connect;
 mod plugin_chain;
+mod plugin_pairs;
 mod plugin_records;
 mod plugin_responses;
 mod plugin_schemas;

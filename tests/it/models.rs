@@ -3,7 +3,7 @@
 mod budget_faults;
 mod budgets;
 mod failover;
-mod provider;
+pub mod provider;
 mod token_limits;
 mod without_auth;
 

@@ -1,7 +1,7 @@
 //! What the plugins of one request see of each other's work, and what the service gets of it.
 
 mod cached_responses;
-mod callers;
+pub mod callers;
 mod edited_requests;
 mod identity_headers;
 mod identity_of_scripts;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use troop_tests::{http_server::HttpServer, wire::Request};
 
 /// Admits everybody, as the user in `Name`. `bea` is in the group `staff`. It is also a policy for `opa`.
-fn authorizer() -> HttpServer {
+pub fn authorizer() -> HttpServer {
     HttpServer::start(|request| {
         let asked: Value = serde_json::from_slice(&request.body).unwrap_or_default();
         let in_input = asked["input"]["request"]["http"]["headers"]["name"].as_str();

@@ -10,7 +10,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::{
-    io::{self, Write},
+    io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
@@ -96,6 +96,20 @@ impl Request {
 pub fn send(address: SocketAddr, request: &Request) -> io::Result<Response> {
     let request = request.clone().header("Connection", "close");
     Connection::open(address)?.exchange(&request)
+}
+
+/// Sends one request over a stream that the test has opened to `address`, such as one with TLS.
+pub fn send_over(
+    mut stream: impl Read + Write,
+    address: SocketAddr,
+    request: &Request,
+) -> io::Result<Response> {
+    stream.write_all(&request.to_bytes(address))?;
+    let mut input = Input {
+        stream: Blocking(&mut stream),
+        buffer: &mut Vec::new(),
+    };
+    now(input.response(request.method != "HEAD"))
 }
 
 /// A keep-alive connection.

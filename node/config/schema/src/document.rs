@@ -5,7 +5,7 @@
 
 use crate::{
     check::{Branch, Check, Match},
-    descriptor::{Descriptors, Privilege},
+    descriptor::{Descriptors, Privilege, Property},
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     layers::Layers,
     record::{Record, tidy},
@@ -24,7 +24,7 @@ pub(crate) fn with_unlisted(layers: Layers<'_>, ttl: Option<&Field>) -> Value {
     json!({ "fields": all_fields(fields), "entity_checks": checks(layers) })
 }
 
-/// What forms need to know of these plugins, in the order of their categories.
+/// What forms and tests need to know of these plugins, in the order of their categories.
 pub(crate) fn descriptors(mut names: Vec<&str>, plugins: &Descriptors) -> Value {
     names.sort_by_key(|name| plugins.get(name).category);
     let printed = names.into_iter().map(|name| {
@@ -36,6 +36,9 @@ pub(crate) fn descriptors(mut names: Vec<&str>, plugins: &Descriptors) -> Value 
             "essential": Vec::from_iter(descriptor.essential.split_whitespace()),
             "privileged": descriptor.is_privileged(),
             "runs_code": descriptor.privilege == Some(Privilege::RunsCode),
+            "names_caller": descriptor.has(Property::NamesCaller),
+            "keeps_state_by_caller": descriptor.has(Property::KeepsStateByCaller),
+            "protects_by_body": descriptor.has(Property::ProtectsByBody),
         })
     });
     printed.collect()
