@@ -2,7 +2,7 @@
 
 use crate::{
     balancing::count_responses,
-    harness::TestGateway,
+    harness::{TestGateway, options},
     origin::Origin,
     raw_client::{fetch, get, until},
 };
@@ -15,6 +15,11 @@ use std::{
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
 };
+use troop_plugin_api::{
+    AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Response, Setup, Shared,
+};
+use troop_schema::PluginSchema;
+use troop_stdx::descriptors;
 use troop_test_kit::{listener::Listener, received::Requests};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,4 +122,79 @@ async fn a_target_that_joins_an_upstream_in_use_starts_slowly() {
     let responses = count_responses(&harness, "/x", 100).await;
     assert!(responses["old"] > 65, "{responses:?}");
     harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_retry_is_the_cause_of_the_error() {
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
+    harness.route_to("/", &origin, json!({"retries": 1})).await;
+    until("it is the most frequent cause", async || {
+        let responses = join_all((0..10).map(|_| get(harness.address(), "/drop", ""))).await;
+        assert!(responses.iter().all(|response| response.status == 502));
+        let failing = harness.gateway.status().traffic.failing_services();
+        failing
+            .iter()
+            .any(|service| service.cause.contains("too many retries"))
+    })
+    .await;
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shortage_of_files_is_neither_counted_against_a_target_nor_retried() {
+    let harness = TestGateway::build(options(), vec![Arc::new(NoFiles)]).await;
+    let origin = Origin::start("a");
+    let checks = json!({"healthchecks": {"passive": {"unhealthy": {"tcp_failures": 1}}}});
+    let upstream = harness.upstream(&[origin.address.to_string()], checks).await;
+    let plugin = harness.insert("plugins", json!({"name": "no-files"})).await;
+    assert_eq!(get(harness.address(), "/x", "").await.status, 503);
+    let counters = harness.gateway.status().counters();
+    assert!(
+        counters
+            .requests_refused_total
+            .contains(&("connections_short", 1))
+    );
+    assert_eq!(counters.retries_total, 0);
+    assert!(harness.up(upstream)[&origin.address.port()]);
+    harness.delete("plugins", plugin).await;
+    assert_eq!(get(harness.address(), "/x", "").await.status, 200);
+    harness.close().await;
+}
+
+/// Leaves its worker no file during a request. No fixed `descriptor_ceiling` would admit the client's socket and refuse
+/// the backend's, because other tests open files too.
+struct NoFiles;
+
+impl Plugin for NoFiles {
+    fn name(&self) -> &'static str {
+        "no-files"
+    }
+
+    fn priority(&self) -> i32 {
+        1
+    }
+
+    fn schema(&self) -> PluginSchema {
+        PluginSchema::new("no-files", Vec::new())
+    }
+
+    fn configure(&self, _: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Ok(Arc::new(NoFiles))
+    }
+}
+
+impl Handler for NoFiles {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS | Phases::HEADER_FILTER
+    }
+
+    fn access<'a>(&'a self, _: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        descriptors::limit_thread(0);
+        AccessResult::CONTINUE
+    }
+
+    fn header_filter(&self, _: &mut Shared, _: &mut Response<'_>) -> Result<(), PluginError> {
+        descriptors::limit_thread(u64::MAX);
+        Ok(())
+    }
 }
