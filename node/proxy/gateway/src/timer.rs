@@ -42,6 +42,7 @@ pub(crate) struct ConnectionTimer {
     /// Of a TCP or unix connection, not of an HTTP/2 stream, a mirror or a UDP session.
     is_connection: Cell<bool>,
     is_draining: Cell<bool>,
+    ends_with_tunnels: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     clock: Rc<TickClock>,
 }
@@ -57,6 +58,7 @@ pub(crate) struct TickClock {
 pub(crate) struct Timers {
     clock: Rc<TickClock>,
     timers: RefCell<Vec<Rc<ConnectionTimer>>>,
+    has_drain_begun: Cell<bool>,
 }
 
 const NEVER: u64 = u64::MAX;
@@ -98,9 +100,15 @@ impl ConnectionTimer {
         self.write_deadline.set(NEVER);
     }
 
-    /// Whether the client missed its write deadline.
+    /// Whether the client missed its write deadline, or its response has to end with the tunnels.
     pub fn is_stalled(&self) -> bool {
         self.write_deadline.get() <= self.clock.now.get()
+            || (self.ends_with_tunnels.get() && self.clock.ends_tunnels.get())
+    }
+
+    /// Whether [`Timers::end_tunnels`] aborts the current response.
+    pub fn set_ends_with_tunnels(&self, ends: bool) {
+        self.ends_with_tunnels.set(ends);
     }
 
     /// Moves the deadline to `timeout` from now unless it is earlier already.
@@ -213,6 +221,7 @@ impl Timers {
         Timers {
             clock: Rc::new(clock),
             timers: RefCell::default(),
+            has_drain_begun: Cell::new(false),
         }
     }
 
@@ -226,6 +235,7 @@ impl Timers {
             client_quiet: Cell::new(false),
             is_connection: Cell::new(false),
             is_draining: Cell::new(false),
+            ends_with_tunnels: Cell::new(false),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
         });
@@ -261,6 +271,7 @@ impl Timers {
 
     /// The connections that are open now end after their current requests.
     pub fn drain_open(&self) {
+        self.has_drain_begun.set(true);
         for timer in self.timers.borrow().iter() {
             timer.is_draining.set(timer.is_connection.get());
         }
@@ -274,6 +285,11 @@ impl Timers {
             .iter()
             .filter(|timer| timer.is_draining() && Rc::strong_count(timer) > 1)
             .count() as u64
+    }
+
+    /// Whether [`drain_open`](Self::drain_open) was called.
+    pub fn has_drain_begun(&self) -> bool {
+        self.has_drain_begun.get()
     }
 
     pub fn end_tunnels(&self) {

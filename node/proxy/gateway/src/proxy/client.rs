@@ -330,6 +330,7 @@ impl Client {
     /// The response was sent; over HTTP/2, part of it may still be in the codec's buffer.
     pub fn response_ended(&self) {
         self.share.take();
+        self.timer.set_ends_with_tunnels(false);
         self.timer
             .wait(ConnectionState::Idle, self.worker.options.limits.idle_timeout);
         self.set_counted_state(CountedState::Waiting);

@@ -94,6 +94,9 @@ impl RequestState<'_> {
         if framing == Framing::UntilClose {
             parts.after = AfterResponse::Close;
         }
+        if length.is_none() && client.worker.timers.has_drain_begun() {
+            self.mark_event_stream(request, &parts);
+        }
         self.count_response(parts.status, took);
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
@@ -119,6 +122,18 @@ impl RequestState<'_> {
             body,
             after,
         }
+    }
+
+    /// Like a WebSocket, an event stream for `GET` does not end by itself, and its client connects again. One for `POST`,
+    /// such as the answer of a model, has an end and would be lost.
+    #[cold]
+    fn mark_event_stream(&self, request: &ClientRequest, parts: &ResponseParts) {
+        let content_type = parts.headers.get(KnownHeader::ContentType);
+        let is_event_stream =
+            content_type.is_some_and(|value| value.to_ascii_lowercase().starts_with(b"text/event-stream"));
+        self.client
+            .timer
+            .set_ends_with_tunnels(is_event_stream && request.method == Method::GET);
     }
 
     #[inline(never)]

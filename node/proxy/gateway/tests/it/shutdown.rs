@@ -3,6 +3,7 @@
 use crate::{
     harness::{TestGateway, any_port, options},
     http1,
+    http2::{self, Http2Client},
     origin::Origin,
     raw_client::{RawClient, TIMEOUT, get, until},
     stream_proxying,
@@ -245,4 +246,55 @@ async fn a_recent_udp_session_does_not_delay_shutdown() {
     let response = tokio::time::timeout(TIMEOUT, client.recv(&mut [0; 64])).await;
     response.expect("in time").expect("a response");
     assert_eq!(harness.drain_and_close().await, 0, "no connection was cut");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn event_streams_that_begin_during_a_drain_end_with_it_unless_they_answer_a_post() {
+    let options = GatewayOptions {
+        listeners: vec![ListenOptions {
+            http2: true,
+            ..ListenOptions::plain(any_port())
+        }],
+        ..options()
+    };
+    let harness = TestGateway::build(options, Vec::new()).await;
+    let listener = TcpListener::bind(any_port()).await.expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    let service = json!({"host": "127.0.0.1", "port": port, "read_timeout": 3_600_000});
+    let service = harness.insert("services", service).await;
+    harness.route("/", Some(service), json!({})).await;
+    harness.gateway.control.drain_open().await;
+
+    let mut get_client = RawClient::connect(harness.address()).await;
+    get_client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    let _get_origin = begin_event_stream(&listener).await;
+    assert_eq!(get_client.read_head_response().await.status, 200);
+    let http2_client = Http2Client::connect(harness.address()).await;
+    let mut send = http2_client.send.clone().ready().await.expect("a connection");
+    let _stream = send.send_request(http2::get("/"), true).expect("a stream");
+    let _http2_origin = begin_event_stream(&listener).await;
+    let mut post_client = RawClient::connect(harness.address()).await;
+    post_client
+        .send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+        .await;
+    let mut post_origin = begin_event_stream(&listener).await;
+
+    harness.gateway.drain();
+    until("only the POST is left", async || {
+        harness.gateway.status().counters().connections_active <= 1
+    })
+    .await;
+    post_origin
+        .write_all(b"3\r\nend\r\n0\r\n\r\n")
+        .await
+        .expect("a gateway");
+    assert_eq!(post_client.read_response().await.text(), "end");
+    harness.close().await;
+}
+
+async fn begin_event_stream(listener: &TcpListener) -> TcpStream {
+    let head = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let (mut origin, _) = http1::accept_request(listener).await;
+    origin.write_all(head).await.expect("a gateway");
+    origin
 }
