@@ -1,6 +1,6 @@
 -- Makes `require` for one version of a plugin. Its modules have global variables of their own, so that another
 -- version can run on the same worker.
-local compile = ...
+local compile, ended_runs = ...
 local shared, error = require, error
 local loading, loaded, others = {}, {}, {}
 
@@ -24,17 +24,18 @@ function environment.require(name)
     return shared(name)
   end
   local module = loaded[name]
-  if module == loading then
-    error("loop or previous error loading module '" .. name .. "'", 2)
-  elseif module ~= nil then
+  if module ~= nil then
     return module
+  elseif loading[name] == ended_runs() then
+    error("loop or previous error loading module '" .. name .. "'", 2)
   end
   local chunk = compile(name, environment)
   if not chunk then
     others[name] = true
     return shared(name)
   end
-  loaded[name] = loading
+  -- The mark holds until the time limit ends a script, which may have happened within a sound module.
+  loading[name] = ended_runs()
   module = chunk(name)
   if module == nil then
     -- Older libraries register themselves with `module` instead of returning a value.

@@ -2,7 +2,7 @@
 //! `kong.plugins.x.handler`, as on the Lua path. Each version has its own modules and global variables, so
 //! requests can end with the old version while others run the new one.
 
-use crate::{kept::Kept, modules};
+use crate::{kept::Kept, limits, modules};
 use mlua::{Error, Function, Lua, Result, Table, chunk::ChunkMode};
 use std::{
     cell::RefCell,
@@ -139,7 +139,8 @@ impl Texts {
         };
         let compile = lua.create_function(compile)?;
         let make = lua.load(include_str!("distributed.lua")).set_name("=scripts");
-        make.call(compile)
+        let ended_runs = lua.create_function(|_, ()| Ok(limits::ended_runs()))?;
+        make.call((compile, ended_runs))
     }
 
     /// Makes the VM one of this version alone.

@@ -42,6 +42,7 @@ thread_local! {
     static BEGAN: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
     /// The limit that this run has reached.
     static REACHED: Cell<Option<Duration>> = const { Cell::new(None) };
+    static ENDED_RUNS: Cell<u32> = const { Cell::new(0) };
 }
 
 /// Every run of a script on this VM must be [`within`] the limit.
@@ -160,19 +161,25 @@ pub(crate) fn after_timer(origin: &Origin) {
     });
 }
 
+/// How many runs the limit has ended on this thread.
+pub(crate) fn ended_runs() -> u32 {
+    ENDED_RUNS.get()
+}
+
 /// Lets the next script run if this one was ended.
 fn end(lua: &Lua, cpu_time: Duration) {
     BEGAN.set(None);
     SHORTENED.set(Shortened::Never);
-    let Some(limit) = REACHED.take() else { return };
+    if REACHED.take().is_none() {
+        return;
+    }
+    ENDED_RUNS.set(ENDED_RUNS.get().wrapping_add(1));
     base::reset_nested(lua);
     if let Err(error) = set_hook(lua, INSTRUCTIONS, cpu_time) {
         tracing::error!(%error, "the time limit of Lua scripts cannot be restored");
     }
-    if limit == SHORT_TIME {
-        // It fails only if a script has replaced `package`.
-        _ = forget_unfinished_modules(lua);
-    }
+    // It fails only if a script has replaced `package`.
+    _ = forget_unfinished_modules(lua);
 }
 
 /// LuaJIT marks a module that is being loaded with a tiny negative number. If that stayed, no other script could load

@@ -79,6 +79,26 @@ fn a_plugin_that_loops_at_its_start_harms_neither_other_scripts_nor_its_next_ver
 }
 
 #[test]
+fn a_module_in_which_a_script_was_ended_is_loaded_again() {
+    const MODULE: &str = "tries = (tries or 0) + 1 while tries == 1 do end return 'on'";
+    let preload = format!("package.preload.lazy = function() {MODULE} end");
+    for name in ["kong.plugins.x.lazy", "lazy"] {
+        let before = format!("{preload} local name = '{name}'");
+        let mut files = files(&answering(&before, "require(name)"));
+        files.insert("lazy.lua".to_owned(), MODULE.to_owned());
+        let plugin = load(&runtime_with_little_time(), &files).unwrap();
+        let handler = configured(&*plugin, json!({}));
+        let error = TestExchange::default()
+            .run(&*handler)
+            .action
+            .expect_err(name)
+            .to_string();
+        assert!(error.contains("it ran for"), "{error}");
+        assert_eq!(body(&TestExchange::default().run(&*handler)), "on", "{name}");
+    }
+}
+
+#[test]
 fn after_a_timer_that_loops_only_the_timers_of_its_plugin_get_little_time() {
     use crate::{
         phase::Phase,
