@@ -19,6 +19,10 @@ use std::sync::Arc;
 use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Subject as User};
 use uuid::Uuid;
 
+/// Each name takes a lookup in every request. Entra ID puts at most 200 groups into a token. A token with more is
+/// refused, because a group that is left out may be one that is denied.
+const CONSUMER_GROUPS_MAX: usize = 256;
+
 /// What is made of the claims of a client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SubjectRules {
@@ -143,6 +147,12 @@ impl Subject {
     pub async fn admit(&self, rules: &SubjectRules, exchange: &mut Exchange<'_>) -> Result<(), Refusal> {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.clone());
+        }
+        if self.consumer_groups.len() > CONSUMER_GROUPS_MAX {
+            return Err(Refusal::Forbidden {
+                is_scope: false,
+                reason: "the token names too many consumer groups",
+            });
         }
         let consumer = match &self.consumer {
             Some(name) => find_consumer_by(&rules.consumer.by, name, exchange).await,

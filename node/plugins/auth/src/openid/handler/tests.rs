@@ -515,3 +515,15 @@ async fn a_token_puts_its_client_into_the_consumer_groups_that_it_names() {
         check(&request.run_waiting(&*optional).await, None);
     }
 }
+
+#[tokio::test]
+async fn a_token_that_names_too_many_consumer_groups_is_refused() {
+    let provider = TestProvider::start().await;
+    let config = json!({"consumer_groups_claim": ["tier"], "consumer_groups_optional": true});
+    let handler = plugin(&provider, config);
+    for (count, refused) in [(256, None), (257, Some(403))] {
+        let names: Vec<String> = (0..count).map(|number| format!("g{number}")).collect();
+        let request = with_token(provider.token(json!({"tier": names})));
+        check(&request.run_waiting(&*handler).await, refused);
+    }
+}
