@@ -99,15 +99,14 @@ impl AuthorizerHeaders {
     }
 }
 
-/// Not instead of those of a token or of the anonymous consumer: a list that denies one of these would admit the client.
+/// Not instead of those of a token or of a consumer: a list that denies one of these would admit the client.
 fn set_groups(exchange: &mut Exchange<'_>, given: &[(HeaderName, HeaderValue)]) {
     let listed = ending_with(given, "groups").flat_map(|list| list.split(|byte| *byte == b','));
     let names: Vec<String> = listed
         .map(|name| String::from_utf8_lossy(name).trim().to_owned())
         .collect();
     let caller = exchange.caller();
-    let is_anonymous = caller.consumer().is_some() && caller.credential().is_none();
-    if !names.is_empty() && caller.groups().is_none() && !is_anonymous {
+    if !names.is_empty() && caller.groups().is_none() && caller.consumer().is_none() {
         exchange.shared.put(Shared::REQUEST_GROUPS, Groups::new(names));
     }
 }

@@ -1,8 +1,10 @@
 //! Allowed and denied groups, and the group headers for the upstream.
 
-use crate::acl::Acl;
+use crate::{acl::Acl, authorizer_headers::AuthorizerHeaders};
+use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
-use troop_plugin_api::Identity;
+use std::sync::Arc;
+use troop_plugin_api::{AccessResult, Exchange, Handler, Identity, Phases};
 use troop_plugins_testing::{TestExchange, TestResult, configured, consumer, credential};
 
 fn exchange(groups: &[&'static str], proven: bool) -> TestExchange {
@@ -100,4 +102,33 @@ fn the_client_cannot_forge_the_groups_header() {
         groups_header(json!({"allow": ["a"], "hide_groups_header": true}), &["a"]),
         None
     );
+}
+
+/// Runs a handler after an authorizer that names the group `staff`.
+struct AfterAuthorizer(Arc<dyn Handler>);
+
+impl Handler for AfterAuthorizer {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let given = [(
+            HeaderName::from_static("remote-groups"),
+            HeaderValue::from_static("staff"),
+        )];
+        AuthorizerHeaders::new(Vec::new(), &[]).admit("forward-auth", exchange, &given);
+        self.0.access(exchange)
+    }
+}
+
+#[test]
+fn the_groups_of_an_authorizer_do_not_replace_those_of_a_consumer() {
+    let config = json!({"deny": ["banned"], "always_use_authenticated_groups": true});
+    let handler = AfterAuthorizer(configured(&Acl, config));
+    for proven in [true, false] {
+        let refused = exchange(&["banned"], proven).run(&handler).refused();
+        assert_eq!(refused.map(|(status, _)| status), Some(403));
+    }
+    assert_eq!(TestExchange::default().run(&handler).refused(), None);
 }
