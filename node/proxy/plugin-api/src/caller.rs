@@ -5,63 +5,10 @@
 use crate::{
     identity::{Consumer, Credential, Groups, Identity},
     shared::Shared,
+    subject::Subject,
 };
 use http::HeaderValue;
-use std::{iter::successors, sync::Arc};
-
-/// A user who is no entity of the gateway: that of a token, a certificate, a directory or an authorizer.
-/// It has no `Debug`, because its details may be tokens.
-#[derive(Clone)]
-pub struct Subject {
-    vouched_by: &'static str,
-    /// The plugin, a colon and the name. So no user can choose a name that is the id of a consumer, or an address.
-    id: Option<Vec<u8>>,
-    details: Vec<Vec<u8>>,
-    /// The one that an earlier plugin vouched for. Most requests have one subject, and it needs no list.
-    pub(crate) earlier: Option<Arc<Subject>>,
-}
-
-impl Subject {
-    /// The user that the plugin `vouched_by` has admitted. The name is the same in all of the user's requests. It is
-    /// empty if the plugin does not know who the user is.
-    pub fn new(vouched_by: &'static str, name: impl AsRef<[u8]>) -> Self {
-        let name = name.as_ref();
-        Subject {
-            vouched_by,
-            id: (!name.is_empty()).then(|| [vouched_by.as_bytes(), b":".as_slice(), name].concat()),
-            details: Vec::new(),
-            earlier: None,
-        }
-    }
-
-    /// Adds something else that the service is told about the user, such as a scope or a tenant. Responses may depend
-    /// on it, so caches tell it apart. Limits do not.
-    #[must_use]
-    pub fn with_detail(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
-        self.details
-            .push([name.as_bytes(), b":".as_slice(), value.as_ref()].concat());
-        self
-    }
-
-    /// Whether it has a [detail](Self::with_detail) of this name.
-    pub fn has_detail(&self, name: &str) -> bool {
-        let mut rests = self
-            .details
-            .iter()
-            .filter_map(|own| own.strip_prefix(name.as_bytes()));
-        rests.any(|rest| rest.starts_with(b":"))
-    }
-
-    /// The name of the plugin that admitted the user.
-    pub fn vouched_by(&self) -> &'static str {
-        self.vouched_by
-    }
-
-    /// The name of the user, if the plugin knows it.
-    pub fn name(&self) -> Option<&[u8]> {
-        self.id.as_ref()?.get(self.vouched_by.len() + 1..)
-    }
-}
+use std::iter::successors;
 
 /// What the plugins so far have found out about the client.
 #[derive(Clone, Copy)]
@@ -85,7 +32,7 @@ impl<'a> Caller<'a> {
 
     /// The users that plugins have [vouched for](crate::Exchange::vouch_for), the latest first.
     pub fn subjects(self) -> impl Iterator<Item = &'a Subject> {
-        let latest = self.shared.get::<Subject>(Shared::SUBJECT);
+        let latest = self.shared.subject.as_deref();
         successors(latest, |&subject| subject.earlier.as_deref())
     }
 
@@ -156,7 +103,7 @@ impl<'a> Caller<'a> {
             visit("credential", credential.id.as_bytes());
         }
         for subject in self.subjects() {
-            visit(subject.vouched_by, subject.name().unwrap_or_default());
+            visit(subject.vouched_by(), subject.name().unwrap_or_default());
             for detail in &subject.details {
                 visit("detail", detail);
             }

@@ -1,13 +1,14 @@
 //! One request with its response, as the handlers see it.
 
 use crate::{
-    caller::{Caller, Subject},
+    caller::Caller,
     consumer_groups::ConsumerGroups,
     edit::Edits,
     identity::{Groups, Identity},
     lookup::{Lookup, LookupFuture},
     request::Request,
     shared::Shared,
+    subject::Subject,
 };
 use http::Version;
 use percent_encoding::percent_decode;
@@ -238,10 +239,10 @@ impl<'a> Exchange<'a> {
     /// `Arc` too, for a subject that is kept with a verified token.
     pub fn vouch_for(&mut self, subject: impl Into<Arc<Subject>>) {
         let mut subject: Arc<Subject> = subject.into();
-        if let Some(earlier) = self.shared.take::<Subject>(Shared::SUBJECT) {
-            Arc::make_mut(&mut subject).earlier = Some(Arc::new(earlier));
+        if let Some(earlier) = self.shared.subject.take() {
+            Arc::make_mut(&mut subject).earlier = Some(earlier);
         }
-        self.shared.put_arc(Shared::SUBJECT, subject);
+        self.shared.subject = Some(subject);
     }
 
     /// Sets the [groups](Caller::groups) of the caller. Kong: they replace those that an earlier script set.

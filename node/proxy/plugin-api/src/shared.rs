@@ -6,6 +6,7 @@ use crate::{
     consumer_groups::ConsumerGroups,
     identity::{Groups, Identity},
     request::RequestEdits,
+    subject::Subject,
 };
 use http::{HeaderMap, Method};
 use std::{
@@ -24,6 +25,8 @@ pub struct Shared {
     /// `body_filter` gets the last chunk, or before `header_filter` if it has read the whole body by then.
     pub trailers: Option<Box<HeaderMap>>,
     script_state: OnceCell<Rc<ScriptState>>,
+    /// The latest that a handler has vouched for. As a value beside its token, it would allocate the list.
+    pub(crate) subject: Option<Arc<Subject>>,
     /// Mostly the only one. It needs no list.
     first: Option<(&'static str, Value)>,
     others: Vec<(&'static str, Value)>,
@@ -80,9 +83,6 @@ impl Shared {
     /// Name of the [`Groups`] that count instead of those, for this request only. Kong: for scripts they are
     /// `kong.ctx.shared.authenticated_groups`.
     pub const REQUEST_GROUPS: &'static str = "request groups";
-
-    /// Name of the latest [`Subject`](crate::Subject) that a handler has vouched for.
-    pub(crate) const SUBJECT: &'static str = "subject";
 
     /// Name of the consumer groups that a handler has set, an `Arc<ConsumerGroups>`.
     pub(crate) const CONSUMER_GROUPS: &'static str = "consumer groups";
