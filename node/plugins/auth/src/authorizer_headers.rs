@@ -107,7 +107,7 @@ fn set_groups(exchange: &mut Exchange<'_>, given: &[(HeaderName, HeaderValue)]) 
         .collect();
     let caller = exchange.caller();
     if !names.is_empty() && caller.groups().is_none() && caller.consumer().is_none() {
-        exchange.shared.put(Shared::REQUEST_GROUPS, Groups::new(names));
+        exchange.shared.put(Shared::AUTHORIZER_GROUPS, Groups::new(names));
     }
 }
 

@@ -89,7 +89,8 @@ pub(crate) fn collect(lua: &Lua, shared: &mut Shared) -> Result<()> {
         Some(None) => {
             shared
                 .take::<Groups>(Shared::REQUEST_GROUPS)
-                .or_else(|| shared.take(Shared::LOGIN_GROUPS));
+                .or_else(|| shared.take(Shared::LOGIN_GROUPS))
+                .or_else(|| shared.take(Shared::AUTHORIZER_GROUPS));
         }
         None => {}
     }

@@ -84,6 +84,9 @@ impl Shared {
     /// `kong.ctx.shared.authenticated_groups`.
     pub const REQUEST_GROUPS: &'static str = "request groups";
 
+    /// Name of the [`Groups`] that an external authorizer gave. They count only while there are no others.
+    pub const AUTHORIZER_GROUPS: &'static str = "authorizer groups";
+
     /// Name of the consumer groups that a handler has set, an `Arc<ConsumerGroups>`.
     pub(crate) const CONSUMER_GROUPS: &'static str = "consumer groups";
 
@@ -216,6 +219,7 @@ impl Shared {
     pub fn authenticated_groups(&self) -> Option<&Groups> {
         self.get(Self::REQUEST_GROUPS)
             .or_else(|| self.get(Self::LOGIN_GROUPS))
+            .or_else(|| self.get(Self::AUTHORIZER_GROUPS))
     }
 
     /// The consumer groups that a handler has [set](crate::Exchange::set_consumer_groups) instead of the consumer's own.
@@ -231,6 +235,7 @@ impl Shared {
             Self::PROXY_CACHE_HIT,
             Self::LOGIN_GROUPS,
             Self::REQUEST_GROUPS,
+            Self::AUTHORIZER_GROUPS,
         ];
         let mut values = self.first.iter().chain(&self.others);
         self.has_script_state() || values.any(|(name, _)| for_scripts.contains(name))
@@ -271,6 +276,15 @@ mod tests {
             (Some(2), None)
         );
         assert_eq!(kept.get::<u32>("a"), Some(&2));
+    }
+
+    #[test]
+    fn later_groups_replace_those_of_an_authorizer() {
+        let mut shared = Shared::default();
+        for name in [Shared::AUTHORIZER_GROUPS, Shared::LOGIN_GROUPS] {
+            shared.put(name, Groups::new(vec![name.to_owned()]));
+            assert_eq!(shared.authenticated_groups().unwrap().names(), [name]);
+        }
     }
 
     #[test]
