@@ -1,6 +1,7 @@
 //! A queue with limits, and its background task, which collects entries into batches, sends them and retries.
-//! If the queue is full, new entries are dropped and counted.
+//! If the queue is full, new entries are dropped and counted, and the verdict names it.
 
+use crate::memory::{HeldBytes, QueueMemory};
 use futures_util::{
     FutureExt as _,
     future::{BoxFuture, Shared, join_all},
@@ -10,7 +11,7 @@ use std::{
     mem,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, SystemTime},
 };
@@ -21,7 +22,11 @@ use tokio::{
 };
 use troop_client::{HttpError, retry_after};
 use troop_stdx::Backoff;
-use troop_telemetry::{Exposition, metric::LOG_ENTRIES_LOST_TOTAL};
+use troop_telemetry::{
+    Exposition,
+    incident::{self, IncidentKind},
+    metric::LOG_ENTRIES_LOST_TOTAL,
+};
 use uuid::Uuid;
 
 /// How often the log tells of lost entries. A collector that refuses each of them must not fill the disk.
@@ -41,6 +46,7 @@ pub struct QueueOptions {
     pub instance: Uuid,
     pub entries_max: usize,
     pub bytes_max: usize,
+    pub memory: QueueMemory,
     pub batch_max: usize,
     /// Batches that are sent at the same time, if their [`Delivery`] can do that.
     pub senders: usize,
@@ -63,6 +69,10 @@ impl QueueOptions {
             entries_max: 10_000,
             // Some thirty thousand log entries.
             bytes_max: 64 * 1024 * 1024,
+            memory: QueueMemory {
+                used_bytes: Arc::default(),
+                max_bytes: usize::MAX,
+            },
             batch_max: 1,
             senders: 1,
             max_delay: Duration::ZERO,
@@ -203,10 +213,12 @@ impl Losses {
 /// The sending end of a queue. Entries beyond its limits are dropped and counted.
 pub struct BoundedQueue<T> {
     entries: mpsc::Sender<T>,
-    waiting: Arc<AtomicUsize>,
+    waiting: Arc<HeldBytes>,
     /// Entries that did not fit in.
     surplus: Arc<AtomicU64>,
     max_bytes: usize,
+    plugin: &'static str,
+    instance: Uuid,
     dropped_records: Arc<DroppedRecords>,
 }
 
@@ -220,7 +232,8 @@ impl<T: Queued> BoundedQueue<T> {
         dropped_records: &Arc<DroppedRecords>,
     ) -> (Self, BoxFuture<'static, ()>) {
         let (entries, inbox) = mpsc::channel(options.entries_max);
-        let (waiting, surplus) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
+        let waiting = Arc::new(HeldBytes::new(options.memory.clone()));
+        let surplus = Arc::new(AtomicU64::new(0));
         let max_bytes = options.bytes_max;
         let inbox = Arc::new(Inbox {
             entries: tokio::sync::Mutex::new(inbox),
@@ -258,6 +271,8 @@ impl<T: Queued> BoundedQueue<T> {
             waiting,
             surplus,
             max_bytes,
+            plugin,
+            instance,
             dropped_records: Arc::clone(dropped_records),
         };
         (queue, sending.boxed())
@@ -265,12 +280,27 @@ impl<T: Queued> BoundedQueue<T> {
 
     pub fn push(&self, entry: T) {
         let bytes = entry.size_bytes();
-        let full = self.waiting.fetch_add(bytes, Relaxed).saturating_add(bytes) > self.max_bytes;
-        if full || self.entries.try_send(entry).is_err() {
-            self.waiting.fetch_sub(bytes, Relaxed);
-            self.surplus.fetch_add(1, Relaxed);
-            self.dropped_records.dropped.fetch_add(1, Relaxed);
+        if !self.waiting.add(bytes, self.max_bytes) || self.entries.try_send(entry).is_err() {
+            self.count_dropped(bytes);
         }
+    }
+
+    #[cold]
+    fn count_dropped(&self, bytes: usize) {
+        drop(self.waiting.split(bytes));
+        self.surplus.fetch_add(1, Relaxed);
+        self.dropped_records.dropped.fetch_add(1, Relaxed);
+        // Neither says anything about the server.
+        if self.entries.is_closed() || bytes > self.max_bytes {
+            return;
+        }
+        let (plugin, instance) = (self.plugin, self.instance);
+        incident::report(IncidentKind::LogBlocked, (plugin, instance), || {
+            match instance.is_nil() {
+                true => format!("the queue of {plugin} is full"),
+                false => format!("the queue of {plugin} {instance} is full"),
+            }
+        });
     }
 }
 
@@ -297,7 +327,7 @@ fn add_losses(losses: &Mutex<Losses>, entries: u64) -> Option<u64> {
 
 struct BatchSender<D: Delivery> {
     inbox: Arc<Inbox<D::Entry>>,
-    waiting: Arc<AtomicUsize>,
+    waiting: Arc<HeldBytes>,
     surplus: Arc<AtomicU64>,
     options: QueueOptions,
     delivery: D,
@@ -314,7 +344,7 @@ impl<D: Delivery> BatchSender<D> {
         while self.gather(&mut entries).await {
             let count = entries.len() as u64;
             let bytes: usize = entries.iter().map(Queued::size_bytes).sum();
-            self.waiting.fetch_sub(bytes, Relaxed);
+            let _in_batch = self.waiting.split(bytes);
             self.tell_of_surplus();
             let entries = mem::take(&mut entries);
             if self.gives_up() {
@@ -454,6 +484,58 @@ impl<D: Delivery> BatchSender<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::future::{pending, ready};
+
+    struct Kilobyte;
+
+    impl Queued for Kilobyte {
+        fn size_bytes(&self) -> usize {
+            1_000
+        }
+    }
+
+    struct Stuck;
+
+    impl Delivery for Stuck {
+        type Entry = Kilobyte;
+        type Batch = ();
+
+        fn name(&self) -> &'static str {
+            "stuck-log"
+        }
+
+        fn prepare(&mut self, _entries: Vec<Kilobyte>) -> BoxFuture<'_, Option<()>> {
+            ready(Some(())).boxed()
+        }
+
+        fn deliver<'a>(&'a mut self, _batch: &'a ()) -> BoxFuture<'a, Result<(), SendError>> {
+            pending().boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn stuck_queues_share_their_memory_leave_room_and_are_reported() {
+        let mut options = QueueOptions::bundled(10);
+        options.memory.max_bytes = 1_000_000;
+        let mut kept = Vec::new();
+        for (id, pushed, dropped) in [(1, 900, 400), (2, 900, 650), (3, 100, 0)] {
+            let (id, counts) = (Uuid::from_u128(id), Arc::new(DroppedRecords::default()));
+            let (queue, mut sending) =
+                BoundedQueue::<Kilobyte>::new(pending().boxed(), options.clone().of(id), Stuck, &counts);
+            for _ in 0..pushed {
+                queue.push(Kilobyte);
+            }
+            assert!(sending.as_mut().now_or_never().is_none());
+            assert_eq!(counts.dropped.load(Relaxed), dropped);
+            let detail = format!("the queue of stuck-log {id} is full");
+            let is_reported = incident::current().iter().any(|found| found.detail == detail);
+            assert_eq!(is_reported, dropped > 0);
+            kept.push((queue, sending));
+        }
+        assert_eq!(options.memory.used_bytes.load(Relaxed), 850_000);
+        drop(kept);
+        assert_eq!(options.memory.used_bytes.load(Relaxed), 0);
+    }
 
     #[test]
     fn the_log_tells_of_lost_entries_once_per_interval() {

@@ -51,7 +51,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     (
         Code::LogBlocked,
         "a log takes no lines",
-        "Check its disk, or the program that reads it",
+        "Check its disk, or the program or server that reads it",
     ),
     (
         Code::RestartNeeded,

@@ -20,13 +20,19 @@ pub(crate) use troop_export::{BoundedQueue, Delivery, DroppedRecords, QueueOptio
 
 use entry::Entry;
 use records::Records;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, atomic::AtomicUsize};
+use troop_export::QueueMemory;
 use troop_plugin_api::{
     BackgroundTasks, Handler, LogField, LogRecord, Misconfigured, Node, Phases, Plugin, Scripts,
     SessionRecord, Setup,
 };
 use troop_schema::PluginSchema;
 use troop_telemetry::Exposition;
+
+/// The part of `memory_limit` for the queues of all plugins. Configuration, bodies and cache may take 85 %.
+const MEMORY_PERCENT: u64 = 10;
+
+static QUEUED_BYTES: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 
 /// Makes a part of a plugin from the configuration of an instance.
 pub(crate) type Read<T> = fn(&Setup<'_>, &dyn Plugin) -> Result<T, Misconfigured>;
@@ -102,10 +108,14 @@ impl<S: Sink> Plugin for LogPlugin<S> {
 /// Creates a queue and starts its sender, which ends when the queue is closed and empty.
 pub(crate) fn start_queue<D: Delivery>(
     tasks: &Arc<dyn BackgroundTasks>,
-    options: QueueOptions,
+    mut options: QueueOptions,
     delivery: D,
     dropped_records: &Arc<DroppedRecords>,
 ) -> BoundedQueue<D::Entry> {
+    options.memory = QueueMemory {
+        used_bytes: Arc::clone(&*QUEUED_BYTES),
+        max_bytes: usize::try_from(tasks.memory_max_bytes() / 100 * MEMORY_PERCENT).unwrap_or(usize::MAX),
+    };
     let (queue, sending) = BoundedQueue::new(tasks.closing(), options, delivery, dropped_records);
     tasks.spawn("send log records", sending);
     queue
