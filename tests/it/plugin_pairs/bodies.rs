@@ -83,6 +83,34 @@ fn a_forbidden_body_is_refused_also_if_it_is_too_large_compressed_or_malformed()
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+#[test]
+fn a_signature_covers_the_compressed_body_also_after_a_plugin_has_unpacked_it() {
+    use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+    let node = Node::single(&[]);
+    let service = HttpServer::start(|request| response(200, request.text()));
+    node.admin().publish("hook", service.address(), "/hook");
+    let validator = json!({"version": "draft4", "body_schema": r#"{"type":"object"}"#});
+    add_plugin(&node, "hook", "request-validator", &validator);
+    add_plugin(&node, "hook", "standard-webhooks", &json!({"secret_v1": SECRET}));
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(b"{}").expect("memory");
+    let compressed = encoder.finish().expect("memory");
+    for (signed, status) in [(&compressed[..], 200), (&b"{}"[..], 400)] {
+        let now = UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
+        let text = [format!("id.{now}.").as_bytes(), signed].concat();
+        let tag = sign(&Key::new(HMAC_SHA256, SECRET.as_bytes()), &text);
+        let request = Request::new("POST", "/hook")
+            .header("Content-Type", "application/json")
+            .header("Content-Encoding", "gzip")
+            .header("Webhook-Id", "id")
+            .header("Webhook-Timestamp", &now.to_string())
+            .header("Webhook-Signature", &format!("v1,{}", STANDARD.encode(tag)))
+            .body(compressed.clone());
+        let answer = wire::send(node.addresses().proxy, &request).expect("a response");
+        assert_eq!(answer.status, status);
+    }
+}
+
 fn forbidden_requests(plugin: &str) -> [(&'static str, Request); 7] {
     let text = body(plugin, "forbidden");
     let large = " ".repeat(LARGE_BYTES) + &text;

@@ -21,10 +21,20 @@ use troop_stdx::budget::{Charge, Charged, Need, UNCHARGED_MAX_BYTES};
 const UNPACKED_MAX_BYTES: usize = 8 << 20;
 /// The unpacked body, its parsed form, and the body that is written from that.
 const UNPACKED_COPIES: usize = 3;
+/// Name of the shared value with the body that [`decoded`] has replaced.
+const PACKED: &str = "packed request body";
 
-/// The request body as it was sent, for signatures and for passing it on.
+/// The request body as the service would get it now.
 pub async fn whole(exchange: &mut Exchange<'_>) -> Result<Bytes, Unreadable> {
     Ok(exchange.request.body().read().await?)
+}
+
+/// The request body for checking a signature: still compressed, also if an earlier plugin has unpacked it.
+pub async fn signed(exchange: &mut Exchange<'_>) -> Result<Bytes, Unreadable> {
+    if let Some(packed) = exchange.shared.get::<Bytes>(PACKED) {
+        return Ok(packed.clone());
+    }
+    whole(exchange).await
 }
 
 /// The request body without its `Content-Encoding`. It replaces the compressed one, so it is unpacked once, and the
@@ -37,9 +47,10 @@ pub async fn decoded(exchange: &mut Exchange<'_>) -> Result<Bytes, Unreadable> {
     let Some(encoding) = Encoding::of_request(&exchange.request)? else {
         return Ok(sent);
     };
-    let charge = charge(exchange);
+    let (charge, packed) = (charge(exchange), sent.clone());
     // Its size says nothing about the work: it may unpack to a thousand times as much.
     let body = large_bodies::on_thread(move || encoding.unpack(&sent, UNPACKED_MAX_BYTES, charge)).await??;
+    exchange.shared.put(PACKED, packed);
     exchange.request.remove_header(CONTENT_ENCODING);
     exchange.request.body().replace(body.clone());
     Ok(body)

@@ -131,7 +131,7 @@ fn read_date(text: &str) -> Option<SystemTime> {
 /// Whether the body matches the `Digest` header. Without the header the body must be empty.
 async fn matches_digest(exchange: &mut Exchange<'_>) -> Result<bool, AuthError> {
     let expected = exchange.request.header("digest");
-    let body = body::whole(exchange).await.map_err(Stop::from)?;
+    let body = body::signed(exchange).await.map_err(Stop::from)?;
     let Some(expected) = expected else {
         return Ok(body.is_empty());
     };

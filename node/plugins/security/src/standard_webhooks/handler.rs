@@ -7,8 +7,9 @@ use subtle::ConstantTimeEq as _;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
 use troop_plugins_shared::{
     base64_engines::BASE64,
+    body,
     config::{secret, wrong},
-    stop::{Stop, finish, read_body},
+    stop::{Stop, finish},
 };
 use troop_stdx::clock::now_s;
 
@@ -48,7 +49,7 @@ impl SignatureCheck {
         if !self.is_recent(&timestamp) {
             return Err(refused().into());
         }
-        let body = read_body(exchange).await?;
+        let body = body::signed(exchange).await?;
         let signed = sign(&self.key, &[&*id, &*timestamp, &*body].join(&b'.'));
         let expected = format!("v1,{}", BASE64.encode(signed));
         let is_signed: bool = expected.as_bytes().ct_eq(&signature).into();
