@@ -123,6 +123,36 @@ fn a_node_that_is_too_small_for_its_configuration_serves_after_a_rollback() {
 }
 
 #[test]
+fn a_rollback_may_fill_as_much_as_a_node_loads() {
+    let mut node = Node::single(&[]);
+    for route in [route("first", 54), route("second", 6)] {
+        node.admin().post("/routes", &route).expecting(201);
+    }
+    node.stop();
+    node.set("memory_limit", LIMIT);
+    node.start();
+    node.wait_healthy();
+    let admin = node.admin();
+    let delete = |path: &str| -> u64 {
+        let deleted = admin.delete(path).expecting(204);
+        let revision = deleted.required_header("X-Troop-Revision");
+        revision.parse().expect("a revision")
+    };
+    let undo = json!({"only": delete("/routes/second?wait=all")});
+    check_refused(admin.post("/routes", &route("second", 6)));
+    for query in ["?dry_run=1&impact=1", ""] {
+        let path = format!("/troop/history/rollback{query}");
+        admin.post(&path, &undo).expecting(200);
+    }
+    let path = format!(
+        "/troop/guards/{}/undo",
+        delete("/routes/second?guard=10m&wait=all")
+    );
+    admin.post(&path, &json!({})).expecting(200);
+    admin.get("/routes/second").expecting(200);
+}
+
+#[test]
 fn a_node_that_keeps_dying_while_it_compiles_serves_after_a_delete() {
     let (mut node, origin) = (Node::single(&[]), Origin::start("origin"));
     node.admin().publish("shop", origin.address(), "/shop");

@@ -12,8 +12,15 @@ use troop_store::{ConfigBudget, Key, Op, ProposeError, Store, ViewError, read};
 
 /// A node holds two configurations while one replaces the other, and needs the rest for its store and for requests.
 const SHARE_PERCENT: u64 = 40;
+/// As much as a node loads: what a rollback restores may be older than the limit.
+const ROLLBACK_SHARE_PERCENT: u64 = 80;
 /// Entities that an error names. They are of the change: the role of its author may not see others.
 const NAMED_MAX: usize = 3;
+
+tokio::task_local! {
+    /// Not a field of the transaction: that is replicated, and only the node that proposes it checks its size.
+    static SHARE: u64;
+}
 
 /// What a change adds to the compiled configuration, and takes from it.
 #[derive(Default)]
@@ -33,6 +40,17 @@ impl Growth {
         let mut growth = Growth::default();
         growth.add(store, ops)?;
         Ok(growth)
+    }
+
+    /// Gives the limit of a rollback to what `work` checks or proposes in this task.
+    pub fn as_rollback<F: Future>(work: F) -> impl Future<Output = F::Output> {
+        SHARE.scope(ROLLBACK_SHARE_PERCENT, work)
+    }
+
+    /// Takes the limit of this task along to another thread.
+    pub fn with_same_limit<R>(work: impl FnOnce() -> R) -> impl FnOnce() -> R {
+        let share = share_percent();
+        move || SHARE.sync_scope(share, work)
     }
 
     pub(crate) fn add(&mut self, store: &dyn Store, ops: &[Op]) -> Result<(), ProposeError> {
@@ -84,7 +102,8 @@ impl Growth {
         };
         let total = budget.total(store).map_err(unreadable)?;
         let memory = budget.memory_bytes.load(Relaxed);
-        let limit = memory / 100 * SHARE_PERCENT;
+        let share = share_percent();
+        let limit = memory / 100 * share;
         let with_this = |reserved: u64| (total + reserved + bytes <= limit).then_some(reserved + bytes);
         let Err(reserved) = budget.reserved_bytes.fetch_update(Relaxed, Relaxed, with_this) else {
             return Ok(Some(Reservation(Arc::clone(budget), bytes)));
@@ -93,7 +112,7 @@ impl Growth {
         let costliest: Vec<String> = self.costliest.iter().filter_map(named).collect();
         Err(ProposeError::OverBudget(format!(
             "the change does not fit into memory: the compiled configuration would grow from about {now} to {after}, and \
-             may take {limit}, {SHARE_PERCENT} % of the smallest node's memory_limit ({memory}). The costliest entities \
+             may take {limit}, {share} % of the smallest node's memory_limit ({memory}). The costliest entities \
              of the change: {}. Delete entities, replace counts such as {{1,255}} in regexes with +, or give the nodes \
              more memory",
             costliest.join(", ")
@@ -119,6 +138,10 @@ pub(crate) async fn reserve_for(
     let linearized = store.linearize(within).await;
     linearized.map_err(|error| ProposeError::Refused(error.to_string()))?;
     Growth::of(store, ops)?.reserve(store)
+}
+
+fn share_percent() -> u64 {
+    SHARE.try_with(|share| *share).unwrap_or(SHARE_PERCENT)
 }
 
 fn named((bytes, op): &(u64, Op)) -> Option<String> {

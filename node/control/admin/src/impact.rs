@@ -16,7 +16,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use troop_api_types::impact::{Impact, WritePreview};
 use troop_impact::{Change, ClusterSample, ImpactError, ProposedChange, assess};
 use troop_store::{Op, ReadView, read};
-use troop_writer::joined;
+use troop_writer::{Growth, joined};
 
 const OPTION: &str = "impact";
 /// The endpoints that have the option, beside those of entities.
@@ -84,10 +84,10 @@ impl ApiContext {
             ));
         }
         let api = self.clone();
-        let evaluating = spawn_blocking(move || {
+        let evaluating = spawn_blocking(Growth::with_same_limit(move || {
             let _turn = turn;
             api.evaluate(&changes, sample)
-        });
+        }));
         joined(evaluating.await)
     }
 

@@ -26,7 +26,7 @@ use troop_catalog::PreparedWrite;
 use troop_impact::Change;
 use troop_stdx::clock::now_ms;
 use troop_store::{Op, Revision};
-use troop_writer::{ChangeError, no_change};
+use troop_writer::{ChangeError, Growth, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] =
     &[
@@ -111,7 +111,7 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         if request.options.dry_run {
             let mut list = work.preview(request.query.is_on("secrets"));
             if request.wants_impact() {
-                list.head["impact"] = json!(api.impact(changes).await?);
+                list.head["impact"] = json!(Growth::as_rollback(api.impact(changes)).await?);
             }
             return list.respond(api).await;
         }
@@ -119,7 +119,7 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         if work.changed.is_empty() && request.idempotency_key.is_none() {
             return Ok(read_response(&work.report(since), since));
         }
-        if let Some(revision) = staging.commit_guarded(since, conditions).await? {
+        if let Some(revision) = Growth::as_rollback(staging.commit_guarded(since, conditions)).await? {
             let info = api.wait_served(request, revision).await?;
             return Ok(info.on(response::ok(&work.report(revision))));
         }

@@ -11,7 +11,7 @@ use troop_api_types::guards::GuardState;
 use troop_catalog::{Catalog, Conditions};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, ReadView, Revision, Txn, read};
-use troop_writer::{Author, ChangeError, Staging, guards::StoredGuard, no_change};
+use troop_writer::{Author, ChangeError, Growth, Staging, guards::StoredGuard, no_change};
 
 /// How often an undo is prepared when others change its records at the same time.
 const ATTEMPTS_MAX: u32 = 4;
@@ -89,11 +89,13 @@ pub(crate) async fn undo(
         let since = plan.since;
         let mut staging = api.writer().staging(author.clone());
         match stage(api, &mut staging, plan, guard, reason).await {
-            Ok(conditions) => {
-                if let Some(revision) = staging.commit_guarded(since, conditions).await? {
-                    return Ok(Undo::Done(revision));
-                }
-            }
+            Ok(conditions) => match Growth::as_rollback(staging.commit_guarded(since, conditions)).await {
+                Ok(Some(revision)) => return Ok(Undo::Done(revision)),
+                Ok(None) => {}
+                // It does not fit into memory, and another attempt would not change that.
+                Err(ChangeError::Invalid(text)) => return Ok(Undo::Impossible(text)),
+                Err(error) => return Err(error.into()),
+            },
             Err(error) => {
                 staging.discard().await;
                 let obstacle = obstacle(error)?;
