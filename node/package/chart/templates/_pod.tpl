@@ -17,8 +17,10 @@ metadata:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
+  {{- /* The only member drains twice: the connections that were open, then those that it accepted meanwhile. */}}
+  {{- $drains := ternary 2 1 (and $isMember (eq (int $values.members.replicas) 1)) }}
   {{- /* A node drains by itself on SIGTERM, so there is no preStop hook. The rest is for closing its store. */}}
-  terminationGracePeriodSeconds: {{ add $values.drain.noticeSeconds $values.drain.timeoutSeconds 25 }}
+  terminationGracePeriodSeconds: {{ add $values.drain.noticeSeconds (mul $drains $values.drain.timeoutSeconds) 25 }}
   enableServiceLinks: false
   {{- if $isMember }}
   serviceAccountName: {{ include "troop.serviceAccount" .root }}
