@@ -195,6 +195,10 @@ fn the_package_is_installed_upgraded_removed_and_purged() {
     ] {
         machine.succeed(&format!("test -s /usr/share/{file}"));
     }
+    for (query, expected) in [("is-enabled", "disabled\n"), ("is-active", "inactive\n")] {
+        let state = machine.run(&["systemctl", query, "troop.socket"]);
+        assert_eq!(state.stdout, expected);
+    }
     let verified = machine
         .run(&["systemd-analyze", "verify", "--man=no", "troop.service"])
         .expecting(0);
