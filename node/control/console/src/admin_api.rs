@@ -230,6 +230,13 @@ impl AdminApi {
         document(&path, self.respond_with(method, &path, body, headers).await).await
     }
 
+    /// A `POST` as a dry run without the impact.
+    pub(crate) async fn dry_run(&self, path: &str, body: &Value) -> Result<Value, Refused> {
+        let path = with_query(path, "dry_run=1");
+        let request = self.request(Method::POST, &path, Some(body));
+        document(&path, self.respond(request).await).await
+    }
+
     async fn respond_with(&self, method: Method, path: &str, body: &Value, headers: HeaderMap) -> Response {
         let mut request = self.request(method, path, Some(body));
         request.headers_mut().extend(headers);

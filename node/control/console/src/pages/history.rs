@@ -272,10 +272,15 @@ async fn back(request: &PageRequest, revision: &str, way: &str) -> PageResult {
             Err(refused) => failure = Some(refused),
         }
     }
-    let preview = request
+    let mut preview = request
         .api
         .preview(Method::POST, path, &json!({ goal: revision }), HeaderMap::new())
         .await;
+    // A node that has not loaded its configuration cannot tell the impact, and this is its way out.
+    let is_unknown = matches!(&preview, Err(refused) if refused.status == StatusCode::SERVICE_UNAVAILABLE);
+    if is_unknown {
+        preview = request.api.dry_run(path, &json!({ goal: revision })).await;
+    }
     let impact = preview.as_ref().ok().and_then(impact::read);
     let preview = preview.and_then(typed::<ChangeList<RollbackHead>>);
     let title = if is_undo {
@@ -307,6 +312,7 @@ async fn back(request: &PageRequest, revision: &str, way: &str) -> PageResult {
                     input type="hidden" name="if_revision" value=(preview.head.revision);
                     p { (summary(preview.counts)) }
                     (impact::shown(impact.as_ref()))
+                    @if is_unknown { p { "The node cannot tell what this would do to recent requests." } }
                     (change_options::inputs(&request.form))
                     div.save { button.danger[impact::is_harmful(impact.as_ref())] { "Undo" } a href=(origin) { "Cancel" } }
                 }
@@ -353,6 +359,26 @@ mod tests {
         let page = text(&response_to(respond, "/history/5/undo", Some(form)));
         assert!(
             page.contains("the configuration has changed") && page.contains("value=\"a mistake\""),
+            "{page}"
+        );
+    }
+
+    #[test]
+    fn an_undo_is_offered_while_its_impact_is_unknown() {
+        let respond = |request: &Request<Bytes>| match request.uri().query() {
+            Some("dry_run=1") => {
+                let changes = json!([{ "operation": "update", "entity": "routes", "id": "1", "name": "cart", "fields": [] }]);
+                json_response(
+                    200,
+                    &json!({ "revision": 9, "point": 4, "update": 1, "changes": changes }),
+                )
+            }
+            Some("dry_run=1&impact=1") => json_response(503, &json!({ "message": "not loaded" })),
+            _ => json_response(412, &json!({ "message": "not expected" })),
+        };
+        let page = text(&response_to(respond, "/history/5/undo", None));
+        assert!(
+            page.contains("if_revision") && page.contains("cannot tell"),
             "{page}"
         );
     }
