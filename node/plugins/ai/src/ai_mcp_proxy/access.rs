@@ -88,6 +88,10 @@ impl Subjects {
         let (name, kind) = match self.identifier {
             ConsumerIdentifier::ConsumerId => (caller.consumer_key(), "consumer_id"),
             ConsumerIdentifier::CustomId => (caller.custom_id(), "custom_id"),
+            // As `PLUGIN:NAME`. A user who chooses the name must not pass for a consumer or a group.
+            ConsumerIdentifier::Username if exchange.identity().is_none() => {
+                (caller.consumer_key(), "username")
+            }
             ConsumerIdentifier::Username => (caller.username(), "username"),
         };
         let mut names = Vec::from_iter(name.map(|name| (String::from_utf8_lossy(name).into_owned(), kind)));
