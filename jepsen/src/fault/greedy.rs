@@ -30,6 +30,8 @@ use tokio::{net::TcpStream, task::JoinSet, time::sleep};
 pub use load::NODE_FILES_MAX;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// For so long after a flood, a node leaves out further lines of it, and its log would not be blocked.
+const LINE_LIMIT_PERIOD: Duration = Duration::from_secs(10);
 
 /// This process has the other ends of all connections of a node, and the clients that wait.
 pub fn raise_file_limit() -> Result<()> {
@@ -101,6 +103,9 @@ impl GreedyFault {
             sleep(RETRY_PAUSE).await;
         }
         if load == Load::LogLines {
+            if earlier.last().is_some_and(|last| last.fault == kind.name()) {
+                sleep(LINE_LIMIT_PERIOD).await;
+            }
             victim.log_pipe().context("the log is no pipe")?.block();
         }
         probes.lock().span.start = clock.now();
