@@ -63,10 +63,8 @@ pub(crate) fn collect(
         for path in one.entity.literal_references(&record) {
             warn(&below(&one.path, &path), REFERENCE_IS_LITERAL);
         }
-        if one.entity.name() == "upstreams"
-            && let Some(text) = healthchecks_warning(&record)
-        {
-            warn(&one.path.key("healthchecks"), text);
+        if one.entity.name() == "upstreams" && ejects_for_ever(&record) {
+            warn(&one.path.key("healthchecks"), EJECTS_FOR_EVER);
         }
         for dangling in &one.dangling {
             warn(&one.path.key(dangling.field), IS_OUTSIDE);
@@ -92,15 +90,16 @@ fn about_path(path: &str) -> Option<&'static str> {
     }
 }
 
-/// About the `healthchecks` of an upstream.
-pub fn healthchecks_warning(upstream: &Record) -> Option<&'static str> {
+fn ejects_for_ever(upstream: &Record) -> bool {
     let is_on = |value: &Value| value.as_f64().is_some_and(|number| number > 0.0);
-    let checks = upstream.get("healthchecks")?;
+    let Some(checks) = upstream.get("healthchecks") else {
+        return false;
+    };
     let (active, limits) = (&checks["active"], &checks["passive"]["unhealthy"]);
     let comes_back = upstream.get("ejection_time").is_some_and(is_on)
         || (is_on(&active["unhealthy"]["interval"]) && is_on(&active["healthy"]["successes"]));
     let kinds = ["tcp_failures", "timeouts", "http_failures"];
-    (!comes_back && kinds.into_iter().any(|kind| is_on(&limits[kind]))).then_some(EJECTS_FOR_EVER)
+    !comes_back && kinds.into_iter().any(|kind| is_on(&limits[kind]))
 }
 
 /// The ids of routes that list methods, but not this one.

@@ -5,7 +5,6 @@
 use crate::{context::ApiContext, response::Response, response_headers::ResponseInfo};
 use http::{HeaderName, HeaderValue};
 use troop_catalog::PreparedWrite;
-use troop_declarative::healthchecks_warning;
 use troop_schema::origin_warnings;
 use troop_store::Revision;
 
@@ -34,8 +33,7 @@ pub(crate) fn add_warnings(response: &mut Response, api: &ApiContext) {
 pub(crate) fn of_values(api: &ApiContext, prepared: &PreparedWrite) -> Vec<String> {
     let found = origin_warnings(&prepared.record, api.registry().descriptors());
     let line = |(field, at, text)| format!("config.{field}[{at}]: {text}");
-    let checks = healthchecks_warning(&prepared.record).map(|text| format!("healthchecks: {text}"));
-    found.into_iter().map(line).chain(checks).collect()
+    found.into_iter().map(line).collect()
 }
 
 pub(crate) fn append(response: &mut Response, warnings: &[String]) {

@@ -11,15 +11,3 @@ async fn a_wildcard_in_an_origin_is_stored_with_a_warning_that_has_the_pattern()
     let warning = response.header("x-troop-warning");
     assert!(warning.ends_with("write https://[^.]+[.]a[.]test"), "{warning}");
 }
-
-#[tokio::test]
-async fn passive_checks_without_a_way_back_are_stored_with_a_warning() {
-    let checks = json!({"passive": {"unhealthy": {"timeouts": 1}}});
-    for seconds in [0, 30] {
-        let upstream = json!({"name": "a", "healthchecks": checks, "ejection_time": seconds});
-        let response = TestAdmin::new().post("/upstreams", upstream).await;
-        assert_eq!(response.status, 201);
-        let warning = response.header("x-troop-warning");
-        assert_eq!(warning.contains("ejection_time"), seconds == 0, "{warning}");
-    }
-}
