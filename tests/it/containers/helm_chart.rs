@@ -13,7 +13,7 @@ use troop_tests::{
 use super::{
     pod::{Network, PodContainer, USER, empty_dir},
     podman::{TIMEOUT, command, image, podman, postgres_image},
-    project::{HOST, compose_file, exit_code, wait_refused},
+    project::{HOST, compose_file, exit_code, idle_connection},
 };
 
 const KONG_TABLES: &str = include_str!("../../kong_tables/3.9.sql");
@@ -127,6 +127,7 @@ impl Pod {
             if held == 1 { Ok(()) } else { Err(held) }
         });
         let container = self.network.container("proxy");
+        let mut idle = idle_connection(proxy);
         let quit = thread::spawn({
             let container = container.clone();
             move || podman(&["exec", &container, "kong", "quit", "--wait=15"])
@@ -135,7 +136,7 @@ impl Pod {
         send(proxy, &Request::get("/hello"))
             .expect("the proxy accepts connections while it waits")
             .expecting(200);
-        wait_refused(proxy);
+        assert!(idle.is_closed(), "the node drains");
         self.backend.release();
         open.receive("GET")
             .expect("the open request is answered")

@@ -1,12 +1,7 @@
 //! A compose file with the gateway, whose route `/hello` leads to a backend in the test, and what every such
 //! gateway must do: serve, keep its configuration when the file is edited, and finish open requests at its end.
 
-use std::{
-    fs,
-    net::{SocketAddr, TcpStream},
-    os::unix::fs::PermissionsExt,
-    thread,
-};
+use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, thread};
 use tempfile::TempDir;
 use troop_tests::{
     deadline::eventually,
@@ -183,8 +178,9 @@ impl Project {
             if held == 1 { Ok(()) } else { Err(held) }
         });
         let container = self.container("kong");
+        let mut idle = idle_connection(self.proxy);
         let stop = thread::spawn(move || podman(&["stop", "--time", STOP_SECONDS, &container]));
-        wait_refused(self.proxy);
+        assert!(idle.is_closed(), "the node drains");
         self.backend.release();
         open.receive("GET")
             .expect("the open request is answered")
@@ -205,17 +201,12 @@ pub(super) fn compose_file(name: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Waits until nothing listens there.
+/// A connection that the node closes when it begins to drain. A single node goes on accepting new ones.
 #[track_caller]
-pub(super) fn wait_refused(address: SocketAddr) {
-    eventually(
-        TIMEOUT,
-        "new connections are refused",
-        || match TcpStream::connect(address) {
-            Err(_) => Ok(()),
-            Ok(_) => Err("one was accepted"),
-        },
-    );
+pub(super) fn idle_connection(address: SocketAddr) -> Connection {
+    let mut idle = Connection::open(address).expect("the proxy listens");
+    idle.exchange(&Request::get("/hello")).expect("a response");
+    idle
 }
 
 pub(super) fn exit_code(container: &str) -> String {
