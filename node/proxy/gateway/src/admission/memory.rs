@@ -26,19 +26,30 @@ pub(crate) struct MemoryWatch(Arc<AtomicBool>);
 impl MemoryWatch {
     pub fn start(limit_bytes: u64, tasks: &TaskSet) -> Self {
         let watch = MemoryWatch::default();
-        let own = watch.clone();
-        tasks.spawn("watch memory", async move {
-            while let Some(used) = used_memory_bytes() {
-                let is_far = own.record(used, limit_bytes) < WATCH_PERCENT;
-                tokio::time::sleep(if is_far {
-                    Duration::from_secs(1)
-                } else {
-                    crate::timer::TICK
-                })
-                .await;
-            }
-        });
+        tasks.spawn(
+            "watch memory",
+            watch.clone().follow(limit_bytes, used_memory_bytes),
+        );
         watch
+    }
+
+    /// A reading needs a file, so it can fail just when the node is under pressure.
+    async fn follow(self, limit_bytes: u64, mut read: impl FnMut() -> Option<u64>) {
+        let mut was_read = true;
+        loop {
+            let percent = read().map(|used| self.record(used, limit_bytes));
+            if was_read && percent.is_none() {
+                tracing::warn!("cannot read the memory in use; a new shortage is not noticed meanwhile");
+            }
+            was_read = percent.is_some();
+            let is_near = percent.is_some_and(|percent| percent >= WATCH_PERCENT);
+            tokio::time::sleep(if is_near {
+                crate::timer::TICK
+            } else {
+                Duration::from_secs(1)
+            })
+            .await;
+        }
     }
 
     /// Returns the percentage in use.
@@ -60,5 +71,22 @@ impl MemoryWatch {
 
     pub(super) fn is_short(&self) -> bool {
         self.0.load(Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_test_kit::raw_client::until;
+
+    #[tokio::test]
+    async fn a_shortage_is_noticed_after_a_failed_reading() {
+        let (watch, mut readings) = (MemoryWatch::default(), [None].into_iter());
+        tokio::spawn(
+            watch
+                .clone()
+                .follow(100, move || readings.next().unwrap_or(Some(85))),
+        );
+        until("memory is short", async || watch.is_short()).await;
     }
 }
