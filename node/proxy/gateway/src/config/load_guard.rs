@@ -86,14 +86,19 @@ impl LoadGuard {
         drop(state);
         if let Some(note) = &self.note {
             // Not synced, since it has to outlive only the process. A full disk must not keep a node from serving.
-            let _ = fs::write(note, loads.to_string());
+            if let Err(error) = fs::write(note, loads.to_string()) {
+                tracing::warn!(file = %note.display(), %error, "a crash while the configuration compiles would not be noticed");
+            }
         }
         Ok(true)
     }
 
     pub(super) fn end_load(&self) {
-        if let Some(note) = &self.note {
-            let _ = fs::remove_file(note);
+        if let Some(note) = &self.note
+            && let Err(error) = fs::remove_file(note)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            tracing::warn!(file = %note.display(), %error, "the next start will take this load of the configuration for a crash");
         }
         let mut state = self.state();
         state.unfinished_loads = 0;
