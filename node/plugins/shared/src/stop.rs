@@ -1,8 +1,7 @@
 //! How a handler ends a request early: with a response, or because it failed.
 
-use crate::body::{self, Unreadable};
-use bytes::Bytes;
-use troop_plugin_api::{Action, Exchange, PluginError, Reply};
+use crate::body::Unreadable;
+use troop_plugin_api::{Action, PluginError, Reply};
 
 #[derive(Debug)]
 pub enum Stop {
@@ -35,9 +34,4 @@ pub fn finish(outcome: Result<Action, Stop>) -> Result<Action, PluginError> {
         Err(Stop::Respond(reply)) => Ok(Action::Respond(reply)),
         Err(Stop::Fail(error)) => Err(error),
     }
-}
-
-/// The whole request body. One that is too large to be held in memory ends the request.
-pub async fn read_body(exchange: &mut Exchange<'_>) -> Result<Bytes, Stop> {
-    Ok(body::whole(exchange).await?)
 }

@@ -9,9 +9,10 @@ use serde_json::{Map, Value, json};
 use troop_plugin_api::Exchange;
 use troop_plugins_shared::{
     base64_engines::BASE64,
+    body,
     form::{FormBody, query_object},
     headers_json,
-    stop::{Stop, read_body},
+    stop::Stop,
 };
 use troop_telemetry::write_time_local;
 
@@ -50,7 +51,7 @@ struct ParsedBody {
 impl EventOptions {
     pub async fn event(&self, exchange: &mut Exchange<'_>) -> Result<Value, Stop> {
         if self.like_gateway {
-            let body = read_body(exchange).await?;
+            let body = body::whole(exchange).await?;
             return Ok(self.gateway_event(exchange, &body));
         }
         let mut event = Map::new();
@@ -154,7 +155,7 @@ fn request_uri(exchange: &Exchange<'_>) -> String {
 }
 
 async fn parsed_body(exchange: &mut Exchange<'_>) -> Result<ParsedBody, Stop> {
-    let raw = read_body(exchange).await?;
+    let raw = body::whole(exchange).await?;
     let content_type = exchange.request.header("content-type").unwrap_or_default();
     // Case matters in the boundary of a multipart form.
     let sent_type = String::from_utf8_lossy(&content_type);

@@ -10,9 +10,10 @@ use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
 use troop_plugins_shared::{
+    body,
     config::{Milliseconds, wrong},
     response_headers::is_about_content,
-    stop::{Stop, finish, read_body},
+    stop::{Stop, finish},
 };
 
 /// Results are held in memory. Few are larger than some kilobytes.
@@ -82,7 +83,7 @@ impl Function {
     }
 
     async fn call(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        let body = read_body(exchange).await?;
+        let body = body::whole(exchange).await?;
         // Kong: the path of the request has no effect.
         let mut url = self.url.clone();
         if !exchange.request.query().is_empty() {

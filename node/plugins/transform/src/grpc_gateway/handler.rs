@@ -11,7 +11,10 @@ use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Response, Shared,
     Source,
 };
-use troop_plugins_shared::stop::{Stop, finish, read_body};
+use troop_plugins_shared::{
+    body,
+    stop::{Stop, finish},
+};
 
 /// The name under which the state of a request is shared.
 const STATE: &str = "grpc-gateway";
@@ -57,7 +60,7 @@ impl Transcoder {
                 "failed to transcode .proto file Unknown path \"{path}\""
             ))
         })?;
-        let body = read_body(exchange).await?;
+        let body = body::whole(exchange).await?;
         let message = rule.message(values, exchange.request.query(), &body);
         let message = message.and_then(|message| from_json(&rule.method.input(), &message));
         let message = message.map_err(|reason| refusal(&reason))?;

@@ -18,8 +18,9 @@ use troop_plugin_api::{
     Response, Shared, Source,
 };
 use troop_plugins_shared::{
+    body,
     config::wrong,
-    stop::{Stop, finish, read_body},
+    stop::{Stop, finish},
 };
 
 /// The name under which the state of a request is shared.
@@ -74,7 +75,7 @@ impl Translator {
             _ => Some(self.method(exchange)?),
         };
         let encoding = encoding.ok_or_else(|| refusal("unsupported content type"))?;
-        let body = read_body(exchange).await?;
+        let body = body::whole(exchange).await?;
         let body = encoding
             .request(body, method.as_ref())
             .map_err(|reason| refusal(&reason))?;
