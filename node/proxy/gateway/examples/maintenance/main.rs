@@ -6,7 +6,12 @@
 mod plugin;
 
 use serde_json::{Value, json};
-use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 use troop_catalog::Catalog;
 use troop_gateway::{Gateway, GatewayOptions, ListenOptions, Plugins};
 use troop_plugin_api::Plugin;
@@ -53,14 +58,15 @@ async fn insert(
 ) -> Result<(), Box<dyn Error>> {
     let body = body.as_object().cloned().unwrap_or_default();
     let mut random = || u128::from(number).to_be_bytes();
-    let mut context = WriteContext::new(1, &mut random);
+    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+    let mut context = WriteContext::new(now_ms, &mut random);
     let prepared = read(store, |view| catalog.insert(view, schema, body, &mut context));
     let prepared = prepared.map_err(|error| error.message())?;
     let request = RequestId {
         client: 1,
         sequence: number,
     };
-    let txn = prepared.into_txn(request, 1, "example");
+    let txn = prepared.into_txn(request, now_ms, "example");
     store.propose(txn, Duration::from_secs(1)).await?;
     Ok(())
 }
