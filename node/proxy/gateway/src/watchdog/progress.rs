@@ -20,7 +20,12 @@ const STUCK: Duration = Duration::from_secs(8);
 const USED_MIN: Duration = Duration::from_secs(3);
 /// Fewer may be those that load the code, unless they take all of [`PATIENCE`].
 const CALLS_MIN: u32 = 3;
-/// What trials may use in a row. Other requests wait for so long.
+/// In place of both, for calls that waited behind a long one of their site. They do not load code, and more will
+/// follow. A worker with a small part of a processor would take too long to reach the others.
+const QUEUED_MIN: Duration = Duration::from_millis(100);
+/// Between such calls, for the requests of other routes.
+const QUEUE_GAP: Duration = Duration::from_millis(30);
+/// How long trials may hold the worker in a row. Other requests wait for so long.
 const TRIAL_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Default)]
@@ -46,6 +51,10 @@ pub(super) struct Progress {
     /// Since `held` was last zero.
     usage: FxHashMap<u64, Usage>,
     used_by_call: Duration,
+    /// Whether the call began at the end of a long one of the same site.
+    is_queued: bool,
+    /// The site of the last long call, and what the worker has used since, by other work or by sleeping.
+    last_long: (Option<u64>, Duration),
     used_by_trials: Duration,
 }
 
@@ -53,6 +62,7 @@ pub(super) struct Progress {
 struct Usage {
     calls: u32,
     used: Duration,
+    used_by_queued: Duration,
 }
 
 impl Usage {
@@ -78,13 +88,15 @@ impl Progress {
         let goes_on = sample.call.is_some() && sample.call == last.call;
         let used = if goes_on { sample.used } else { Duration::ZERO };
         let follows_long_call = !self.used_by_call.is_zero();
-        self.used_by_call = if goes_on { self.used_by_call + used } else { used };
         let site = sample.call.map(|(site, _)| site);
+        self.used_by_call = if goes_on { self.used_by_call + used } else { used };
+        self.note_queue(&sample, goes_on);
 
         let is_long = site.is_some_and(|site| {
             let usage = self.usage.entry(site).or_default();
             usage.calls = usage.calls.saturating_add(u32::from(!goes_on));
             usage.used += used;
+            usage.used_by_queued += used * u32::from(self.is_queued);
             // One slow call among many short ones keeps their average up for a while.
             usage.is_long() && (goes_on || follows_long_call)
         });
@@ -97,10 +109,16 @@ impl Progress {
             self.usage.clear();
         }
 
+        // Others also wait while a long call waits for a processor.
+        let held = if self.used_by_call > 2 * LONG_CALL {
+            sample.elapsed
+        } else {
+            used
+        };
         if !(sample.is_trial && goes_on) {
             self.used_by_trials = self.used_by_trials.saturating_sub(sample.elapsed / 2);
-        } else if self.used_by_trials + used < TRIAL_MAX {
-            self.used_by_trials += used;
+        } else if self.used_by_trials + held < TRIAL_MAX {
+            self.used_by_trials += held;
         } else {
             self.used_by_trials = Duration::ZERO;
             return site.into_iter().collect();
@@ -108,17 +126,31 @@ impl Progress {
         self.blame()
     }
 
+    fn note_queue(&mut self, sample: &Sample, goes_on: bool) {
+        let site = sample.call.map(|(site, _)| site);
+        if !goes_on {
+            self.is_queued = self.last_long.0 == site && self.last_long.1 <= QUEUE_GAP;
+        }
+        if self.used_by_call > LONG_CALL {
+            self.last_long = (site, Duration::ZERO);
+        } else {
+            self.last_long.1 += sample.used;
+        }
+    }
+
     /// The site that has used the most, and those that come near it.
     fn blame(&mut self) -> Vec<u64> {
         let long = || self.usage.iter().filter(|(_, usage)| usage.is_long());
         let used = || long().map(|(_, usage)| usage.used);
-        if self.held < PATIENCE || used().sum::<Duration>() < USED_MIN {
+        if self.held < PATIENCE {
             return Vec::new();
         }
+        let is_much = used().sum::<Duration>() >= USED_MIN;
+        let lasts = |usage: &Usage| usage.calls >= CALLS_MIN || usage.used >= PATIENCE;
         let most = used().max().unwrap_or_default();
         let sites: Vec<u64> = long()
             .filter(|(_, usage)| usage.used >= most / 2)
-            .filter(|(_, usage)| usage.calls >= CALLS_MIN || usage.used >= PATIENCE)
+            .filter(|(_, usage)| (is_much && lasts(usage)) || usage.used_by_queued >= QUEUED_MIN)
             .map(|(site, _)| *site)
             .collect();
         if !sites.is_empty() {
@@ -178,6 +210,16 @@ mod tests {
         assert_eq!(blamed(6_000, 100, false, |ms| (7 + ms / 50 % 2, ms / 50)), [7, 8]);
         let seldom_another = |ms: u64| (if ms % 1_000 < 50 { 8 } else { 7 }, ms / 50);
         assert_eq!(blamed(20_000, 100, false, seldom_another), [7]);
+    }
+
+    #[test]
+    fn queued_calls_are_blamed_in_time_on_a_small_part_of_a_processor() {
+        // Scripts that run to their limit of one second, and patterns that take 50 ms.
+        assert_eq!(blamed(8_000, 15, false, |ms| (7, ms / 6_666)), [7]);
+        assert_eq!(blamed(6_000, 10, false, |ms| (7, ms / 500)), [7]);
+        assert_eq!(blamed(500, 15, true, |_| (7, 1)), [7]);
+        // Code that takes a second to load, and short calls after it.
+        assert!(blamed(60_000, 15, false, |ms| (7, ms.max(6_666))).is_empty());
     }
 
     #[test]
