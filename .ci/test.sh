@@ -12,6 +12,8 @@ old_releases='the older releases'
 run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
     local tier=quick logs=$target/test-logs notes=() unprovided=0 programs began=$SECONDS
     case ${1:-} in --all | --rest | --old-releases) tier=${1#--} && shift ;; esac
+    # A later tier does not delete what an earlier one failed with.
+    logs+=/$tier
     install_test_tools
     if [[ " $* " =~ \ (--release|-r|--doc|--profile)[\ =] ]]; then
         run_tests_with_cargo "$@"
