@@ -2,10 +2,12 @@
 //! schema fields.
 
 pub mod admission;
+pub mod call_schedule;
 pub mod cluster_counters;
 pub mod counters;
 mod dirty_rows;
 mod eviction;
+pub mod first_sync;
 pub mod identifiers;
 pub mod pending_counts;
 pub mod period;

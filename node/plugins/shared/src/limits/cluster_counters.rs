@@ -1,20 +1,22 @@
 //! Rate limit counters that the nodes of a cluster share without a database.
-//! Every 100 ms each node sends its changed counters to the others. Decisions never wait for the network.
+//! Every 100 ms each node sends its changed counters to the others. Only the first requests wait for that.
 //! So the nodes may admit too much: up to the limit plus what all other nodes admit within `S`, and never
 //! more than the limit per node. `S` is the time until a count is known elsewhere: at most two [`ROUND`]s
-//! plus the network latency.
+//! (four at an edge, which polls) plus the network latency.
 
+mod change_log;
 pub mod counter_sender;
 mod counter_update;
 mod remote_counters;
 
-use super::counters::{Counted, Counters};
-use counter_update::{Ack, CounterUpdate};
+use super::counters::{Counted, Counters, ROW, SLOTS};
+use change_log::ChangeLog;
+use counter_update::{Ack, COUNTS_MAX, CounterUpdate, Progress};
 use remote_counters::RemoteCounters;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -29,7 +31,7 @@ pub const ROUND: Duration = Duration::from_millis(100);
 /// The counters of the whole cluster as this node knows them.
 ///
 /// Updates hold totals, not differences: a lost update is repaired by the next one, and a duplicate does no
-/// harm. A restarted node gets all totals of the others. It has lost its own earlier counts, while the others
+/// harm. A restarted member gets all totals of the others. It has lost its own earlier counts, while the others
 /// still count them against the limit. The caller transports the updates, see
 /// [`CounterSender`](counter_sender::CounterSender).
 pub struct ClusterCounters {
@@ -37,9 +39,13 @@ pub struct ClusterCounters {
     /// Random number of this process start. After a restart the node counts from zero.
     incarnation: u64,
     secret: u128,
+    slots: usize,
+    has_cluster: bool,
     counters: OnceLock<Arc<Counters>>,
     needed: Notify,
     remote_counters: Mutex<RemoteCounters>,
+    /// Locked after `remote_counters`.
+    change_log: Mutex<ChangeLog>,
     cut_off: AtomicBool,
     sent_updates: AtomicU64,
     failed_updates: AtomicU64,
@@ -48,7 +54,10 @@ pub struct ClusterCounters {
 impl Default for ClusterCounters {
     /// For a node without a cluster.
     fn default() -> Self {
-        ClusterCounters::new(0, rand::random())
+        ClusterCounters {
+            has_cluster: false,
+            ..ClusterCounters::new(0, rand::random())
+        }
     }
 }
 
@@ -67,9 +76,12 @@ impl ClusterCounters {
             node,
             incarnation: rand::random(),
             secret,
+            slots: SLOTS,
+            has_cluster: true,
             counters: OnceLock::new(),
             needed: Notify::new(),
             remote_counters: Mutex::default(),
+            change_log: Mutex::default(),
             cut_off: AtomicBool::new(false),
             sent_updates: AtomicU64::new(0),
             failed_updates: AtomicU64::new(0),
@@ -78,7 +90,11 @@ impl ClusterCounters {
 
     /// Allocates the counters on the first call. From then on there are updates to send.
     pub fn counters(&self) -> Arc<Counters> {
-        let make = || Arc::new(Counters::shared(self.secret));
+        let make = || {
+            let counters = Counters::shared(self.slots, self.secret);
+            counters.first_sync.set_pending(self.has_cluster);
+            Arc::new(counters)
+        };
         let counters = Arc::clone(self.counters.get_or_init(make));
         self.needed.notify_one();
         counters
@@ -103,12 +119,20 @@ impl ClusterCounters {
 
     fn apply_update(&self, update: &CounterUpdate, now_s: u64) -> Vec<u8> {
         let counters = self.counters();
-        let mut remote_counters = self
-            .remote_counters
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        remote_counters.make_room(update.from, now_s, |counted| counters.contains(counted.key()));
-        remote_counters.apply(update, now_s, |total| counters.set_remote(total));
+        let (mut remote_counters, mut change_log) = (lock(&self.remote_counters), lock(&self.change_log));
+        let process = (update.from, update.incarnation);
+        remote_counters.make_room(process, now_s, |counted| counters.contains(counted.key()));
+        remote_counters.apply(update, now_s, |total| {
+            let before = counters.remote_state(total.key());
+            let fits = counters.set_remote(total);
+            if let Some((row, _)) = counters
+                .remote_state(total.key())
+                .filter(|after| Some(*after) != before)
+            {
+                change_log.push(row);
+            }
+            fits
+        });
         Ack {
             incarnation: self.incarnation,
         }
@@ -116,26 +140,43 @@ impl ClusterCounters {
     }
 
     /// Like [`ClusterCounters::receive`], from an edge. Nodes send no updates to edges, of which there can be
-    /// hundreds, so the reply has what all others have counted under the same names.
+    /// hundreds, so the reply has what all others have counted: under the same names, and under those that have changed
+    /// since the last reply.
     pub fn receive_from_edge(&self, bytes: &[u8], now_s: u64) -> Option<Vec<u8>> {
         let update = CounterUpdate::read(bytes)?;
         let mut reply = self.apply_update(&update, now_s);
-        let CounterUpdate { from, counts, .. } = update;
-        let counters = self.counters();
-        let remote_counters = self
-            .remote_counters
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let of_others = |counted: Counted| {
-            let own = counters.own(counted.key());
-            let own = u32::try_from(own).unwrap_or(u32::MAX);
-            let remote = remote_counters.sum_without(Some(from), counted.name, counted.ends_s);
-            Counted {
-                count: own.saturating_add(remote),
-                ..counted
-            }
+        let (counters, edge) = (self.counters(), (update.from, update.incarnation));
+        let (mut remote_counters, change_log) = (lock(&self.remote_counters), lock(&self.change_log));
+        let of_others = |counted: &Counted| {
+            let own = u32::try_from(counters.own(counted.key())).unwrap_or(u32::MAX);
+            let count = own.saturating_add(remote_counters.sum(counted.name, counted.ends_s));
+            remote_counters.without(edge, Counted { count, ..*counted })
         };
-        let totals: Vec<Counted> = counts.into_iter().map(of_others).collect();
+        let mut totals: Vec<Counted> = update.counts.iter().map(of_others).collect();
+        let (position, totals_max) = match update.position {
+            Some(position) => (position, totals.len() + COUNTS_MAX),
+            // Edges of earlier releases accept no more.
+            None => (*remote_counters.position_mut(edge), COUNTS_MAX),
+        };
+        let mut progress = Progress {
+            position,
+            has_more: false,
+        };
+        for (position, row) in change_log.since(position) {
+            if totals.len() + ROW >= totals_max {
+                progress.has_more = true;
+                break;
+            }
+            let changed = counters
+                .totals_in_row(row, now_s)
+                .map(|total| remote_counters.without(edge, total));
+            totals.extend(changed.filter(|total| total.count > 0));
+            progress.position = position;
+        }
+        match update.position {
+            Some(_) => totals.push(progress.to_count()),
+            None => *remote_counters.position_mut(edge) = progress.position,
+        }
         counter_update::write_counts(&totals, &mut reply);
         Some(reply)
     }
@@ -143,11 +184,7 @@ impl ClusterCounters {
     /// Writes the metrics and returns the bytes in use, if the counters are allocated.
     pub fn report(&self, out: &mut Exposition) -> Option<u64> {
         let used_bytes = self.counters.get()?.report("all", "cluster", out);
-        let ignored = self
-            .remote_counters
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .ignored();
+        let ignored = lock(&self.remote_counters).ignored();
         out.number(
             metric::RATE_LIMIT_COUNTS_SENT_TOTAL,
             self.sent_updates.load(Relaxed),
@@ -162,5 +199,11 @@ impl ClusterCounters {
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod fleet_tests;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@
 use super::{
     dirty_rows::{DirtyRows, Rows},
     eviction::{self, Candidate, Tag},
+    first_sync::FirstSync,
 };
 use siphasher::sip::SipHasher13;
 use std::{
@@ -93,6 +94,7 @@ impl Key {
 }
 
 pub struct Counters {
+    pub first_sync: FirstSync,
     slots: Box<[Slot]>,
     /// By row: the last end of a window whose counter found it full. Those of later windows are in no other row.
     overflow_ends_s: Box<[AtomicU64]>,
@@ -185,15 +187,16 @@ impl Slot {
 
 impl Counters {
     /// Counters that track changes and compute the same names as others with the same secret.
-    pub fn shared(secret: u128) -> Self {
+    pub fn shared(slots: usize, secret: u128) -> Self {
         Counters {
-            changed: Some(DirtyRows::of(SLOTS / ROW)),
-            ..Counters::with_slots(SLOTS, secret)
+            changed: Some(DirtyRows::of(slots / ROW)),
+            ..Counters::with_slots(slots, secret)
         }
     }
 
     fn with_slots(slots: usize, secret: u128) -> Self {
         Counters {
+            first_sync: FirstSync::default(),
             slots: (0..slots).map(|_| Slot::default()).collect(),
             overflow_ends_s: (0..slots / ROW).map(|_| AtomicU64::new(0)).collect(),
             evicted: AtomicU64::new(0),
@@ -260,6 +263,20 @@ impl Counters {
         self.slots[row * ROW..][..ROW].iter().filter_map(move |slot| {
             let (ends_s, count) = unpacked(slot.count.load(Relaxed));
             let name = slot.name.load(Relaxed);
+            let is_used_here = count > 0 || slot.tag.load(Relaxed) != Tag::REMOTE.0;
+            (name > BUSY && is_used_here && ends_s > now_s).then_some(Counted {
+                name,
+                ends_s: ends_s as u32,
+                count,
+            })
+        })
+    }
+
+    /// The same for the counts of all nodes together.
+    pub fn totals_in_row(&self, row: usize, now_s: u64) -> impl Iterator<Item = Counted> {
+        self.slots[positions_in(row)].iter().filter_map(move |slot| {
+            let (name, ends_s) = (slot.name.load(Acquire), slot.ends_s());
+            let count = slot.total(ends_s);
             (name > BUSY && ends_s > now_s).then_some(Counted {
                 name,
                 ends_s: ends_s as u32,
@@ -302,6 +319,11 @@ impl Counters {
 
     pub fn contains(&self, key: Key) -> bool {
         self.find(key).is_some()
+    }
+
+    /// The row of a counter, and a value that changes with the count of the other nodes.
+    pub(super) fn remote_state(&self, key: Key) -> Option<(usize, u64)> {
+        self.find(key).map(|(row, slot)| (row, slot.others.load(Relaxed)))
     }
 
     pub fn read(&self, key: Key) -> u64 {
@@ -478,7 +500,7 @@ mod tests {
 
     #[test]
     fn remote_counts_apply_to_the_limit_and_are_not_sent_back() {
-        let counters = Counters::shared(7);
+        let counters = Counters::shared(SLOTS, 7);
         let key = key(&counters, "a", 0);
         let counted = |count| Counted {
             name: key.name,

@@ -78,11 +78,11 @@ impl WindowCounters {
         Window::new(rate, self.name, subject, self.tag)
     }
 
-    /// Whether a request cannot be decided without a round trip to Redis.
+    /// Whether a request cannot be decided without a round trip to Redis, or the first counts of the cluster.
     #[inline]
     pub fn must_ask(&self, counts: &[WindowCount<'_>], now_ms: u64) -> bool {
         let lacks = |redis: &RedisCounts| keys(counts).any(|(_, key)| !redis.knows(key, now_ms));
-        self.redis.as_ref().is_some_and(lacks)
+        self.redis.as_ref().is_some_and(lacks) || self.counters.first_sync.is_pending()
     }
 
     /// Counts a request, unless it is refused and `counts_refused` is not set. Returns whether it is admitted.
@@ -152,7 +152,7 @@ impl WindowCounters {
         count.counted = self.counters.add(count.current, amount);
         count.counted_before = match count.previous {
             None => 0,
-            // An edge learns only of the counters that it has itself.
+            // Members of earlier releases tell an edge only of the counters that it has itself.
             Some(key) if self.is_of_cluster && count.counted == amount => self.counters.add(key, 0),
             Some(key) => self.counters.read(key),
         };
@@ -174,6 +174,7 @@ impl WindowCounters {
     /// Returns whether Redis has added `amount` and `counts` have its sums. With `sync_rate`, it only renews the totals.
     async fn ask(&self, counts: &mut [WindowCount<'_>], identifier: &[u8], amount: u64) -> bool {
         let Some(redis) = &self.redis else {
+            self.counters.first_sync.wait().await;
             return false;
         };
         let asked = if redis.is_synced() {

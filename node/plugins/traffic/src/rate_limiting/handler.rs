@@ -230,6 +230,10 @@ impl Handler for Limiter {
             Some(redis) if self.must_ask(redis, exchange) => {
                 AccessResult::later(self.count_in(redis, exchange))
             }
+            _ if self.admission.counters.first_sync.is_pending() => AccessResult::later(async move {
+                self.admission.counters.first_sync.wait().await;
+                self.count(exchange)
+            }),
             _ => AccessResult::Done(self.count(exchange)),
         }
     }

@@ -103,7 +103,7 @@ impl Limiter {
             .collect()
     }
 
-    /// `None` if Redis has to be asked.
+    /// `None` if the request has to wait for counts.
     #[inline]
     fn count_at_once(&self, exchange: &mut Exchange<'_>, now_ms: u64) -> Option<Action> {
         let mut joined = Vec::new();

@@ -230,6 +230,10 @@ impl Handler for Limiter {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         match &self.admission.redis {
             Some(redis) => AccessResult::later(self.check_limits_in(redis, exchange)),
+            None if self.admission.counters.first_sync.is_pending() => AccessResult::later(async move {
+                self.admission.counters.first_sync.wait().await;
+                self.check_limits(exchange)
+            }),
             None => AccessResult::Done(self.check_limits(exchange)),
         }
     }

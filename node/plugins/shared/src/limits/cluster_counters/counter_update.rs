@@ -1,5 +1,6 @@
 //! Encoding of the messages between nodes: a version byte, then fixed-size little-endian numbers.
 //! A message of another version or length is rejected as a whole.
+//! A position in the change log is written as a last count whose window ended at 0, which earlier releases ignore.
 
 use crate::limits::counters::Counted;
 
@@ -21,6 +22,34 @@ pub(super) struct CounterUpdate {
     /// Updates of one process start are numbered, so that a late one can be recognized as old.
     pub number: u64,
     pub counts: Vec<Counted>,
+    /// How far the sender has read the receiver's change log. Earlier releases send none.
+    pub position: Option<u64>,
+}
+
+/// Where in the change log a reply to an edge ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    pub position: u64,
+    pub has_more: bool,
+}
+
+impl Progress {
+    pub fn to_count(self) -> Counted {
+        Counted {
+            name: self.position,
+            ends_s: 0,
+            count: 1 + u32::from(self.has_more),
+        }
+    }
+
+    /// Removes it from a reply. Earlier releases return the edge's own position, with a count of zero.
+    pub fn take(counts: &mut Vec<Counted>) -> Option<Self> {
+        let last = counts.pop_if(|last| last.ends_s == 0)?;
+        (last.count > 0).then_some(Progress {
+            position: last.name,
+            has_more: last.count > 1,
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,10 +62,19 @@ impl CounterUpdate {
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.counts.len() * COUNT_BYTES);
         out.push(VERSION);
-        for number in [self.from, self.incarnation, self.number] {
+        // Earlier releases take each update of a clone for a restart, and add its counts again. So each process
+        // has an id of its own for them.
+        let from = self.from ^ self.position.map_or(0, |_| self.incarnation);
+        for number in [from, self.incarnation, self.number] {
             out.extend_from_slice(&number.to_le_bytes());
         }
         write_counts(&self.counts, &mut out);
+        let position = self.position.map(|name| Counted {
+            name,
+            ends_s: 0,
+            count: 0,
+        });
+        write_counts(position.as_slice(), &mut out);
         out
     }
 
@@ -47,11 +85,15 @@ impl CounterUpdate {
         if head[0] != VERSION || !whole {
             return None;
         }
+        let mut counts: Vec<Counted> = counts.chunks_exact(COUNT_BYTES).filter_map(count).collect();
+        let position = counts.pop_if(|last| last.ends_s == 0).map(|last| last.name);
+        let incarnation = long(head, 9)?;
         Some(CounterUpdate {
-            from: long(head, 1)?,
-            incarnation: long(head, 9)?,
+            from: long(head, 1)? ^ position.map_or(0, |_| incarnation),
+            incarnation,
             number: long(head, 17)?,
-            counts: counts.chunks_exact(COUNT_BYTES).filter_map(count).collect(),
+            counts,
+            position,
         })
     }
 }
@@ -67,7 +109,7 @@ pub(super) fn write_counts(counts: &[Counted], out: &mut Vec<u8>) {
 /// The reply to an edge: the acknowledgement, and what all other nodes have counted. `None` if it is not valid.
 pub(super) fn read_edge_reply(bytes: &[u8]) -> Option<(Ack, Vec<Counted>)> {
     let (ack, counts) = bytes.split_at_checked(ACK_BYTES)?;
-    let whole = counts.len() % COUNT_BYTES == 0 && counts.len() <= COUNTS_MAX * COUNT_BYTES;
+    let whole = counts.len() % COUNT_BYTES == 0 && counts.len() <= 2 * COUNTS_MAX * COUNT_BYTES;
     let ack = Ack::read(ack).filter(|_| whole)?;
     Some((ack, counts.chunks_exact(COUNT_BYTES).filter_map(count).collect()))
 }
@@ -114,6 +156,7 @@ mod tests {
             from: 2,
             incarnation: 3,
             number: 4,
+            position: None,
             counts: vec![Counted {
                 name: 0x0102,
                 ends_s: 5,
@@ -137,6 +180,19 @@ mod tests {
         let ack = Ack { incarnation: 7 };
         assert_eq!(ack.to_bytes(), [1, 7, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(Ack::read(&ack.to_bytes()), Some(ack));
+    }
+
+    #[test]
+    fn a_position_is_an_ended_count_from_an_id_of_the_process() {
+        let mut golden = update().to_bytes();
+        golden[1] = 1;
+        golden.extend(8_u128.to_le_bytes());
+        let update = CounterUpdate {
+            position: Some(8),
+            ..update()
+        };
+        assert_eq!(update.to_bytes(), golden);
+        assert_eq!(CounterUpdate::read(&golden), Some(update));
     }
 
     #[test]

@@ -1,8 +1,7 @@
 //! The counters received from the other nodes.
 //! The sum over all nodes is computed again from the stored counts whenever one of them changes, so it cannot
 //! drift.
-//! A restarted node counts from zero, but what it admitted before still counts against the limit. So the
-//! counts from before the restart are kept and added.
+//! Counts are kept by process: what a node admitted before a restart still counts, and clones share a node id.
 
 use super::counter_update::CounterUpdate;
 use crate::limits::counters::{Counted, SLOTS};
@@ -14,43 +13,63 @@ const COUNTS_MAX: usize = SLOTS + SLOTS / 8;
 /// How often the counts of a node are removed whose windows have ended.
 const CLEANUP_INTERVAL_S: u64 = 60;
 
+/// A process that sends nothing for so long has probably ended. If it returns after its counts were merged with those of
+/// the node's other ended processes, they count twice.
+const ENDED_AFTER_S: u64 = 3_600;
+
+/// In place of a process start: all ended processes of a node.
+const ENDED: u64 = 0;
+
+/// A node and its process start.
+type Process = (u64, u64);
+
 #[derive(Default)]
 pub(super) struct RemoteCounters {
-    nodes: HashMap<u64, NodeCounters>,
+    nodes: HashMap<Process, NodeCounters>,
     ignored: u64,
 }
 
 #[derive(Default)]
 struct NodeCounters {
-    incarnation: u64,
     /// Number of the last update.
     number: u64,
     counts: HashMap<u64, Entry>,
-    /// When ended counts were removed, in seconds since 1970.
+    /// Where the last reply ended in the change log.
+    position: u64,
+    /// When the last update arrived, in seconds since 1970.
+    updated_s: u64,
+    /// When ended counts were removed.
     cleaned_s: u64,
 }
 
 #[derive(Clone, Copy)]
 struct Entry {
     ends_s: u32,
-    /// Counted before the node's last restart.
-    before: u32,
     count: u32,
+}
+
+impl NodeCounters {
+    fn count(&self, name: u64, ends_s: u32) -> u32 {
+        let entry = self.counts.get(&name).filter(|entry| entry.ends_s == ends_s);
+        entry.map_or(0, |entry| entry.count)
+    }
 }
 
 impl RemoteCounters {
     /// Before an update: if a node has too many counts, drops those that the table has not kept. Refusing new ones
     /// instead would let a flood at one plugin instance stop the exchange for all.
-    pub fn make_room(&mut self, node: u64, now_s: u64, is_kept: impl Fn(Counted) -> bool) {
-        if let Some(node) = self.nodes.get_mut(&node)
-            && node.counts.len() >= COUNTS_MAX
-        {
-            let stays = |&(name, Entry { ends_s, count, .. }): &(u64, Entry)| {
-                u64::from(ends_s) > now_s && is_kept(Counted { name, ends_s, count })
-            };
-            // Not `retain`: its tombstones would make the map double its size.
-            let kept: Vec<_> = node.counts.drain().filter(stays).collect();
-            node.counts.extend(kept);
+    pub fn make_room(&mut self, process: Process, now_s: u64, is_kept: impl Fn(Counted) -> bool) {
+        for process in [process, (process.0, ENDED)] {
+            if let Some(node) = self.nodes.get_mut(&process)
+                && node.counts.len() >= COUNTS_MAX
+            {
+                let stays = |&(name, Entry { ends_s, count }): &(u64, Entry)| {
+                    u64::from(ends_s) > now_s && is_kept(Counted { name, ends_s, count })
+                };
+                // Not `retain`: its tombstones would make the map double its size.
+                let kept: Vec<_> = node.counts.drain().filter(stays).collect();
+                node.counts.extend(kept);
+            }
         }
     }
 
@@ -65,7 +84,7 @@ impl RemoteCounters {
             .iter()
             .filter(|count| u64::from(count.ends_s) > now_s)
         {
-            self.write(update.from, *counted);
+            self.write((update.from, update.incarnation), *counted);
             let count = self.sum(counted.name, counted.ends_s);
             if !changed(Counted { count, ..*counted }) {
                 self.ignored += 1;
@@ -88,61 +107,76 @@ impl RemoteCounters {
         node.cleaned_s = now_s;
         node.counts.retain(|_, entry| u64::from(entry.ends_s) > now_s);
         node.counts.shrink_to(2 * node.counts.len());
-        if node.counts.is_empty() {
+        let (updated_s, silent_s) = (node.updated_s, now_s.saturating_sub(node.updated_s));
+        let is_successor =
+            |(other, node): (&Process, &NodeCounters)| other.0 == id.0 && node.updated_s > updated_s;
+        if node.counts.is_empty() && silent_s >= CLEANUP_INTERVAL_S {
             self.nodes.remove(&id);
+        } else if id.1 != ENDED && silent_s >= ENDED_AFTER_S && self.nodes.iter().any(is_successor) {
+            self.merge_ended(id);
         }
     }
 
-    /// Whether the update is newer than the last one of its sender. Also handles a restart of the sender.
+    /// So that a node that restarts again and again does not take ever more memory.
+    fn merge_ended(&mut self, process: Process) {
+        let Some(node) = self.nodes.remove(&process) else {
+            return;
+        };
+        let ended = self.nodes.entry((process.0, ENDED)).or_default();
+        for (name, Entry { ends_s, count }) in node.counts {
+            let count = count.saturating_add(ended.count(name, ends_s));
+            ended.counts.insert(name, Entry { ends_s, count });
+        }
+    }
+
+    /// Whether the update is newer than the last one of its sender.
     fn accept(&mut self, update: &CounterUpdate, now_s: u64) -> bool {
         let new = || NodeCounters {
             cleaned_s: now_s,
             ..NodeCounters::default()
         };
-        let node_counters = self.nodes.entry(update.from).or_insert_with(new);
-        if node_counters.incarnation != update.incarnation {
-            node_counters.incarnation = update.incarnation;
-            node_counters.number = 0;
-            for entry in node_counters.counts.values_mut() {
-                entry.before = entry.before.saturating_add(entry.count);
-                entry.count = 0;
-            }
+        let node = self
+            .nodes
+            .entry((update.from, update.incarnation))
+            .or_insert_with(new);
+        let is_newer = update.number > node.number;
+        if is_newer {
+            (node.number, node.updated_s) = (update.number, now_s);
         }
-        let news = update.number > node_counters.number;
-        if news {
-            node_counters.number = update.number;
-        }
-        news
+        is_newer
     }
 
-    fn write(&mut self, from: u64, counted: Counted) {
-        let node_counters = self.nodes.entry(from).or_default();
-        let fresh = Entry {
-            ends_s: counted.ends_s,
-            before: 0,
-            count: 0,
-        };
-        let entry = node_counters.counts.entry(counted.name).or_insert(fresh);
-        if entry.ends_s != counted.ends_s {
-            *entry = fresh;
+    fn write(&mut self, from: Process, Counted { name, ends_s, count }: Counted) {
+        let counts = &mut self.nodes.entry(from).or_default().counts;
+        if count == 0 {
+            counts.remove(&name);
+        } else {
+            counts.insert(name, Entry { ends_s, count });
         }
-        entry.count = counted.count;
     }
 
-    fn sum(&self, name: u64, ends_s: u32) -> u32 {
-        self.sum_without(None, name, ends_s)
-    }
-
-    /// The sum over all nodes except one.
-    pub fn sum_without(&self, node: Option<u64>, name: u64, ends_s: u32) -> u32 {
-        let of = |node_counters: &NodeCounters| match node_counters.counts.get(&name) {
-            Some(entry) if entry.ends_s == ends_s => entry.before.saturating_add(entry.count),
-            _ => 0,
-        };
-        let others = self.nodes.iter().filter(|(id, _)| Some(**id) != node);
-        others
-            .map(|(_, counters)| of(counters))
+    pub fn sum(&self, name: u64, ends_s: u32) -> u32 {
+        self.nodes
+            .values()
+            .map(|node| node.count(name, ends_s))
             .fold(0, u32::saturating_add)
+    }
+
+    /// A total less what this process has counted.
+    pub fn without(&self, process: Process, total: Counted) -> Counted {
+        let own = self
+            .nodes
+            .get(&process)
+            .map_or(0, |node| node.count(total.name, total.ends_s));
+        Counted {
+            count: total.count.saturating_sub(own),
+            ..total
+        }
+    }
+
+    /// For an edge that does not send its position.
+    pub fn position_mut(&mut self, process: Process) -> &mut u64 {
+        &mut self.nodes.entry(process).or_default().position
     }
 }
 
@@ -166,6 +200,7 @@ mod tests {
                 incarnation,
                 number,
                 counts,
+                position: None,
             };
             remote_counters.apply(&update, 50, |total| {
                 last = Some(total.count);
@@ -190,6 +225,29 @@ mod tests {
     }
 
     #[test]
+    fn the_counts_of_ended_processes_are_merged() {
+        let mut remote_counters = RemoteCounters::default();
+        for now_s in (0..10_000).step_by(5) {
+            let update = CounterUpdate {
+                from: 1,
+                incarnation: 1 + (now_s / 100).min(4),
+                number: 1 + now_s,
+                counts: vec![Counted {
+                    name: 9,
+                    ends_s: 86_400,
+                    count: 2,
+                }],
+                position: None,
+            };
+            remote_counters.apply(&update, now_s, |_| true);
+        }
+        assert_eq!(
+            (remote_counters.nodes.len(), remote_counters.sum(9, 86_400)),
+            (2, 10)
+        );
+    }
+
+    #[test]
     fn windows_are_separate_and_expired_ones_do_not_count() {
         check(&[(1, 1, 1, 60, 5), (1, 1, 2, 70, 1)], Some(1));
         check(&[(1, 1, 1, 60, 5), (2, 1, 1, 70, 1)], Some(1));
@@ -210,13 +268,14 @@ mod tests {
                 incarnation: 1,
                 number: u64::from(now_s),
                 counts,
+                position: None,
             };
             remote_counters.apply(&update, u64::from(now_s), |_| true);
         };
         (1..=100).for_each(|edge| send(edge, 50));
         (51..=400).for_each(|now_s| send(0, now_s));
         let kept: Vec<_> = remote_counters.nodes.iter().collect();
-        assert!(matches!(kept[..], [(0, node)] if node.counts.len() < 100));
+        assert!(matches!(kept[..], [((0, _), node)] if node.counts.len() < 100));
     }
 
     #[test]
@@ -233,11 +292,12 @@ mod tests {
             incarnation: 1,
             number: 1,
             counts: (0..=last).map(counted).collect(),
+            position: None,
         };
         let is_kept = |counted: Counted| counted.name == last;
         remote_counters.apply(&update, 50, is_kept);
-        remote_counters.make_room(1, 50, is_kept);
-        assert_eq!(remote_counters.nodes[&1].counts.len(), 1);
+        remote_counters.make_room((1, 1), 50, is_kept);
+        assert_eq!(remote_counters.nodes[&(1, 1)].counts.len(), 1);
         assert_eq!(
             (remote_counters.sum(last, 60), remote_counters.ignored()),
             (1, last)

@@ -25,6 +25,8 @@ fn two_nodes() -> ([Arc<dyn Handler>; 2], Arc<ClusterCounters>, CounterSender) {
     let counters = [1, 2].map(|node| Arc::new(ClusterCounters::new(node, 77)));
     let config = json!({"limits": {"v": {"year": 2}}, "limit_by": "ip", "policy": "cluster"});
     let limiters = counters.each_ref().map(|cluster_counters| {
+        // Ends the wait after the start.
+        CounterSender::new(Arc::clone(cluster_counters)).round(&[], std::time::Instant::now());
         configured(
             &ResponseRateLimiting::with(cluster_counters, &Default::default()),
             config.clone(),
@@ -129,4 +131,27 @@ fn costs_counted_on_one_node_apply_on_the_others() {
     let update = counter_sender.update_for(2, 0, Instant::now()).expect("news");
     assert!(other.receive(&update, 0).is_some());
     check(&run(&*there, ""), "x-ratelimit-remaining-v", Some("0"));
+}
+
+#[tokio::test]
+async fn a_request_at_a_new_edge_waits_for_the_counts_of_the_cluster() {
+    let ([_, limiter], member, _) = two_nodes();
+    let (edge, now) = (Arc::new(ClusterCounters::new(3, 77)), std::time::Instant::now());
+    run(&*limiter, "v=2");
+    CounterSender::new(Arc::clone(&member)).round(&[], now);
+    let config = json!({"limits": {"v": {"year": 2}}, "limit_by": "ip", "policy": "cluster"});
+    let limiter = configured(&ResponseRateLimiting::with(&edge, &Default::default()), config);
+    let exchange = TestExchange {
+        target: "/x",
+        ..TestExchange::default()
+    };
+    let syncing = async {
+        let mut sender = CounterSender::new(edge);
+        sender.round(&[2], now);
+        let call = sender.update_for(2, 0, now).expect("a call");
+        sender.delivered_by_edge(2, &member.receive_from_edge(&call, 0).expect("a reply"), now);
+        sender.round(&[2], now);
+    };
+    let (result, ()) = tokio::join!(exchange.run_waiting(&*limiter), syncing);
+    check(&result, "x-ratelimit-remaining-v", Some("0"));
 }
