@@ -13,13 +13,11 @@ use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::{Duration, Instant},
 };
+use troop_plugins_shared::limits::call_schedule::CallSchedule;
 
 const VERSION: u8 = 1;
 
-/// Without changes of its own, a node asks this often. It is how edges learn of the others.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-
-/// Three times that, so that one or two lost messages do not matter.
+/// Three heartbeats, so that one or two lost messages do not matter.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 struct Message {
@@ -54,6 +52,7 @@ impl Message {
 pub struct LedgerSync {
     ledger: Arc<Ledger>,
     members: HashMap<u64, Member>,
+    schedule: CallSchedule,
 }
 
 #[derive(Default)]
@@ -66,7 +65,6 @@ struct Member {
     sent: u64,
     /// The position that the open call leads to.
     under_way: Option<u64>,
-    called_at: Option<Instant>,
     /// When a reply last had all that it knows.
     complete_at: Option<Instant>,
     /// Whether the last call or its reply was full.
@@ -78,6 +76,7 @@ impl LedgerSync {
         LedgerSync {
             ledger,
             members: HashMap::new(),
+            schedule: CallSchedule::default(),
         }
     }
 
@@ -102,6 +101,7 @@ impl LedgerSync {
     /// Takes the ids of the other members, and checks whether a majority is reachable.
     pub fn round(&mut self, others: &[u64], now: Instant) {
         self.members.retain(|node, _| others.contains(node));
+        self.schedule.retain(others);
         for node in others {
             self.members.entry(*node).or_default();
         }
@@ -116,16 +116,15 @@ impl LedgerSync {
     /// result with [`LedgerSync::replied`].
     pub fn call_for(&mut self, node: u64, now: Instant) -> Option<Vec<u8>> {
         let member = self.members.get_mut(&node)?;
-        let is_due = member
-            .called_at
-            .is_none_or(|at| now.saturating_duration_since(at) >= SILENCE_MAX);
+        let is_due = self.schedule.is_due(node, now);
         // Until its first reply, a member is likely to be starting too.
         let is_needed = is_due || member.has_more || member.complete_at.is_none();
         if member.under_way.is_some() || !(is_needed || self.ledger.has_changes_since(member.sent)) {
             return None;
         }
         let changes = self.ledger.changes_since(member.sent);
-        (member.under_way, member.called_at) = (Some(changes.position), Some(now));
+        member.under_way = Some(changes.position);
+        self.schedule.called(node, now);
         member.has_more = changes.has_more;
         let call = Message {
             process: member.process,
@@ -142,8 +141,10 @@ impl LedgerSync {
             return false;
         };
         let (Some(sent), Some(reply)) = (member.under_way.take(), reply.and_then(Message::read)) else {
+            self.schedule.failed(node);
             return false;
         };
+        self.schedule.replied(node, true);
         // A member that was restarted may have lost what it got last.
         let has_all = reply.process == member.process || member.sent == 0;
         member.sent = if has_all { sent } else { 0 };

@@ -238,3 +238,43 @@ fn a_budget_that_fills_the_ledger_is_named_and_leaves_room_for_others() {
         "{incidents:?}"
     );
 }
+
+#[test]
+fn fifty_edges_admit_at_most_one_call_more_than_the_budget() {
+    let start = || {
+        let ledger = Arc::new(Ledger::default());
+        (Arc::clone(&ledger), LedgerSync::new(ledger))
+    };
+    for seed in 0..5 {
+        let (mut random, mut now) = (StdRng::seed_from_u64(seed), Instant::now());
+        let (members, mut edges) = ([(); 3].map(|()| Ledger::default()), [(); 50].map(|()| start()));
+        // Each seed has another phase between calls and heartbeats.
+        for round in 0..100 + seed as usize {
+            now += Duration::from_millis(100);
+            for (ledger, sync) in &mut edges {
+                sync.round(&[0, 1, 2], now);
+                for (node, member) in (0..).zip(&members) {
+                    let Some(call) = sync.call_for(node, now) else {
+                        continue;
+                    };
+                    if random.random_bool(0.1) {
+                        LedgerSync::respond(member, &call).expect("a reply to the duplicate");
+                    }
+                    let reply = LedgerSync::respond(member, &call).filter(|_| random.random_bool(0.95));
+                    sync.replied(node, reply.as_deref(), now);
+                }
+                assert!(total(ledger).used <= 6, "{seed}");
+            }
+            if let Some(round) = round
+                .checked_sub(2 * seed as usize)
+                .filter(|round| round.is_multiple_of(4))
+            {
+                if let Ok(reservation) = edges[round / 4].0.reserve(key(0), 1, 5) {
+                    reservation.settle(1);
+                }
+                edges[(round / 4 + 49) % 50] = start();
+            }
+        }
+        assert!(total(&edges[0].0).used >= 5, "{seed}");
+    }
+}
