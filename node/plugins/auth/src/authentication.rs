@@ -8,7 +8,7 @@ use troop_plugin_api::{
     Action, CONSUMER_HEADERS, Consumer, Credential, Exchange, Identity, LookupError, PluginError, Reply,
     Request,
 };
-use troop_plugins_shared::stop::Stop;
+use troop_plugins_shared::{body::Unreadable, stop::Stop};
 use uuid::Uuid;
 
 pub(crate) enum AuthError {
@@ -16,6 +16,8 @@ pub(crate) enum AuthError {
     Client(Box<Reply>),
     /// A lookup failed.
     Internal(PluginError),
+    /// The body may have a credential, so the client is not anonymous either.
+    Body(Unreadable),
 }
 
 impl From<Reply> for AuthError {
@@ -48,6 +50,7 @@ pub(crate) async fn finish(
     match (outcome, anonymous) {
         (Ok(()), _) => Ok(Action::Continue),
         (Err(AuthError::Internal(error)), _) => Err(error),
+        (Err(AuthError::Body(reason)), _) => reason.into_reply().map(Action::from),
         (Err(AuthError::Client(reply)), None) => Ok(Action::Respond(reply)),
         (Err(AuthError::Client(_)), Some(name)) => {
             admit_anonymous(exchange, name).await?;

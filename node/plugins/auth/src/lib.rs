@@ -15,6 +15,8 @@ pub mod jwt;
 pub mod jwt_keycloak;
 pub mod key_auth;
 pub mod ldap_auth;
+#[cfg(test)]
+mod memory_shortage_tests;
 pub mod mtls_auth;
 pub mod oauth2;
 pub mod oidc;

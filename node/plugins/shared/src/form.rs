@@ -2,7 +2,11 @@
 //! Supports finding a field by name and removing it. A body in another format has no fields; the plugin
 //! decides whether that is an error.
 
-use crate::{json_object::JsonObject, media_type::essence};
+use crate::{
+    body::{Unreadable, reserve_edited},
+    json_object::JsonObject,
+    media_type::essence,
+};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use troop_plugin_api::Exchange;
@@ -32,16 +36,26 @@ const MULTIPART: &str = "multipart/form-data";
 
 impl FormBody {
     /// The fields in the body of a request. Other bodies are not read: a gRPC call may go on for hours.
-    pub async fn of_request(exchange: &mut Exchange<'_>) -> Option<FormBody> {
-        let content_type = exchange.request.header("content-type")?;
+    /// Kong: a body that is too large or broken has no fields.
+    ///
+    /// # Errors
+    /// The node is short of memory, so the fields are unknown.
+    pub async fn of_request(exchange: &mut Exchange<'_>) -> Result<Option<FormBody>, Unreadable> {
+        let content_type = exchange.request.header("content-type").unwrap_or_default();
         let content_type = String::from_utf8_lossy(&content_type);
         if ![URLENCODED, JSON, MULTIPART].contains(&essence(&content_type).as_str()) {
-            return None;
+            return Ok(None);
         }
-        let body = exchange.request.body().read().await.ok()?;
+        // If there is no memory to read it, the gateway refuses the request itself.
+        let Ok(body) = exchange.request.body().read().await else {
+            return Ok(None);
+        };
         let depth = usize::from(body.trim_ascii_start().starts_with(b"{"));
-        let _charge = crate::body::reserve_edited(exchange, &body, depth).ok()?;
-        FormBody::read(&content_type, &body)
+        match reserve_edited(exchange, &body, depth) {
+            Ok(_charge) => Ok(FormBody::read(&content_type, &body)),
+            Err(Unreadable::TooLarge) => Ok(None),
+            Err(reason) => Err(reason),
+        }
     }
 
     /// Parses a body according to its `Content-Type`.

@@ -92,7 +92,7 @@ impl KeyCheck {
     async fn take_key(&self, exchange: &mut Exchange<'_>) -> Result<String, AuthError> {
         let form = if self.key_in_body {
             // Kong: a body that cannot be parsed has no key, and the request is refused with that message.
-            FormBody::of_request(exchange).await
+            FormBody::of_request(exchange).await.map_err(AuthError::Body)?
         } else {
             None
         };

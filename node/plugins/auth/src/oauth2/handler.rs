@@ -177,12 +177,13 @@ impl OAuth2Handler {
                 with_details,
             ))
         };
-        let Some((token, place)) = read_token(&self.settings, exchange).await else {
+        let found = read_token(&self.settings, exchange).await;
+        let Some((token, place)) = found.map_err(AuthError::Body)? else {
             let error = refused("invalid_request", "The access token is missing");
             return Err(refuse(&error, false));
         };
         if self.settings.hide_credentials {
-            self.hide(place, exchange).await;
+            self.hide(place, exchange).await.map_err(AuthError::Body)?;
         }
         let invalid = || refuse(&invalid_token(), true);
         let service = service(exchange);
@@ -220,20 +221,24 @@ impl OAuth2Handler {
     }
 
     /// Removes the token from the request to the service.
-    async fn hide(&self, place: Place, exchange: &mut Exchange<'_>) {
+    async fn hide(&self, place: Place, exchange: &mut Exchange<'_>) -> Result<(), Unreadable> {
         match place {
-            Place::Header => return exchange.request.remove_header(self.settings.header.clone()),
-            Place::OtherScheme => return,
+            Place::Header => {
+                exchange.request.remove_header(self.settings.header.clone());
+                return Ok(());
+            }
+            Place::OtherScheme => return Ok(()),
             Place::Parameters => {}
         }
         let mut arguments = Arguments::read(exchange.request.query().as_bytes());
         arguments.remove(ACCESS_TOKEN);
         exchange.request.set_query(arguments.write_query());
-        if let Some(form) = read_form(exchange).await
+        if let Some(form) = read_form(exchange).await?
             && form.field(ACCESS_TOKEN) != Field::Absent
         {
             exchange.request.body().replace(form.without(ACCESS_TOKEN));
         }
+        Ok(())
     }
 }
 
@@ -259,9 +264,12 @@ fn in_header(value: &[u8]) -> (String, Place) {
 }
 
 /// The body is only read if neither header nor query have a token.
-async fn read_token(settings: &Settings, exchange: &mut Exchange<'_>) -> Option<(String, Place)> {
+async fn read_token(
+    settings: &Settings,
+    exchange: &mut Exchange<'_>,
+) -> Result<Option<(String, Place)>, Unreadable> {
     if let Some(value) = exchange.request.header(settings.header.as_str()) {
-        return Some(in_header(&value)).filter(|(token, _)| !token.is_empty());
+        return Ok(Some(in_header(&value)).filter(|(token, _)| !token.is_empty()));
     }
     let mut in_query =
         query::arguments(exchange.request.query()).filter(|argument| argument.name == ACCESS_TOKEN);
@@ -269,19 +277,19 @@ async fn read_token(settings: &Settings, exchange: &mut Exchange<'_>) -> Option<
     drop(in_query);
     let found = match found {
         Some(token) => Some(token),
-        None => match read_form(exchange).await?.field(ACCESS_TOKEN) {
-            Field::Text(token) => Some(token),
+        None => match read_form(exchange).await?.map(|form| form.field(ACCESS_TOKEN)) {
+            Some(Field::Text(token)) => Some(token),
             _ => None,
         },
     };
-    found
+    Ok(found
         .filter(|token| !token.is_empty())
-        .map(|token| (token, Place::Parameters))
+        .map(|token| (token, Place::Parameters)))
 }
 
-async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
+async fn read_form(exchange: &mut Exchange<'_>) -> Result<Option<FormBody>, Unreadable> {
     if matches!(exchange.request.method(), "GET" | "HEAD") {
-        return None;
+        return Ok(None);
     }
     FormBody::of_request(exchange).await
 }

@@ -28,6 +28,7 @@ use troop_plugin_api::{
     Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject,
 };
 use troop_plugins_shared::{
+    body::Unreadable,
     config::{secret, wrong},
     form::{Field, FormBody},
 };
@@ -203,7 +204,11 @@ impl SessionHandler {
             return Ok(Action::Continue);
         };
         exchange.shared.hide(COOKIE.as_str());
-        if self.is_logout(exchange).await {
+        let is_logout = match self.is_logout(exchange).await {
+            Ok(is_logout) => is_logout,
+            Err(reason) => return reason.into_reply().map(Action::from),
+        };
+        if is_logout {
             if self.store.is_some() {
                 self.delete(ticket.id).await?;
             }
@@ -325,22 +330,22 @@ impl SessionHandler {
         Ok(stored.and_then(|stored| stored.login_of(ticket, now_s)))
     }
 
-    async fn is_logout(&self, exchange: &mut Exchange<'_>) -> bool {
+    async fn is_logout(&self, exchange: &mut Exchange<'_>) -> Result<bool, Unreadable> {
         let method = exchange.request.method();
         if !self.logout_methods.iter().any(|own| own == method) {
-            return false;
+            return Ok(false);
         }
         let has_argument = self.logout_argument.as_ref().is_some_and(|name| {
             query::arguments(exchange.request.query()).any(|argument| argument.name == *name)
         });
         if has_argument {
-            return true;
+            return Ok(true);
         }
         let Some(name) = &self.logout_field else {
-            return false;
+            return Ok(false);
         };
-        let form = FormBody::of_request(exchange).await;
-        form.is_some_and(|form| form.field(name) != Field::Absent)
+        let form = FormBody::of_request(exchange).await?;
+        Ok(form.is_some_and(|form| form.field(name) != Field::Absent))
     }
 
     async fn delete(&self, id: Uuid) -> Result<(), PluginError> {
