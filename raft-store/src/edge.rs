@@ -5,9 +5,12 @@
 //! an older revision than before, also after a power failure.
 
 use crate::{
+    content_marks::ContentMarks,
     disk::{DiskError, Snapshot, SnapshotDir, state::OpenState, stream},
+    log_feed::{FeedError, Follower},
     network::{client::read_parts, convert},
     options::INSTALL_WAIT,
+    recover::TERMS_SKIPPED,
     service,
     state_machine::lacks_latest_event,
     store::RaftStore,
@@ -62,6 +65,52 @@ impl RaftStore {
     pub fn last_entry(&self) -> Result<Option<wire::LogId>, EdgeError> {
         let last = self.feed().last_log_id()?;
         Ok(last.as_ref().map(convert::log_id_out))
+    }
+
+    pub fn content_marks(&self) -> &ContentMarks {
+        &self.progress().content_marks
+    }
+
+    /// Where this edge stands, for a source.
+    pub fn follow_start(&self) -> Result<wire::FollowStart, EdgeError> {
+        Ok(wire::FollowStart {
+            content: self.content_marks().latest(),
+            last: self.last_entry()?,
+        })
+    }
+
+    /// Starts after what an edge has, if this node has had the same. `is_current`: it has applied all that a quorum
+    /// confirmed after `start` arrived. Otherwise it may be the one that is wrong, and only says that it is behind.
+    pub fn supply(
+        &self,
+        edge: u64,
+        start: &wire::FollowStart,
+        is_current: bool,
+    ) -> Result<Follower, FeedError> {
+        // First: the answer of the feed must not be older.
+        let own = self.status();
+        let last = start.last.unwrap_or_default();
+        let same = start.content.and_then(|mark| self.content_marks().matches(mark));
+        let is_lost = match self.feed().follow(edge, start.last) {
+            _ if same == Some(false) => true,
+            Err(FeedError::Diverged(_)) => true,
+            // An edge that is current has all revisions, but may lack later entries that change nothing.
+            Err(FeedError::Behind(_)) => {
+                !self.is_edge()
+                    || last.index <= own.applied_index
+                    || start
+                        .content
+                        .is_some_and(|mark| mark.revision > own.applied_index)
+            }
+            other => return other,
+        };
+        Err(
+            if is_lost && is_current && !is_after_recovery(last.term, own.term) {
+                FeedError::Diverged(last.index)
+            } else {
+                FeedError::Behind(last.index)
+            },
+        )
     }
 
     /// Appends an encoded `EntryList` of committed entries, and applies them once they are synced.
@@ -153,6 +202,13 @@ impl RaftStore {
             if own.index >= last.index && own.leader_id < last.leader_id {
                 return Err(EdgeError::Diverged);
             }
+            // Terms never fall within one log.
+            if own.index < last.index
+                && own > last
+                && !is_after_recovery(own.leader_id.term, last.leader_id.term)
+            {
+                return Err(EdgeError::Diverged);
+            }
             if own.index >= last.index || own > last {
                 return Err(EdgeError::DoesNotFollow { last: own.index });
             }
@@ -200,6 +256,11 @@ impl RaftStore {
         });
         taken.await.map_err(|e| e.to_string())?
     }
+}
+
+/// Whether the edge has followed a recovered node, and the source is of those that were left out.
+fn is_after_recovery(edge_term: u64, source_term: u64) -> bool {
+    edge_term.saturating_sub(source_term) > TERMS_SKIPPED / 2
 }
 
 fn vote_of(last: LogId) -> Vote {

@@ -8,7 +8,7 @@
 //! | [`store`] | the trait's implementation: forwarding to the leader, linearizable reads |
 //! | [`observations`], [`timing`] | round trips, disk times and commit progress, and the times that follow from them |
 //! | `service` | the RPCs that members call |
-//! | [`edge`], [`log_feed`] | nodes that follow the log without being members |
+//! | [`edge`], [`log_feed`], [`content_marks`] | nodes that follow the log without being members |
 //! | [`log_holds`] | keeps the log for nodes that are catching up |
 //! | [`membership`] | bootstrap, learners, promotion, removal, transfer of leadership |
 //! | [`backup`], [`restore`], [`recover`] | snapshot files, and clusters of one from them or from a survivor |
@@ -19,6 +19,7 @@
 
 mod apply_times;
 pub mod backup;
+pub mod content_marks;
 pub mod disk;
 pub mod edge;
 pub mod failpoints;

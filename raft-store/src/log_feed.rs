@@ -38,7 +38,7 @@ pub enum FeedError {
     #[error("this node has not applied entry {0} yet")]
     Behind(u64),
     /// The cluster lost entries that the edge has.
-    #[error("entry {0} is another one here")]
+    #[error("the cluster has lost changes that the edge has, up to entry {0}")]
     Diverged(u64),
     #[error("the store has stopped")]
     Stopped,

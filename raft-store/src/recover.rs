@@ -25,7 +25,7 @@ use troop_store::{Op, RequestId, Revision, Txn, codec, state_machine::RESTORED_C
 const REVISIONS_SKIPPED: usize = 100_000;
 /// The lost members may have elected leaders while this node was away, and edges take the later of two terms for
 /// that of the cluster. This is more than an election per second for a week.
-const TERMS_SKIPPED: u64 = 1_000_000;
+pub(crate) const TERMS_SKIPPED: u64 = 1_000_000;
 
 #[derive(Clone, Debug)]
 pub struct StoppedNode {

@@ -9,6 +9,7 @@ mod chunked;
 
 use crate::{
     apply_times::ApplyTimes,
+    content_marks::ContentMarks,
     disk::{
         DiskError, Snapshot, SnapshotDir, StateDb,
         log::LogReader,
@@ -48,6 +49,7 @@ pub struct Progress {
     /// The last applied entry of any kind.
     pub applied: watch::Sender<Option<LogId>>,
     pub apply_times: Arc<ApplyTimes>,
+    pub content_marks: Arc<ContentMarks>,
 }
 
 impl Progress {
@@ -86,6 +88,7 @@ impl StateMachine {
             revision: watch::Sender::new(Revision::ZERO),
             applied: watch::Sender::new(None),
             apply_times: Arc::default(),
+            content_marks: Arc::default(),
         };
         let state_machine = StateMachine {
             state,
@@ -126,6 +129,9 @@ impl StateMachine {
         let state = self.state.current();
         let applied = applied_in(&state)?;
         let summary = state_machine::summary(&*state).map_err(|e| damaged(&state, e.to_string()))?;
+        if let Some(applied) = applied {
+            self.progress.content_marks.record(applied.index, &summary);
+        }
         self.announce_at(applied, summary.revision);
         Ok(())
     }
@@ -166,6 +172,8 @@ impl StateMachine {
                 revision = revision.max(Some(now));
             }
             last = Some(entry.log_id);
+            let summary = state_machine::summary(&batch).map_err(io::Error::other)?;
+            self.progress.content_marks.record(entry.log_id.index, &summary);
             responses.extend(responder.map(|responder| (responder, response)));
         }
         let Some(last) = last else { return Ok(()) };

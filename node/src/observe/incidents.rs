@@ -19,6 +19,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
+        IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
         IncidentKind::RestartNeeded => ReasonCode::RestartNeeded,
     }
 }

@@ -70,6 +70,9 @@ impl StateMachine {
             tokio::task::yield_now().await;
         };
         self.state.unpin_readers();
+        let summary = troop_store::state_machine::summary(&*self.state.current());
+        let summary = summary.map_err(io::Error::other)?;
+        self.progress.content_marks.record(stored_id.index, &summary);
         self.announce_at(Some(stored_id.into()), outcome.revision());
         if let Some(responder) = responder {
             responder.send(ApplyResponse(Some(outcome)));

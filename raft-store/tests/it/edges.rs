@@ -22,7 +22,7 @@ fn with_short_log(options: &mut Options) {
 }
 
 /// Gives an edge everything that `source` has applied.
-async fn catch_up(edge: &RaftStore, source: &RaftStore) {
+pub async fn catch_up(edge: &RaftStore, source: &RaftStore) {
     let upto = source.status().applied_index;
     let mut follower = source
         .feed()

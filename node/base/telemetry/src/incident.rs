@@ -29,6 +29,7 @@ pub enum IncidentKind {
     ServiceStuck,
     CountersFull,
     LogBlocked,
+    EdgeDiverged,
     RestartNeeded,
 }
 

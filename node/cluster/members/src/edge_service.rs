@@ -17,6 +17,7 @@ use tokio::{
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use troop_proto::peer::{self as wire, edges_server, follow_reply, follow_request};
 use troop_raft_store::{ClusterCheck, FeedError, Follower, network::admission, options::MESSAGE_MAX_BYTES};
+use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 
 /// How often an edge learns whether there is a quorum: several times within the time that a leader is trusted
 /// without a message.
@@ -53,6 +54,25 @@ impl EdgeService {
         let cluster = me.cluster_id.to_string();
         let peer = admission::admit(&*self.cluster_check, &cluster, me.node_id, request)?;
         Ok(peer.node_id)
+    }
+
+    /// Asks the leader only if the edge has something that this node has not.
+    async fn supply(&self, edge: u64, start: &wire::FollowStart) -> Result<Follower, FeedError> {
+        let store = &self.cluster.store;
+        let mut supplied = store.supply(edge, start, false);
+        if matches!(supplied, Err(FeedError::Behind(_))) && self.cluster.becomes_current().await {
+            supplied = store.supply(edge, start, true);
+        }
+        if matches!(supplied, Err(FeedError::Diverged(_))) {
+            incident::report(EdgeDiverged, edge, || {
+                format!(
+                    "edge {edge} serves changes that the cluster has lost; if that lasts, see `troop status` there"
+                )
+            });
+        } else if supplied.is_ok() {
+            incident::resolve(EdgeDiverged, edge);
+        }
+        supplied
     }
 
     /// Refuses an edge that this node cannot supply.
@@ -96,7 +116,7 @@ impl edges_server::Edges for EdgeService {
         let Some(follow_request::Part::Start(start)) = first.and_then(|first| first.part) else {
             return Err(Status::invalid_argument("the first message has no start"));
         };
-        let follower = match self.cluster.store.feed().follow(caller, start.last) {
+        let follower = match self.supply(caller, &start).await {
             Ok(follower) => follower,
             Err(FeedError::Purged(_)) => {
                 let purged = reply(follow_reply::Part::Purged(wire::Empty {}));
@@ -202,6 +222,12 @@ impl Following {
                     Some(Some(follow_request::Part::Reports(reports))) => {
                         cluster.edges.record(self.lease.edge, self.lease.stream, reports.edges);
                     }
+                    Some(Some(follow_request::Part::Content(mark))) => {
+                        // Who is right is decided when it connects again.
+                        if cluster.store.content_marks().matches(mark) == Some(false) {
+                            return Err(Status::unavailable(format!("the states differ after entry {}", mark.index)));
+                        }
+                    }
                     Some(_) => return Err(Status::invalid_argument("a later message has no reports")),
                 },
                 _ = self.status_due.tick() => {
@@ -216,6 +242,7 @@ impl Following {
                         // The edge takes the index for that of the cluster.
                         has_quorum: raft.quorum && cluster.has_started() && !cluster.store.is_loading_snapshot(),
                         applied_index: raft.applied_index,
+                        compares_content: true,
                         has_endpoints: cluster.endpoints.is_expected(),
                     })));
                 }

@@ -33,7 +33,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest silence of a source, which sends its status several times a second.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Reports wait here while the source does not read them; more are dropped, because the next one replaces them.
-const REPORTS_AHEAD: usize = 4;
+const REPORTS_AHEAD: usize = 8;
 /// How often an edge reports; the lease of a report is five times as long.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often an edge compares its clock with that of its source.
@@ -256,8 +256,8 @@ impl Cluster {
             // A source that does not read has no use for more reports.
             let _ = reports.try_send(wire::FollowRequest { part: Some(part) });
         };
-        let last = self.store.last_entry().map_err(|e| e.to_string())?;
-        send(follow_request::Part::Start(wire::FollowStart { last }));
+        let start = self.store.follow_start().map_err(|e| e.to_string())?;
+        send(follow_request::Part::Start(start));
         let opened = within(OPEN_TIMEOUT, client.follow(ReceiverStream::new(requests))).await;
         let mut incoming = Source::new(opened.map_err(|status| self.lost_by(&status))?);
         self.freshness.source.send_replace(Some(asking));
@@ -267,6 +267,7 @@ impl Cluster {
         report_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut awaited, mut reported) = (0, 0);
         let mut is_new = true;
+        let mut compares_content = false;
         loop {
             tokio::select! {
                 news = timeout_at(heard_at + SILENCE_MAX, incoming.next()) => {
@@ -278,6 +279,7 @@ impl Cluster {
                         }
                         News::Status(status) => {
                             has_quorum.send_replace(status.has_quorum);
+                            compares_content = status.compares_content;
                             if self.take_status(&status)? {
                                 had_path_at = Instant::now();
                             } else if had_path_at.elapsed() > PATHLESS_MAX {
@@ -315,6 +317,9 @@ impl Cluster {
                 .collect();
             reported = self.least_served();
             send(follow_request::Part::Reports(wire::EdgeReports { edges }));
+            if compares_content && let Some(mark) = self.store.content_marks().latest() {
+                send(follow_request::Part::Content(mark));
+            }
         }
     }
 

@@ -86,6 +86,11 @@ impl Cluster {
             .get_or_init(|| *self.store.applied().borrow());
     }
 
+    /// Whether this node has, after a short wait, all that the cluster had at the call.
+    pub(crate) async fn becomes_current(&self) -> bool {
+        self.store.status().quorum && matches!(timeout(READ_TIMEOUT, self.apply_latest()).await, Ok(Some(_)))
+    }
+
     /// Waits until this node has applied all that the cluster had at some recent time, and returns that time. None if
     /// the store has stopped.
     async fn apply_latest(&self) -> Option<Instant> {
