@@ -7,6 +7,7 @@
 
 mod cluster_tasks;
 mod control;
+mod diverged_edge;
 mod duties;
 mod identity;
 mod installed_plugins;
@@ -28,6 +29,7 @@ use crate::{
 };
 use anyhow::{Context, Result, anyhow};
 use control::Control;
+use diverged_edge::DivergedEdge;
 use identity::Identity;
 use installed_plugins::InstalledPlugins;
 use member::Member;
@@ -59,6 +61,7 @@ pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
 
 /// Runs a node until it is told to stop.
 pub fn start(args: &StartArgs) -> ExitCode {
+    let binary = diverged_edge::own_binary();
     troop_runtime::inherit_sockets();
     let (loaded, prepared) = match prepare(args) {
         Ok(prepared) => prepared,
@@ -66,6 +69,7 @@ pub fn start(args: &StartArgs) -> ExitCode {
     };
     match run(&loaded, prepared) {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
+        Ok(ExitReason::Restart) => report_error(troop_cli::exit::FAILED, &diverged_edge::restart(binary)),
         Ok(ExitReason::Removed) => ExitCode::from(troop_cli::exit::REMOVED),
         Ok(ExitReason::Duplicate) => ExitCode::from(troop_cli::exit::FAILED),
         Err(error) => report_error(exit_code_of(&error), &*crate::host::full_disk::with_advice(error)),
@@ -225,7 +229,10 @@ async fn run_parts(
         tracing::warn!("{warning}");
     }
     process.spawn("settings reload", reloader.run(reloads));
-    Ok(serve(process, member, proxy.gateway, api_servers, &status_api).await)
+    let diverged = DivergedEdge::watch(process, &member);
+    let serving = serve(process, member, proxy.gateway, api_servers, &status_api);
+    let check_settings = || prepare(&prepared.args).map(drop);
+    Ok(diverged.during(process, check_settings, serving).await)
 }
 
 /// Waits until the node has to end, and stops its parts.

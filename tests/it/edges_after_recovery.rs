@@ -8,7 +8,7 @@ use troop_tests::{
 };
 
 #[test]
-fn an_edge_gives_up_changes_that_were_lost_with_the_majority_when_it_restarts() {
+fn an_edge_gives_up_changes_that_were_lost_with_the_majority() {
     let origin = Origin::start("origin");
     with_cluster(3, |cluster| {
         let edge = cluster.join("edge");
@@ -42,30 +42,7 @@ fn an_edge_gives_up_changes_that_were_lost_with_the_majority_when_it_restarts() 
         let service = json!({"name": "new", "host": "s.test"});
         let written = cluster.node(last).admin().post("/services", &service);
         written.expecting(201);
-        eventually(DEADLINE, "the edge says that it has to be restarted", || {
-            let status = cluster.node(edge).admin().get("/troop/health").text();
-            if status.contains("changes that the cluster has lost") {
-                Ok(())
-            } else {
-                Err(status)
-            }
-        });
-        // Its clients notice nothing meanwhile.
-        cluster.node(edge).fetch("/kept").expecting(200);
-        cluster.node(edge).fetch("/lost").expecting(200);
-        // If the cluster does not answer in time, the edge goes on with what it has.
-        eventually(DEADLINE, "a restart removes what was lost", || {
-            let edge = cluster.node_mut(edge);
-            edge.kill();
-            edge.start();
-            edge.wait_answering();
-            let log = edge.log();
-            if log.contains("removing the state of this edge") {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        });
+        cluster.wait_same_state();
         cluster.node_mut(edge).wait_healthy();
         cluster.node(edge).fetch("/kept").expecting(200);
         cluster.node(edge).fetch("/lost").expecting(404);

@@ -105,6 +105,7 @@ mod releases;
 mod replaced_trust;
 mod request_validator;
 mod response_settings;
+mod returning_edges;
 mod roles;
 mod rolling_restart;
 mod route_by_header;

@@ -20,6 +20,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
+        IncidentKind::EdgeStateSaved => ReasonCode::EdgeStateSaved,
         IncidentKind::RestartNeeded => ReasonCode::RestartNeeded,
     }
 }

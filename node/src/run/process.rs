@@ -19,6 +19,8 @@ pub struct Process<'a> {
 
 pub enum ExitReason {
     Stopped,
+    /// The binary is executed again.
+    Restart,
     Removed,
     Duplicate,
 }

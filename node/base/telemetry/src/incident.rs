@@ -30,6 +30,7 @@ pub enum IncidentKind {
     CountersFull,
     LogBlocked,
     EdgeDiverged,
+    EdgeStateSaved,
     RestartNeeded,
 }
 

@@ -54,6 +54,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Check its disk, or the program or server that reads it",
     ),
     (
+        Code::EdgeStateSaved,
+        "this edge had changes that were lost on the members, and has saved its former state",
+        "Repeat the changes that you need, or bring all back with `troop snapshot apply`. Then delete the file",
+    ),
+    (
         Code::RestartNeeded,
         "changed settings are not in effect",
         "Check them with `troop settings`, and restart the node",

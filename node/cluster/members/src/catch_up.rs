@@ -36,7 +36,9 @@ impl Cluster {
             let first_index = self.edges.first_index();
             let is_like_source = first_index.is_some_and(|index| status.applied_index >= index);
             // The id is the revision that admitted this node. The source may be behind it.
-            if is_like_source && self.store.applied().borrow().get() >= self.node_id() {
+            let is_admitted = self.store.applied().borrow().get() >= self.node_id();
+            // A cluster that has lost changes may have lost that one.
+            if is_like_source && (is_admitted || self.saved_states_dir().exists()) {
                 return Ok(());
             }
             sleep(LOOK_PAUSE).await;

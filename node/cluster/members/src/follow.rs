@@ -12,9 +12,10 @@ use crate::{
     edges::{EdgesPeer, RELAYS_MAX},
     source::{News, Source},
     start_anew,
+    start_files::SEEDS_FILE,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{convert::Infallible, io, path::PathBuf, pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
@@ -49,6 +50,8 @@ const PATHLESS_MAX: Duration = Duration::from_secs(5);
 /// A source may be without a quorum for this long before others are asked, as during an election. It takes 1.4 s to
 /// notice, and [`crate::edge_service::STATUS_INTERVAL`] to tell.
 const QUORUMLESS_MAX: Duration = Duration::from_millis(500);
+/// Edges find a difference at the same time. They restart at random within this span, not all at once.
+const RESTART_SPREAD: Duration = Duration::from_secs(3);
 
 /// The nodes that answered at the addresses in `join`.
 #[derive(Default)]
@@ -454,24 +457,48 @@ impl Cluster {
         if self.edges.is_diverged() {
             return;
         }
+        // A node that still waits for its first configuration has served nothing that is worth saving.
+        if self.dir.path().join(SEEDS_FILE).exists()
+            && let Err(error) = self.drop_state_at_next_start()
+        {
+            tracing::error!(%error, "cannot mark the data directory; remove this edge and join it again");
+        }
+        self.edges.set_diverged();
+        tracing::error!(
+            "this edge has changes that the cluster has lost, by `troop recover` or with restored disks"
+        );
+    }
+
+    /// Completes when this is an edge that should replace its state now.
+    pub async fn until_diverged(&self) {
+        while !self.edges.is_diverged() {
+            sleep(REPORT_INTERVAL).await;
+        }
+        sleep(RESTART_SPREAD.mul_f64(rand::random())).await;
+    }
+
+    /// Whether this edge would get a state after a restart.
+    pub async fn finds_quorum(&self) -> bool {
+        start_anew::finds_quorum(&self.identity.load(), &self.runtime, &self.all_sources()).await
+    }
+
+    pub fn drop_state_at_next_start(&self) -> io::Result<()> {
+        start_anew::request(&self.dir, &self.all_sources()).map_err(io::Error::other)
+    }
+
+    /// Has the states that this edge has given up, as snapshot files.
+    pub fn saved_states_dir(&self) -> PathBuf {
+        self.dir.path().join("diverged")
+    }
+
+    fn all_sources(&self) -> Vec<Seed> {
         // Any node may answer at the addresses in `join`. Behind a load balancer there are no others.
         let at_join = self.join.iter().filter(|address| **address != self.advertise);
         let at_join = at_join.map(|address| Seed {
             id: announce::ANY_NODE,
             address: address.clone(),
         });
-        let sources: Vec<Seed> = self
-            .sources(&AtJoin::default(), &[])
-            .into_iter()
-            .chain(at_join)
-            .collect();
-        // First, because whoever sees the warning may restart this node at once.
-        if let Err(error) = start_anew::request(&self.dir, &sources) {
-            tracing::error!(%error, "cannot mark the data directory; remove this edge and join it again");
-        }
-        self.edges.set_diverged();
-        tracing::error!(
-            "this edge has changes that the cluster has lost, probably by `troop recover`; it serves them until it is restarted"
-        );
+        let members = self.sources(&AtJoin::default(), &[]);
+        members.into_iter().chain(at_join).collect()
     }
 }

@@ -30,14 +30,18 @@ pub(crate) async fn perform(
     if sources.is_empty() {
         return Ok(());
     }
-    let addresses: Vec<String> = sources.iter().map(|source| source.address.clone()).collect();
-    let found = announce::find_quorum(identity, runtime, "", &addresses).await;
-    if !matches!(found, Some(Found::Quorum(_))) {
+    if !finds_quorum(identity, runtime, &sources).await {
         tracing::warn!("the cluster cannot be reached; this edge serves changes that the cluster has lost");
         return Ok(());
     }
     tracing::warn!("removing the state of this edge, because the cluster has lost a part of it");
     drop_state(dir, &sources)
+}
+
+pub(crate) async fn finds_quorum(identity: &NodeIdentity, runtime: &Handle, sources: &[Seed]) -> bool {
+    let addresses: Vec<String> = sources.iter().map(|source| source.address.clone()).collect();
+    let found = announce::find_quorum(identity, runtime, "", &addresses).await;
+    matches!(found, Some(Found::Quorum(_)))
 }
 
 /// Removes log and state. The node then waits for those of the `sources`, like a new one.
