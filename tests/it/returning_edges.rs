@@ -64,3 +64,25 @@ fn after_old_disks_are_put_back_an_edge_saves_its_state_and_refuses_a_deleted_ke
         }
     });
 }
+
+#[test]
+fn an_edge_that_missed_a_rotation_of_the_ca_and_the_member_both_name_it() {
+    with_cluster(1, |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
+        let id = cluster.node(edge).id();
+        cluster.node_mut(edge).kill();
+        cluster.exclude(edge);
+        cluster.node(1).admin().remove_member(id);
+        cluster
+            .node(1)
+            .run_command(&["cert", "rotate-authority", "--timeout", "120s"])
+            .expecting(0);
+        cluster.node_mut(edge).start();
+        for n in [1, edge] {
+            wait_for_reason(cluster.node(n), "rotation of the CA");
+        }
+        wait_for_reason(cluster.node(edge), "node-1 responds, but");
+        cluster.node_mut(edge).kill();
+    });
+}

@@ -21,6 +21,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
         IncidentKind::EdgeStateSaved => ReasonCode::EdgeStateSaved,
+        IncidentKind::HandshakeRefused => ReasonCode::HandshakeRefused,
         IncidentKind::RestartNeeded => ReasonCode::RestartNeeded,
     }
 }

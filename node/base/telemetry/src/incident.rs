@@ -31,6 +31,7 @@ pub enum IncidentKind {
     LogBlocked,
     EdgeDiverged,
     EdgeStateSaved,
+    HandshakeRefused,
     RestartNeeded,
 }
 

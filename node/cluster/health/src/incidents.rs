@@ -59,6 +59,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Repeat the changes that you need, or bring all back with `troop snapshot apply`. Then delete the file",
     ),
     (
+        Code::HandshakeRefused,
+        "TLS handshakes with another node fail",
+        "Correct that, or stop the node that does not belong to the cluster",
+    ),
+    (
         Code::RestartNeeded,
         "changed settings are not in effect",
         "Check them with `troop settings`, and restart the node",

@@ -88,6 +88,11 @@ fn silent(seen: &Observations, node: &Node) -> Option<Reason> {
             remove,
         ),
         _ if answers_others(seen, node) => return None,
+        _ if is_refused(seen, node) => (
+            Code::MemberUnreachable,
+            format!("{name} responds, but the TLS handshake at its address fails"),
+            "The warning handshake_refused has the cause".to_owned(),
+        ),
         MemberRole::Learner => (
             Code::MemberUnreachable,
             format!("{name} does not respond"),
@@ -106,6 +111,13 @@ fn silent(seen: &Observations, node: &Node) -> Option<Reason> {
         ),
     };
     Some(reason(code, message, fix).about(id))
+}
+
+fn is_refused(seen: &Observations, node: &Node) -> bool {
+    let subject = format!("to {}: ", node.address);
+    let own = seen.node(seen.me).and_then(Node::report);
+    let mut reasons = own.into_iter().flat_map(|report| &report.own.reasons);
+    reasons.any(|reason| reason.code == Code::HandshakeRefused && reason.message.contains(&subject))
 }
 
 fn judge_link(seen: &Observations, from: &Node, to: &Node, link: &Link) -> Option<Reason> {

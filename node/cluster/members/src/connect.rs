@@ -4,7 +4,7 @@
 //! HTTP/2 pings detect a peer that disappeared without closing the connection, within [`PING_INTERVAL`] plus
 //! [`PING_TIMEOUT`].
 
-use crate::{current_identity::CurrentIdentity, identity::NodeIdentity, peer_names, tls};
+use crate::{current_identity::CurrentIdentity, identity::NodeIdentity, peer_names, refusals, tls};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use std::{
@@ -177,7 +177,7 @@ impl Member {
     }
 }
 
-type Connected = TokioIo<TlsStream<TcpStream>>;
+type Connected = TokioIo<refusals::Outgoing<TlsStream<TcpStream>>>;
 
 impl tower_service::Service<http::Uri> for ChannelConnector {
     type Response = Connected;
@@ -209,9 +209,10 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
                     if let Some(member) = &member {
                         member.was_reached(&address);
                     }
-                    Ok(TokioIo::new(stream))
+                    Ok(TokioIo::new(refusals::Outgoing::new(stream, address)))
                 }
                 Err(error) => {
+                    refusals::outgoing(&address, &error);
                     let reason = crate::tls::explain(&error).unwrap_or_else(|| error.to_string());
                     if let Some(member) = &member {
                         member.was_not_reached(&address, &reason);

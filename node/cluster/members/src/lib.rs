@@ -6,7 +6,7 @@
 //! | [`certificates`], [`authority_records`] | renewal of certificates, and a new authority |
 //! | [`token`], [`admit`], `address_claims`, [`tokens`] | join tokens |
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
-//! | [`tls`], [`trust`], [`require_member`] | authentication of connections and calls |
+//! | [`tls`], [`trust`], `refusals`, [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
@@ -71,6 +71,7 @@ mod probes;
 mod process;
 pub mod query;
 pub mod recover;
+mod refusals;
 mod register;
 mod reports;
 pub mod require_member;

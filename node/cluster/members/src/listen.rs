@@ -119,6 +119,7 @@ async fn run(
                         tracing::debug!(%from, "a caller closed its connection during the handshake");
                     }
                     Err(error) => {
+                        crate::refusals::incoming(from.ip(), &error);
                         if crate::tls::is_foreign(&error) {
                             on_connection(ConnectionOrigin::Foreign);
                         }

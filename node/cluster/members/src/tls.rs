@@ -25,6 +25,9 @@ use thiserror::Error as ThisError;
 use troop_client::ServerCheck;
 
 const ALPN: &[u8] = b"h2";
+/// All authorities of a cluster have the same name. So the wrong one shows as a bad signature, not as an unknown issuer.
+const MISSED_ROTATION: &str =
+    "one of the two nodes has missed a rotation of the CA, and must join again with an empty data directory";
 
 #[derive(Debug, ThisError)]
 #[error("the node's certificate cannot be used for TLS")]
@@ -84,6 +87,14 @@ pub(crate) fn is_foreign(error: &(dyn Error + 'static)) -> bool {
     tls_cause(error) == Some(&alert)
 }
 
+/// Whether one side did not accept the other. What port scanners and health checks send is no refusal.
+pub(crate) fn is_refusal(error: &(dyn Error + 'static)) -> bool {
+    matches!(
+        tls_cause(error),
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
+    )
+}
+
 /// Explains to an operator why a connection between nodes failed, if TLS was the reason. Searches the source
 /// chain of `error`.
 pub fn explain(error: &(dyn Error + 'static)) -> Option<String> {
@@ -103,14 +114,17 @@ fn explain_certificate(wrong: &CertificateError) -> String {
             Some(refusal) => format!("the other side is not accepted: {refusal}"),
             None => format!("the other side's certificate is not accepted: {other}"),
         },
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+        CertificateError::BadSignature => {
+            format!("the other side's certificate was not signed by this cluster's authority: {MISSED_ROTATION}")
+        }
+        CertificateError::UnknownIssuer => {
             "the other side's certificate was not signed by this cluster's authority: it belongs to another cluster, check the address".into()
         }
         CertificateError::NotValidYet
         | CertificateError::NotValidYetContext { .. }
         | CertificateError::Expired
         | CertificateError::ExpiredContext { .. } => {
-            format!("the clocks of the two machines are far apart, set them and try again ({wrong})")
+            format!("the other side's certificate has expired, or the clocks of the two machines are far apart ({wrong})")
         }
         other => format!("the other side's certificate is not accepted: {other}"),
     }
@@ -119,6 +133,8 @@ fn explain_certificate(wrong: &CertificateError) -> String {
 fn explain_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA => "it belongs to another cluster, check the address".into(),
+        AlertDescription::DecryptError => MISSED_ROTATION.into(),
+        AlertDescription::CertificateUnknown => "it expects another node or cluster at this address".into(),
         AlertDescription::CertificateExpired => {
             "by its clock this node's certificate is not valid, compare the clocks".into()
         }

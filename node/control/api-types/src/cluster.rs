@@ -337,6 +337,7 @@ reason_codes! {
     LinkSlow = "link_slow": Warning,
     DiskSlow = "disk_slow": Warning,
     DiskShort = "disk_short": Warning,
+    HandshakeRefused = "handshake_refused": Warning,
     EdgeStateSaved = "edge_state_saved": Warning,
     EdgeDetached = "edge_detached": Warning,
     FormerMemberRuns = "former_member_runs": Warning,
