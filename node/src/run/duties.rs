@@ -23,11 +23,11 @@ pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledP
     let catalog = plugins.all.catalog().clone();
     process.spawn(
         "expiry",
-        expiry::remove_expired(cluster(), member.records.clone(), catalog),
+        expiry::remove_expired(cluster(), member.records.clone(), catalog.clone()),
     );
     process.spawn(
         "history retention",
-        retention::run(cluster(), part_options::retention(settings)),
+        retention::run(cluster(), catalog, part_options::retention(settings)),
     );
     let syncing = counter_sync::sync_counters(cluster(), Arc::clone(&plugins.counters), shutdown.clone());
     process.tasks.spawn("counter sync", syncing);

@@ -1,11 +1,13 @@
-//! The event table of one view, for readers that look for single revisions: by position, from any point on,
+//! The archive and the event table of one view, for readers that look for single revisions: by position, from any point on,
 //! or backwards. Each call reads a bounded number of events, so a history with large values is never in
 //! memory as a whole. Subscribers use [`Subscription`](crate::Subscription) instead.
 
 use crate::{
+    archive::Archive,
     change_note::ChangeNote,
     event::{Event, event_key},
     revision::Revision,
+    skip_ranges::SkipRanges,
     state::{StateError, StateView, Table},
     state_machine::{decode_event, summary},
 };
@@ -35,37 +37,90 @@ impl<'a> History<'a> {
         }
     }
 
-    fn read(&self, key: &[u8], bytes: &[u8]) -> Result<Event, StateError> {
-        let event = decode_event(key, bytes)?;
+    fn decoded(&self, event: Event) -> Result<Event, StateError> {
         match self.decoder {
             Some(decoder) => decoder.decoded(event),
             None => Ok(event),
         }
     }
 
-    /// The first revision whose events are kept in full. What is left of earlier ones is not read.
+    /// The first revision from which all changes of operators are kept. What is left of earlier ones is not read.
     pub fn floor(&self) -> Result<Revision, StateError> {
+        match self.archive()? {
+            Some(archive) => Ok(archive.from),
+            None => self.complete_floor(),
+        }
+    }
+
+    /// The first revision from which all events are kept, also those that clients caused.
+    pub fn complete_floor(&self) -> Result<Revision, StateError> {
         // Compaction may name a revision before the first.
         Ok(summary(self.state)?.events_from.max(Revision::new(1)))
     }
 
-    /// How many events are kept.
+    pub fn archive(&self) -> Result<Option<Archive>, StateError> {
+        Archive::read(self.state, self.complete_floor()?)
+    }
+
+    /// Whether changes of the configuration after this revision may be missing, such as those of plugins.
+    pub fn omits_changes_after(&self, revision: Revision) -> Result<bool, StateError> {
+        let is_omitted = self
+            .archive()?
+            .is_some_and(|archive| archive.last_omitted > revision);
+        Ok(is_omitted || self.floor()?.get() - 1 > revision.get())
+    }
+
+    pub fn skip_ranges(&self) -> Result<SkipRanges, StateError> {
+        SkipRanges::read(self.state)
+    }
+
+    /// Whether the event table begins before this revision, perhaps with the rest of a large one.
+    pub fn needs_compaction(&self, below: Revision) -> Result<bool, StateError> {
+        let floor = self.complete_floor()?;
+        let oldest = self.in_table(Revision::new(floor.get() - 1), 0, 1)?;
+        Ok(floor < below || oldest.iter().any(|event| event.revision < below))
+    }
+
+    /// How many events the event table has.
     pub fn len(&self) -> Result<u64, StateError> {
         Ok(summary(self.state)?.events_kept)
     }
 
     pub fn is_empty(&self) -> Result<bool, StateError> {
-        Ok(self.len()? == 0)
+        Ok(self.len()? == 0 && self.archive()?.is_none())
     }
 
     pub fn event(&self, revision: Revision, ordinal: u32) -> Result<Option<Event>, StateError> {
         let key = event_key(revision, ordinal);
-        let bytes = self.state.get(Table::Events, &key)?;
-        bytes.map(|bytes| self.read(&key, &bytes)).transpose()
+        let event = match self.state.get(Table::Events, &key)? {
+            Some(bytes) => Some(decode_event(&key, &bytes)?),
+            None => self.stored(revision, ordinal, 1)?.pop(),
+        };
+        let event = event.filter(|event| (event.revision, event.ordinal) == (revision, ordinal));
+        event.map(|event| self.decoded(event)).transpose()
     }
 
     /// Up to `limit` events from this position on, in order.
     pub fn from(&self, revision: Revision, ordinal: u32, limit: usize) -> Result<Vec<Event>, StateError> {
+        let events = self.stored(revision, ordinal, limit)?;
+        events.into_iter().map(|event| self.decoded(event)).collect()
+    }
+
+    fn stored(&self, revision: Revision, ordinal: u32, limit: usize) -> Result<Vec<Event>, StateError> {
+        let floor = self.complete_floor()?;
+        if revision < floor
+            && let Some(archive) = Archive::read(self.state, floor)?
+        {
+            let mut events = archive.events(self.state, (revision, ordinal), floor, limit)?;
+            if events.len() < limit {
+                events.extend(self.in_table(floor, 0, limit - events.len())?);
+            }
+            return Ok(events);
+        }
+        self.in_table(revision, ordinal, limit)
+    }
+
+    fn in_table(&self, revision: Revision, ordinal: u32, limit: usize) -> Result<Vec<Event>, StateError> {
         let before = match (revision.get(), ordinal) {
             (0, 0) => None,
             (revision, 0) => Some(event_key(Revision::new(revision - 1), u32::MAX)),
@@ -73,14 +128,24 @@ impl<'a> History<'a> {
         };
         let before = before.as_ref().map(|key| &key[..]);
         let pairs = self.state.scan(Table::Events, &[], before, limit)?;
-        pairs.iter().map(|(key, bytes)| self.read(key, bytes)).collect()
+        pairs
+            .iter()
+            .map(|(key, bytes)| decode_event(key, bytes))
+            .collect()
     }
 
-    /// How many events a revision has.
+    /// How many events a revision has, with those that the archive leaves out before its last one.
     pub fn events_of(&self, revision: Revision) -> Result<u32, StateError> {
-        let exists = |ordinal| {
-            let found = self.state.get(Table::Events, &event_key(revision, ordinal));
-            found.map(|found| found.is_some())
+        let is_archived = revision < self.complete_floor()? && revision >= self.floor()?;
+        let exists = |ordinal: u32| -> Result<bool, StateError> {
+            if is_archived {
+                let next = self.stored(revision, ordinal, 1)?;
+                return Ok(next.iter().any(|event| event.revision == revision));
+            }
+            Ok(self
+                .state
+                .get(Table::Events, &event_key(revision, ordinal))?
+                .is_some())
         };
         // The first ordinal that is missing is after `low` and at most `high`.
         let (mut low, mut high) = (0, 1);
@@ -112,7 +177,7 @@ impl<'a> History<'a> {
 
     /// The first revision with events that is not before this one.
     pub fn revision_from(&self, revision: Revision) -> Result<Option<Revision>, StateError> {
-        let events = self.from(revision, 0, 1)?;
+        let events = self.stored(revision, 0, 1)?;
         Ok(events.first().map(|event| event.revision))
     }
 

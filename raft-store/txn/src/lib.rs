@@ -10,6 +10,7 @@
 //! [`Store`] is the trait that everything above uses. [`MemoryStore`] implements it in memory, for tests. The
 //! crate `raft-store` implements it with Raft and RocksDB.
 
+mod archive;
 pub mod block;
 mod budget;
 mod budget_total;
@@ -25,6 +26,7 @@ pub mod key;
 pub mod memory;
 pub mod revision;
 pub mod row;
+mod skip_ranges;
 pub mod stage;
 pub mod state;
 pub mod state_machine;
@@ -32,6 +34,7 @@ pub mod store;
 pub mod subscription;
 pub mod write;
 
+pub use archive::Archive;
 pub use budget::{ConfigBudget, Estimate};
 pub use change_note::ChangeNote;
 pub use entry::{Ensure, FailedCondition, Guard, Op, Outcome, RequestId, Txn};
@@ -41,6 +44,7 @@ pub use key::{Key, Space};
 pub use memory::MemoryStore;
 pub use revision::Revision;
 pub use row::Row;
+pub use skip_ranges::SkipRanges;
 pub use stage::StageId;
 pub use state::{Overlay, StateError, StateView, Table};
 pub use store::{

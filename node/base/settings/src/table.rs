@@ -578,8 +578,10 @@ settings! {
         disk_reserve: ByteSize = "256m";
         /// How many changes of entities the history keeps for `troop config history` and `rollback`. At least 1000 are
         /// kept. The leader's settings apply, so they should be the same on every node.
+        /// What clients cause, such as tokens, is counted apart and has the same limit.
         history_max_changes: u64 = "100000";
         /// Largest size of the history, before compression. 0 is no limit.
+        /// What clients cause gives way to changes of operators, but may always take a quarter of this size beside them.
         history_max_size: ByteSize = "1g";
         /// How long changes stay in the history. 0 is no limit.
         history_max_age: Duration = "0";

@@ -14,6 +14,7 @@ pub mod guards;
 mod idempotency;
 pub mod managed;
 mod request_ids;
+pub mod retention;
 pub mod roles;
 mod staging;
 mod write_order;

@@ -247,7 +247,7 @@ impl Staging {
     fn unaffected_until(&self, since: Revision) -> Result<Option<Revision>, ChangeError> {
         read(&*self.store, |view| {
             let (history, first) = (view.history(), Revision::new(since.get().saturating_add(1)));
-            if history.floor()? > first {
+            if history.complete_floor()? > first {
                 return Ok(None);
             }
             let is_apart = is_apart_since(view, since)?;

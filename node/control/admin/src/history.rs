@@ -8,6 +8,7 @@ mod entries;
 mod later_writes;
 mod moment;
 mod named_records;
+mod purge;
 mod rollback;
 mod undo;
 
@@ -17,4 +18,5 @@ pub(crate) use document::RecordVersions;
 pub(crate) use entries::{EntryQuery, entry};
 pub(crate) use later_writes::later_writes;
 pub(crate) use moment::Moment;
+pub(crate) use purge::remove_before;
 pub(crate) use rollback::{Goal, Rollback, RollbackPlan, RollbackRequest};

@@ -8,7 +8,9 @@ use crate::{
     endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
-    history::{ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry},
+    history::{
+        ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry, remove_before,
+    },
     parsing::query::escape,
 };
 use http::StatusCode;
@@ -18,7 +20,7 @@ use tokio::task::spawn_blocking;
 use troop_api_types::history::{DiffHead, HistoryPage, Purged};
 use troop_catalog::Catalog;
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, ReadView, Revision, Txn, read, state_machine::COMPACT_MAX_EVENTS};
+use troop_store::{ReadView, Revision, read};
 use troop_writer::{joined, no_change};
 
 // `GET /troop/history?entity=routes/NAME&since=2d&size=20`: revisions, newest first.
@@ -125,10 +127,13 @@ async fn show(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             catalog.registry(),
             Revision::new(revision.get().saturating_sub(1)),
         );
-        if history.floor()? > revision {
+        if history.complete_floor()? > revision && history.events_of(revision)? == 0 {
             return Err(ApiError::Compacted {
                 after: before,
-                floor: history.floor()?,
+                floor: match history.floor()? {
+                    floor if floor > revision => floor,
+                    _ => history.complete_floor()?,
+                },
             });
         }
         let found = entry(registry, history, revision, true)?.ok_or_else(|| {
@@ -221,38 +226,18 @@ async fn purge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .linearize(api.options.read_timeout)
         .await
         .map_err(no_change)?;
-    let (below, kept) = reading(api, move |_, view| {
+    let (below, floor) = reading(api, move |_, view| {
         let (history, now) = (view.history(), view.revision());
         let below = match before {
             Moment::Revision(_) => before.revision(history, now)?,
             Moment::Time(_) => Revision::new(before.revision_or_start(history, now)?.get() + 1),
         };
-        Ok((below, history.len()?))
+        Ok((below, history.floor()?))
     })
     .await?;
-    let attempts = if request.options.dry_run {
-        0
-    } else {
-        kept / COMPACT_MAX_EVENTS as u64 + 2
-    };
-    let mut summary = api.store.summary()?;
-    for _ in 0..attempts {
-        if summary.events_from >= below {
-            break;
-        }
-        let txn = Txn {
-            request: api.request_ids.next(),
-            guards: Vec::new(),
-            ops: vec![Op::CompactEvents { below }],
-            ensures: Vec::new(),
-            stamped_at_ms: now_ms(),
-            actor: request.actor.clone(),
-        };
-        api.store.propose(txn, api.options.write_timeout).await?;
-        api.store.linearize(api.options.read_timeout).await?;
-        summary = api.store.summary()?;
-    }
-    if attempts > 0 {
+    let mut removed_events = 0;
+    if !request.options.dry_run {
+        removed_events = remove_before(api, below, &request.actor).await?;
         tracing::info!(
             actor = request.actor,
             before = below.get(),
@@ -260,8 +245,8 @@ async fn purge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         );
     }
     let document = json!(Purged {
-        first_revision: below.max(summary.events_from).get(),
-        removed_events: kept.saturating_sub(summary.events_kept),
+        first_revision: below.max(floor).get(),
+        removed_events,
     });
-    Ok(read_response(&document, summary.revision))
+    Ok(read_response(&document, api.store.summary()?.revision))
 }

@@ -4,7 +4,7 @@
 use crate::error::ApiError;
 use std::collections::{BTreeMap, HashMap};
 use troop_schema::{MEMBERSHIPS, Record, Registry, managed};
-use troop_store::{Event, EventBody, History, Revision, ViewError};
+use troop_store::{Event, EventBody, History, Revision, SkipRanges, ViewError};
 use uuid::Uuid;
 
 /// Events read at a time. Each may have two values of up to a megabyte.
@@ -53,7 +53,8 @@ impl RecordFilter {
 pub(crate) struct ChangedRecords {
     /// Parents before children.
     pub(crate) records: Vec<ChangedRecord>,
-    /// Changed records that are left out, by entity: those of run time, and those without a schema here.
+    /// Changed records that are left out, by entity: those of run time, and those without a schema here. Long
+    /// runs of the former are skipped, so there may be more.
     pub(crate) left_out: BTreeMap<String, u64>,
 }
 
@@ -76,7 +77,7 @@ impl ChangedRecords {
             .collect();
         let mut found: BTreeMap<(usize, Uuid), ChangedRecord> = BTreeMap::new();
         let mut left_out = BTreeMap::new();
-        each_event(history, (after, upto), &mut |event| {
+        each_event_of(history, filter.run_time, (after, upto), &mut |event| {
             let EventBody::Crud { schema, id, .. } = &event.body else {
                 return;
             };
@@ -156,20 +157,42 @@ impl ChangedRecord {
     }
 }
 
-/// Calls `take` with every event after one revision, up to another.
+/// Calls `take` with every change of the configuration after one revision, up to another, and with some other events.
 pub(crate) fn each_event(
     history: History<'_>,
+    range: (Revision, Revision),
+    take: &mut dyn FnMut(&Event),
+) -> Result<(), ViewError> {
+    each_event_of(history, false, range, take)
+}
+
+/// What a reader need not look at. With `run_time` it wants tokens and sessions too.
+pub(super) fn skip_ranges(history: History<'_>, run_time: bool) -> Result<SkipRanges, ViewError> {
+    if run_time {
+        return Ok(SkipRanges::default());
+    }
+    history.skip_ranges()
+}
+
+/// As [`each_event`]; with `run_time`, every event.
+pub(super) fn each_event_of(
+    history: History<'_>,
+    run_time: bool,
     (after, upto): (Revision, Revision),
     take: &mut dyn FnMut(&Event),
 ) -> Result<(), ViewError> {
     let (mut revision, mut ordinal) = (Revision::new(after.get() + 1), 0);
+    let skipped = skip_ranges(history, run_time)?;
     loop {
         let events = history.from(revision, ordinal, EVENTS_PER_READ)?;
         let within = events.iter().take_while(|event| event.revision <= upto);
         within.for_each(&mut *take);
         match events.last() {
             Some(last) if events.len() == EVENTS_PER_READ && last.revision <= upto => {
-                (revision, ordinal) = (last.revision, last.ordinal + 1);
+                (revision, ordinal) = match skipped.around(last.revision) {
+                    Some((_, end)) => (Revision::new(end.get() + 1), 0),
+                    None => (last.revision, last.ordinal + 1),
+                };
             }
             _ => return Ok(()),
         }

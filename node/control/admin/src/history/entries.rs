@@ -2,7 +2,7 @@
 //! changed. Revisions that only created or removed tokens and sessions are left out unless asked for.
 
 use super::{
-    changed_records::{EVENTS_PER_READ, RecordFilter, each_event},
+    changed_records::{EVENTS_PER_READ, RecordFilter, each_event_of, skip_ranges},
     document::{revision_head, shown_name},
 };
 use crate::error::ApiError;
@@ -42,6 +42,7 @@ impl EntryQuery {
             return self.read_named(registry, history);
         }
         let (mut entries, mut before) = (Vec::new(), self.before);
+        let skipped = skip_ranges(history, self.filter.run_time)?;
         for _ in 0..LOOKED_AT_MAX {
             let revision = history.revision_before(before)?;
             let Some(revision) = revision.filter(|revision| *revision > self.after) else {
@@ -50,6 +51,10 @@ impl EntryQuery {
                     before: None,
                 });
             };
+            if let Some((first, _)) = skipped.around(revision) {
+                before = first;
+                continue;
+            }
             if entries.len() == self.size {
                 break;
             }
@@ -67,7 +72,13 @@ impl EntryQuery {
         let after = self.after.max(Revision::new(history.floor()?.get() - 1));
         let upto = Revision::new(self.before.get().saturating_sub(1));
         let mut matching: VecDeque<Revision> = VecDeque::new();
-        each_event(history, (after, upto), &mut |event| {
+        let mut entities = self
+            .filter
+            .named
+            .iter()
+            .filter_map(|(name, _)| registry.entity(name));
+        let run_time = entities.any(|entity| entity.is_made_at_run_time());
+        each_event_of(history, run_time, (after, upto), &mut |event| {
             if matches_filter(&self.filter, event) && matching.back() != Some(&event.revision) {
                 matching.push_back(event.revision);
                 // One more than a page: then there is another page.
@@ -116,7 +127,8 @@ pub(crate) fn entry(
     if records.is_empty() || (!run_time && !is_configuration(registry, history, revision, events)?) {
         return Ok(None);
     }
-    let others = first.len() - records.len() + usize::from(events as usize > first.len() && note.is_some());
+    let has_more = first.last().is_some_and(|last| last.ordinal + 1 < events);
+    let others = first.len() - records.len() + usize::from(has_more && note.is_some());
     Ok(Some(Entry {
         head: revision_head(revision, note),
         changes: (events as usize - others) as u64,

@@ -1,7 +1,7 @@
 //! Records as people name them: `routes` for all routes, `routes/orders` for one, by name or id. A record
 //! that no longer exists is found by the name that it had last.
 
-use super::changed_records::{RecordFilter, each_event};
+use super::changed_records::{RecordFilter, each_event_of};
 use crate::error::ApiError;
 use http::StatusCode;
 use serde_json::Value;
@@ -105,7 +105,8 @@ fn last_named(view: &dyn ReadView, entity: &Entity, field: &str, value: &str) ->
         .filter(|_| !is_unique)
         .unwrap_or_default();
     let mut last: BTreeMap<Vec<String>, Uuid> = BTreeMap::new();
-    each_event(history, (before, view.revision()), &mut |event| {
+    let run_time = entity.is_made_at_run_time();
+    each_event_of(history, run_time, (before, view.revision()), &mut |event| {
         let EventBody::Crud {
             schema,
             id,

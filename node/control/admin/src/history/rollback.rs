@@ -24,6 +24,8 @@ use uuid::Uuid;
 
 /// Bytes of ops prepared at a time; they are written before the next ones are read.
 const STEP_BYTES: usize = 1 << 20;
+/// Named among what is left alone. Their number is not known.
+const OMITTED: &str = "records whose changes by plugins or expiry have left the history";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
@@ -80,6 +82,9 @@ impl RollbackPlan {
         if troop_writer::managed::has_controller(view)? {
             changed.leave_out_managed(history)?;
         }
+        if matches!(wanted.goal, Goal::StateOf(_)) && history.omits_changes_after(point)? {
+            changed.left_out.insert(OMITTED.to_owned(), 1);
+        }
         let ChangedRecords { records, left_out } = changed;
         if let (Goal::Without(only), true) = (wanted.goal, records.is_empty()) {
             let text = format!("revision {only} changed no records that can be rolled back");
@@ -102,6 +107,12 @@ impl RollbackPlan {
         let (history, now) = (view.history(), view.revision());
         if now <= self.upto {
             return Ok(());
+        }
+        if history.omits_changes_after(self.upto)? {
+            return Err(ApiError::Compacted {
+                after: self.upto,
+                floor: history.complete_floor()?,
+            });
         }
         let planned: HashSet<_> = self
             .records
@@ -292,13 +303,17 @@ fn contradicted(
     contradiction: &Contradiction,
 ) -> Result<ApiError, ApiError> {
     let history = view.history();
-    let mut later = only;
+    let mut later = None;
     each_event(history, (only, view.revision()), &mut |event| {
         if matches!(&event.body, EventBody::Crud { schema, id, .. } if schema == record.entity && id[..] == record.id.as_bytes()[..])
         {
-            later = event.revision;
+            later = Some(event.revision);
         }
     })?;
+    let author = match later {
+        Some(later) => author_of(history, later)?,
+        None => "a revision that the history does not have".to_owned(),
+    };
     let what = match contradiction {
         Contradiction::Fields(fields) => format!("has changed again ({})", fields.join(", ")),
         Contradiction::Deleted => "was deleted".to_owned(),
@@ -306,9 +321,8 @@ fn contradicted(
     };
     Ok(ApiError::NotRestored {
         reason: format!(
-            "revision {only} cannot be undone alone: {} {what} since, at {}",
+            "revision {only} cannot be undone alone: {} {what} since, at {author}",
             named(catalog, history, record.entity, record.id, only)?,
-            author_of(history, later)?
         ),
         way_out: Some("undo that first, or restore the state before with \"to\""),
     })

@@ -29,6 +29,7 @@ mod plugin_endpoints;
 mod protected_plugins;
 mod reference_pages;
 mod request_options;
+mod retention;
 mod rollback;
 mod route_backends;
 mod routes;

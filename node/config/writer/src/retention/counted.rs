@@ -1,0 +1,269 @@
+//! Numbers, sizes and times of the history, added up in groups of events. Each event is read once. A new leader
+//! begins with the oldest, so for some seconds it removes less than the limits ask for.
+
+use super::{
+    cause::{is_by_operator, is_configuration},
+    steps::{EVENTS_PER_READ, READ_MAX_BYTES},
+};
+use std::{ops::Add, time::Duration};
+use troop_schema::Registry;
+use troop_store::{ChangeNote, Event, History, Op, Revision, SkipRanges, ViewError, codec::packed_len};
+
+/// Events counted at a time: some ten milliseconds.
+const COUNTED_MAX: usize = 4_096;
+/// Events of one group, and the rest of its last revision. The oldest group is removed as a whole.
+const GROUP_EVENTS: u64 = 256;
+/// Clients have at least one part in so many of the size: subscribers must still find their newest events.
+const CLIENTS_SHARE: u64 = 4;
+/// Fewer events in a row are read about as fast as they are skipped.
+const SKIPPED_MIN_EVENTS: u64 = 32;
+/// The newest ranges that are stored: some twenty kilobytes.
+const SKIP_RANGES_MAX: usize = 1_024;
+/// The ranges are stored again after so many more events. One page of the history looks at more revisions.
+const UNSTORED_MAX_EVENTS: u64 = 1_024;
+
+/// What is kept. Nodes that were offline for longer read the whole state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Of operators, and as many of clients.
+    pub events: u64,
+    /// Before compression. Clients have what operators leave.
+    pub bytes: Option<u64>,
+    pub age: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Amount {
+    events: u64,
+    bytes: u64,
+}
+
+impl Add for Amount {
+    type Output = Amount;
+
+    fn add(self, other: Amount) -> Amount {
+        Amount {
+            events: self.events + other.events,
+            bytes: self.bytes + other.bytes,
+        }
+    }
+}
+
+/// Events that are removed together.
+#[derive(Clone, Copy, Debug, Default)]
+struct Group {
+    last: Revision,
+    operators: Amount,
+    clients: Amount,
+    /// The time of the last change whose time is known.
+    at_ms: Option<u64>,
+}
+
+/// The revision that is being counted. Only its last event tells who made it.
+#[derive(Debug, Default)]
+struct Current {
+    configuration: Amount,
+    rest: Amount,
+    note: Option<ChangeNote>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Counted {
+    groups: Vec<Group>,
+    current: Option<Current>,
+    /// The next event to count.
+    next: (Revision, u32),
+    is_behind: bool,
+    pub(super) outdated_below: Revision,
+    skip_ranges: SkipRanges,
+    /// The first revision after the last change of the configuration, and the events since.
+    skippable: Option<(Revision, u64)>,
+    unstored_events: u64,
+}
+
+impl Counted {
+    /// Whether there is more to count.
+    pub(super) fn count_more(
+        &mut self,
+        registry: &Registry,
+        history: History<'_>,
+        is_outdated: &dyn Fn(&Event) -> bool,
+    ) -> Result<bool, ViewError> {
+        let (floor, complete) = (history.floor()?, history.complete_floor()?);
+        self.groups.retain_mut(|group| {
+            if group.last < complete {
+                group.clients = Amount::default();
+            }
+            group.last >= floor && (group.operators + group.clients).events > 0
+        });
+        if self.next.0 < floor {
+            (self.next, self.current) = ((floor, 0), None);
+        }
+        let mut bytes = 0;
+        for _ in 0..COUNTED_MAX / EVENTS_PER_READ {
+            let events = history.from(self.next.0, self.next.1, EVENTS_PER_READ)?;
+            for event in &events {
+                bytes += self.count(registry, event);
+                if event.revision < complete && is_outdated(event) {
+                    self.outdated_below = after(event.revision);
+                }
+            }
+            self.is_behind = events.len() == EVENTS_PER_READ;
+            if !self.is_behind {
+                self.end_revision();
+                break;
+            }
+            if bytes > READ_MAX_BYTES {
+                break;
+            }
+        }
+        let ranges = &mut self.skip_ranges.0;
+        ranges.retain(|(_, last)| *last >= complete);
+        ranges.drain(..ranges.len().saturating_sub(SKIP_RANGES_MAX));
+        Ok(self.is_behind)
+    }
+
+    /// The first revision to keep of anybody's changes; zero to keep all.
+    pub(super) fn floor(&self, retention: Retention, now_ms: u64) -> Revision {
+        let age_ms = retention
+            .age
+            .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let oldest_ms = age_ms.map_or(0, |age_ms| now_ms.saturating_sub(age_ms));
+        // A group without a time is as old as the next one that has one, or older. Only the groups before the first
+        // young one count: a single change by a node whose clock is behind must not remove the whole history.
+        self.groups
+            .iter()
+            .take_while(|group| group.at_ms.is_none_or(|at_ms| at_ms < oldest_ms))
+            .filter(|group| group.at_ms.is_some())
+            .map(|group| after(group.last))
+            .fold(self.floor_by(retention, |group| group.operators), Revision::max)
+    }
+
+    /// The same for what clients caused.
+    pub(super) fn floor_of_clients(&self, retention: Retention) -> Revision {
+        let used: u64 = self.groups.iter().map(|group| group.operators.bytes).sum();
+        let bytes = retention
+            .bytes
+            .map(|most| most.saturating_sub(used).max(most / CLIENTS_SHARE));
+        self.floor_by(Retention { bytes, ..retention }, |group| group.clients)
+    }
+
+    /// Stores the ranges, if they have grown enough. If that fails, the next write makes up for it.
+    pub(super) fn new_skip_ranges(&mut self) -> Option<Op> {
+        if self.is_behind || self.unstored_events < UNSTORED_MAX_EVENTS {
+            return None;
+        }
+        self.unstored_events = 0;
+        Some(self.skip_ranges.put())
+    }
+
+    fn floor_by(&self, retention: Retention, amount_of: impl Fn(&Group) -> Amount) -> Revision {
+        let mut kept = Amount::default();
+        for group in self
+            .groups
+            .iter()
+            .rev()
+            .filter(|group| amount_of(group).events > 0)
+        {
+            let has_enough = kept.events >= retention.events;
+            kept = kept + amount_of(group);
+            if has_enough || retention.bytes.is_some_and(|most| kept.bytes > most) {
+                return after(group.last);
+            }
+        }
+        Revision::ZERO
+    }
+
+    /// Returns the size of the event.
+    fn count(&mut self, registry: &Registry, event: &Event) -> usize {
+        if event.revision != self.next.0 {
+            self.end_revision();
+        }
+        self.next = (event.revision, event.ordinal + 1);
+        let current = self.current.get_or_insert_with(Current::default);
+        current.note = ChangeNote::read(&event.body);
+        let is_note_of_change = current.note.is_some() && current.configuration.events > 0;
+        let amount = if is_note_of_change || is_configuration(registry, &event.body) {
+            &mut current.configuration
+        } else {
+            &mut current.rest
+        };
+        let bytes = packed_len(event);
+        amount.events += 1;
+        amount.bytes += bytes as u64;
+        bytes
+    }
+
+    fn end_revision(&mut self) {
+        let Some(current) = self.current.take() else {
+            return;
+        };
+        let is_full = |group: &Group| (group.operators + group.clients).events >= GROUP_EVENTS;
+        if self.groups.last().is_none_or(is_full) {
+            self.groups.push(Group::default());
+        }
+        if let Some(group) = self.groups.last_mut() {
+            group.last = self.next.0;
+            group.at_ms = current.note.as_ref().map(|note| note.at_ms).or(group.at_ms);
+            group.clients = group.clients + current.rest;
+            if is_by_operator(current.note.as_ref()) {
+                group.operators = group.operators + current.configuration;
+            } else {
+                group.clients = group.clients + current.configuration;
+            }
+        }
+        if current.configuration.events > 0 {
+            self.skippable = None;
+            return;
+        }
+        let (first, events) = self.skippable.get_or_insert((self.next.0, 0));
+        *events += current.rest.events;
+        if *events >= SKIPPED_MIN_EVENTS {
+            self.unstored_events += current.rest.events;
+            self.skip_ranges.0.pop_if(|range| range.0 == *first);
+            self.skip_ranges.0.push((*first, self.next.0));
+        }
+    }
+}
+
+fn after(revision: Revision) -> Revision {
+    Revision::new(revision.get() + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_groups_beyond_each_limit_are_removed() {
+        let amount = Amount {
+            events: 10,
+            bytes: 100,
+        };
+        let times = [None, Some(5), None, Some(20), Some(1)];
+        let groups = (1..).zip(times).map(|(last, at_ms)| Group {
+            last: Revision::new(last),
+            operators: amount,
+            clients: amount + amount,
+            at_ms,
+        });
+        let counted = Counted {
+            groups: groups.collect(),
+            ..Counted::default()
+        };
+        for (events, bytes, age_ms, expected) in [
+            (100, None, None, [0, 0]),
+            (50, None, None, [0, 3]),
+            (15, None, None, [4, 5]),
+            (100, Some(900), None, [0, 4]),
+            (100, Some(350), None, [3, 6]),
+            // A group of unknown time goes with the next of known time, and a clock that is behind removes nothing.
+            (100, None, Some(10), [3, 0]),
+        ] {
+            let age = age_ms.map(Duration::from_millis);
+            let retention = Retention { events, bytes, age };
+            let floors = [counted.floor(retention, 20), counted.floor_of_clients(retention)];
+            assert_eq!(floors.map(Revision::get), expected, "{retention:?}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Removes older revisions on request, from the event table and from the archive.
+
+use crate::{context::ApiContext, error::ApiError};
+use http::StatusCode;
+use troop_stdx::clock::now_ms;
+use troop_store::{Archive, Op, Outcome, Revision, Txn};
+use troop_writer::retention::removal;
+
+/// Writes in a row that the leader's own compaction may overtake. It makes eight at a time.
+const REFUSALS_MAX: u32 = 64;
+
+/// Returns about how many events were removed: others are written meanwhile, and large copies have several rows.
+pub(crate) async fn remove_before(api: &ApiContext, below: Revision, actor: &str) -> Result<u64, ApiError> {
+    let (store, prefix) = (&api.whole_store, Archive::prefix());
+    let (kept, mut removed_copies, mut refusals) = (store.summary()?.events_kept, 0_u64, 0);
+    while refusals < REFUSALS_MAX {
+        let Some(step) = api.read_whole(move |_, view| removal(view, below)).await? else {
+            return Ok(kept.saturating_sub(store.summary()?.events_kept) + removed_copies);
+        };
+        let is_copy = |op: &&Op| matches!(op, Op::Delete { key } if key.strip_prefix(&prefix).is_some());
+        let copies = step.ops.iter().filter(is_copy).count() as u64;
+        let txn = Txn {
+            request: api.request_ids.next(),
+            guards: vec![step.guard],
+            ops: step.ops,
+            ensures: Vec::new(),
+            stamped_at_ms: now_ms(),
+            actor: actor.to_owned(),
+        };
+        match store.propose(txn, api.options.write_timeout).await? {
+            Outcome::Applied(_) => (removed_copies, refusals) = (removed_copies + copies, 0),
+            Outcome::Refused { .. } => refusals += 1,
+        }
+        store.linearize(api.options.read_timeout).await?;
+    }
+    let text = "the history is being compacted, and the purge is not complete: repeat it".to_owned();
+    Err(ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text))
+}
