@@ -1,0 +1,251 @@
+//! Carries a call to a member. Members call each other directly. An edge hands the call to its source, which passes it
+//! on until a member delivers it. If that fails, as with a source of an earlier release, the edge tries it directly.
+//! Nothing is queued: a call that fails is its caller's to repeat.
+
+use crate::{
+    contacts::Contacts,
+    handlers::Handlers,
+    network::{Failure, Hop, Network},
+    topic::{Payload, Reach, Topic},
+};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use prost::Message as _;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+use tokio::time::Instant;
+use troop_proto::peer::{RelayedCall, RelayedReply};
+
+/// The subject of a [`RelayedCall`].
+pub(crate) const RELAYED: &str = "relayed";
+/// More than the longest path has. It ends a circle of edges that are changing their sources.
+const HOPS_MAX: u32 = 8;
+/// More than any topic asks for.
+const EXTRA_TIME_MAX: Duration = Duration::from_secs(5);
+/// After this the relay is tried again, which costs one call if it still fails.
+const FALLBACK_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeReply<Reply = Bytes> {
+    pub node: u64,
+    /// `None` if the node did not respond or refused the call.
+    pub payload: Option<Reply>,
+    pub is_refused: bool,
+}
+
+/// Nodes, each with the time when it was noted.
+type Fallbacks = Mutex<BTreeMap<u64, Instant>>;
+
+/// What the channel of one node remembers.
+#[derive(Default)]
+pub struct ChannelState {
+    handlers: OnceLock<Handlers>,
+    /// The members that this edge has reached directly when its source failed to.
+    direct: Fallbacks,
+    /// The nodes that do not know [`RELAYED`].
+    not_relaying: Fallbacks,
+    pub(crate) contacts: Mutex<Contacts>,
+    /// By topic: the nodes that do not call this member, or the member above this edge.
+    pub(crate) unheard: Mutex<BTreeMap<String, Vec<String>>>,
+    /// By topic.
+    pub(crate) problems: Mutex<BTreeMap<&'static str, Vec<String>>>,
+}
+
+impl ChannelState {
+    /// What has not been synchronized for some time, as clauses for the verdict.
+    pub fn problems(&self) -> Vec<String> {
+        locked(&self.problems).values().flatten().cloned().collect()
+    }
+
+    pub(crate) fn unheard_on(&self, topic: &str) -> Vec<String> {
+        locked(&self.unheard).get(topic).cloned().unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Channel<'a> {
+    pub network: &'a dyn Network,
+    pub state: &'a ChannelState,
+}
+
+impl Channel<'_> {
+    /// Until then this node only relays. Later handlers are ignored.
+    pub fn serve(self, handlers: Handlers) {
+        let _ = self.state.handlers.set(handlers);
+    }
+
+    /// Asks all members and this node, and waits for all replies or timeouts.
+    pub async fn ask_all<C: Payload, R: Payload>(self, topic: Topic<C, R>, call: C) -> Vec<NodeReply<R>> {
+        let (mut nodes, call) = (self.network.members(), call.encode());
+        if self.network.is_edge() {
+            nodes.push(self.network.me());
+        }
+        let (name, extra_time) = (topic.name, topic.extra_time);
+        let ask = |node: u64| self.send(node, name, call.clone(), extra_time);
+        let replies = join_all(nodes.clone().into_iter().map(ask)).await;
+        let read = |(node, reply): (u64, Result<Bytes, Failure>)| NodeReply {
+            node,
+            is_refused: reply == Err(Failure::Refused),
+            payload: reply.ok().and_then(R::decode),
+        };
+        nodes.into_iter().zip(replies).map(read).collect()
+    }
+
+    /// Calls one member. If the reach of the topic says which node gets it, `member` is not used.
+    pub async fn ask<C: Payload, R: Payload>(
+        self,
+        member: u64,
+        topic: Topic<C, R>,
+        call: C,
+    ) -> Result<R, Failure> {
+        let (name, call, extra_time) = (topic.name, call.encode(), topic.extra_time);
+        let reply = match topic.reach {
+            Reach::Members => self.send(member, name, call, extra_time).await,
+            Reach::OneMember => {
+                let above = self.network.path().pop().or_else(|| self.network.members().pop());
+                self.send(above.ok_or(Failure::Refused)?, name, call, extra_time)
+                    .await
+            }
+            Reach::Source => self.network.call(Hop::Source, name, call, extra_time).await,
+        };
+        R::decode(reply?).ok_or(Failure::Lost)
+    }
+
+    /// The reply to a call that has arrived over a connection of `caller`.
+    pub async fn answer(self, caller: u64, topic: &str, payload: Bytes) -> Result<Bytes, Failure> {
+        if topic != RELAYED {
+            return self.handle(caller, topic, payload).await;
+        }
+        let mut call = RelayedCall::decode(payload).map_err(|_| Failure::Refused)?;
+        call.hops_left = call.hops_left.min(HOPS_MAX).checked_sub(1).ok_or(Failure::Lost)?;
+        let reply = if call.to == self.network.me() {
+            self.handle(call.from, &call.subject, call.payload.clone()).await
+        } else {
+            self.route(&call).await
+        };
+        let payload = match reply {
+            Ok(payload) => Some(payload),
+            // Not as a refusal of the relay, which would say that this node cannot relay.
+            Err(Failure::Refused) => None,
+            Err(Failure::Lost) => return Err(Failure::Lost),
+        };
+        let reply = RelayedReply {
+            is_refused: payload.is_none(),
+            payload: payload.unwrap_or_default(),
+            unheard: self.state.unheard_on(&call.subject),
+        };
+        Ok(reply.encode_to_vec().into())
+    }
+
+    async fn handle(self, from: u64, topic: &str, payload: Bytes) -> Result<Bytes, Failure> {
+        let handler = self.state.handlers.get().and_then(|handlers| handlers.get(topic));
+        let handler = handler.ok_or(Failure::Refused)?;
+        let reply = handler.reply(payload).await?;
+        // That an edge reaches its source says nothing of its other calls.
+        if handler.reach != Reach::Source {
+            locked(&self.state.contacts).record(from, handler.name);
+        }
+        Ok(reply)
+    }
+
+    async fn send(
+        self,
+        to: u64,
+        topic: &str,
+        payload: Bytes,
+        extra_time: Duration,
+    ) -> Result<Bytes, Failure> {
+        let from = self.network.me();
+        if to == from || !self.network.is_edge() {
+            return self.network.call(Hop::Node(to), topic, payload, extra_time).await;
+        }
+        let call = RelayedCall {
+            from,
+            to,
+            subject: topic.to_owned(),
+            payload,
+            hops_left: HOPS_MAX,
+            extra_time_ms: extra_time.as_millis() as u64,
+        };
+        self.route(&call).await
+    }
+
+    /// An edge tries the way through its source and the direct one, beginning with that which worked last.
+    async fn route(self, call: &RelayedCall) -> Result<Bytes, Failure> {
+        let direct = Hop::Node(call.to);
+        let Some(source) = self.network.path().first().copied() else {
+            return self.pass(direct, call.to, call).await;
+        };
+        if holds(&self.state.direct, call.to) {
+            let reply = self.pass(direct, call.to, call).await;
+            if reply != Err(Failure::Lost) {
+                return reply;
+            }
+            locked(&self.state.direct).remove(&call.to);
+        }
+        let reply = self.pass(Hop::Source, source, call).await;
+        // For the calls of others, only if the source cannot relay: timeouts would add up along the path.
+        let may_go_direct = call.from == self.network.me() || holds(&self.state.not_relaying, source);
+        if reply != Err(Failure::Lost) || source == call.to || !may_go_direct {
+            return reply;
+        }
+        let reply = self.pass(direct, call.to, call).await;
+        if reply != Err(Failure::Lost) {
+            note(&self.state.direct, call.to);
+        }
+        reply
+    }
+
+    /// Hands a call to the `next` node. One of an earlier release gets only its own calls, and these unwrapped.
+    async fn pass(self, hop: Hop, next: u64, call: &RelayedCall) -> Result<Bytes, Failure> {
+        let extra_time = Duration::from_millis(call.extra_time_ms).min(EXTRA_TIME_MAX);
+        if !holds(&self.state.not_relaying, next) {
+            let wrapped = Bytes::from(call.encode_to_vec());
+            match self.network.call(hop, RELAYED, wrapped, extra_time).await {
+                Ok(reply) => return self.read_reply(&call.subject, reply),
+                Err(Failure::Lost) => return Err(Failure::Lost),
+                // The source went away just now, which says nothing of its release.
+                Err(Failure::Refused) if hop == Hop::Source && self.network.path().is_empty() => {
+                    return Err(Failure::Lost);
+                }
+                Err(Failure::Refused) => note(&self.state.not_relaying, next),
+            }
+        }
+        if next != call.to {
+            return Err(Failure::Lost);
+        }
+        self.network
+            .call(hop, &call.subject, call.payload.clone(), extra_time)
+            .await
+    }
+
+    fn read_reply(self, topic: &str, reply: Bytes) -> Result<Bytes, Failure> {
+        let reply = RelayedReply::decode(reply).map_err(|_| Failure::Lost)?;
+        if reply.is_refused {
+            return Err(Failure::Refused);
+        }
+        if self.network.is_edge() {
+            locked(&self.state.unheard).insert(topic.to_owned(), reply.unheard);
+        }
+        Ok(reply.payload)
+    }
+}
+
+fn note(fallbacks: &Fallbacks, node: u64) {
+    let mut fallbacks = locked(fallbacks);
+    fallbacks.retain(|_, since| since.elapsed() < FALLBACK_TIME);
+    fallbacks.insert(node, Instant::now());
+}
+
+fn holds(fallbacks: &Fallbacks, node: u64) -> bool {
+    locked(fallbacks)
+        .get(&node)
+        .is_some_and(|since| since.elapsed() < FALLBACK_TIME)
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

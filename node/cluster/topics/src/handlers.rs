@@ -1,0 +1,76 @@
+//! What this node answers, by topic.
+
+use crate::{
+    network::Failure,
+    topic::{Payload, Reach, Topic},
+};
+use bytes::Bytes;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::{sync::Mutex, task::spawn_blocking};
+
+type Respond = dyn Fn(Bytes) -> Option<Bytes> + Send + Sync;
+
+#[derive(Default)]
+pub struct Handlers(BTreeMap<&'static str, Handler>);
+
+pub(crate) struct Handler {
+    pub name: &'static str,
+    pub reach: Reach,
+    respond: Arc<Respond>,
+    /// Of a slow handler. It is held during a call, so that these take one thread.
+    turn: Option<Arc<Mutex<()>>>,
+}
+
+impl Handlers {
+    /// `respond` runs on Raft's runtime, so it must be quick. With `None` it refuses the call.
+    pub fn on<C: Payload, R: Payload>(
+        &mut self,
+        topic: Topic<C, R>,
+        respond: impl Fn(C) -> Option<R> + Send + Sync + 'static,
+    ) {
+        self.add(topic, respond, None);
+    }
+
+    /// `respond` runs on a thread that may block, for one call at a time.
+    pub fn on_slow<C: Payload, R: Payload>(
+        &mut self,
+        topic: Topic<C, R>,
+        respond: impl Fn(C) -> Option<R> + Send + Sync + 'static,
+    ) {
+        self.add(topic, respond, Some(Arc::default()));
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&Handler> {
+        self.0.get(name)
+    }
+
+    fn add<C: Payload, R: Payload>(
+        &mut self,
+        topic: Topic<C, R>,
+        respond: impl Fn(C) -> Option<R> + Send + Sync + 'static,
+        turn: Option<Arc<Mutex<()>>>,
+    ) {
+        let handler = Handler {
+            name: topic.name,
+            reach: topic.reach,
+            respond: Arc::new(move |call: Bytes| respond(C::decode(call)?).map(R::encode)),
+            turn,
+        };
+        let earlier = self.0.insert(topic.name, handler);
+        assert!(earlier.is_none(), "two topics are called {}", topic.name);
+    }
+}
+
+impl Handler {
+    pub async fn reply(&self, call: Bytes) -> Result<Bytes, Failure> {
+        let Some(turn) = self.turn.clone() else {
+            return (self.respond)(call).ok_or(Failure::Refused);
+        };
+        let (turn, respond) = (turn.lock_owned().await, Arc::clone(&self.respond));
+        let reply = spawn_blocking(move || {
+            let _held_until_the_end = turn;
+            respond(call)
+        });
+        reply.await.map_err(|_| Failure::Lost)?.ok_or(Failure::Refused)
+    }
+}
