@@ -198,7 +198,6 @@ async fn run_parts(
     )
     .await?;
     duties::start_upkeep(process, &member, plugins);
-    duties::deliver_traffic(process, &member, &proxy.gateway);
     let listeners = &kong_listeners::all(
         settings,
         &proxy.gateway,

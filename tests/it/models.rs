@@ -4,6 +4,7 @@ mod budget_faults;
 mod budgets;
 mod failover;
 pub mod provider;
+mod relayed_limits;
 mod token_limits;
 mod without_auth;
 

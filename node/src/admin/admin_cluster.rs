@@ -24,7 +24,6 @@ use troop_cluster::{
     flavor_check,
     leadership::TransferError,
     members::{self, MemberChangeError},
-    query::NodeReply,
     token::{Role, TokenId, TokenRow},
     tokens::TokensError,
 };
@@ -78,16 +77,6 @@ fn info_of(id: TokenId, row: &TokenRow) -> TokenInfo {
         },
         expires_at_ms: row.expires_at_ms(),
         uses: row.uses_left(),
-    }
-}
-
-fn health_view_of(reply: NodeReply) -> NodeHealthView {
-    let health = reply
-        .payload
-        .and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    NodeHealthView {
-        node: reply.node,
-        health: health.flatten(),
     }
 }
 
@@ -178,22 +167,25 @@ impl ClusterControl for AdminCluster {
 
     fn upstream_health(&self, upstream: Uuid) -> BoxFuture<'_, Vec<NodeHealthView>> {
         async move {
-            let replies = self.cluster.query_all(HEALTH, upstream.as_bytes()).await;
-            replies.into_iter().map(health_view_of).collect()
+            let id = bytes::Bytes::copy_from_slice(upstream.as_bytes());
+            let replies = self.cluster.channel().ask_all(HEALTH, id).await;
+            let views = replies.into_iter().map(|reply| NodeHealthView {
+                node: reply.node,
+                health: reply.payload.and_then(|json| json.read()).flatten(),
+            });
+            views.collect()
         }
         .boxed()
     }
 
     fn traffic(&self) -> BoxFuture<'_, Vec<NodeTraffic>> {
         async move {
-            let replies = self.cluster.query_all(TRAFFIC, b"").await.into_iter();
-            let node_traffic = |reply: NodeReply| NodeTraffic {
+            let replies = self.cluster.channel().ask_all(TRAFFIC, ()).await;
+            let traffic = replies.into_iter().map(|reply| NodeTraffic {
                 node: reply.node,
-                traffic: reply
-                    .payload
-                    .and_then(|bytes| serde_json::from_slice(&bytes).ok()),
-            };
-            replies.map(node_traffic).collect()
+                traffic: reply.payload.and_then(|json| json.read()),
+            });
+            traffic.collect()
         }
         .boxed()
     }

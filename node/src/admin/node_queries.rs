@@ -6,39 +6,37 @@ use crate::{
         kubernetes::Kubernetes,
         kubernetes_members::{Access, KUBERNETES_ACCESS},
     },
-    sharing::{
-        request_samples::{EDGE_REQUEST_SAMPLE, REQUEST_SAMPLE, RequestSamples},
-        subjects::{COUNTS, EDGE_COUNTS, EDGE_TRAFFIC, SPENDING, TRAFFIC_COUNTS},
-    },
 };
+use bytes::Bytes;
 use std::sync::Arc;
-use troop_admin::NodeInfo;
-use troop_api_types::cluster::ClosedListener;
+use troop_admin::{NodeInfo, Traffic, UpstreamHealth};
+use troop_api_types::cluster::{ClosedListener, ReasonCode};
 use troop_backup::Backups;
-use troop_cluster::{backup_duty::SCHEDULES_BACKUPS, cluster::QueryHandler, flavor_check::FLAVOR};
+use troop_cluster::{
+    backup_duty::SCHEDULES_BACKUPS,
+    cluster::{Cluster, QueryHandler},
+    flavor_check::FLAVOR,
+};
 use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
 use troop_gateway::{CertificateExpiry, TrafficCollector};
 use troop_health::ProgramState;
-use troop_plugins::{ClusterCounters, Ledger, LedgerSync};
 use troop_runtime::Shutdown;
-use troop_stdx::clock::now_s;
+use troop_topics::{Handlers, Json, Topic};
 use uuid::Uuid;
 
-/// Subject: the health of an upstream on this node, by its id.
-pub const HEALTH: &str = "upstream_health";
+/// The health of an upstream on a node, by the bytes of its id.
+pub const HEALTH: Topic<Bytes, Json<Option<UpstreamHealth>>> = Topic::new("upstream_health");
 
-/// Subject: what the proxy of this node has done.
-pub const TRAFFIC: &str = "traffic";
+/// What the proxy of a node has done.
+pub const TRAFFIC: Topic<(), Json<Traffic>> = Topic::new("traffic");
 
 pub struct NodeQueries {
     pub node_info: Arc<AdminNode>,
-    pub cluster_counters: Arc<ClusterCounters>,
-    pub ledger: Arc<Ledger>,
+    pub cluster: Arc<Cluster>,
     pub traffic: Arc<TrafficCollector>,
     pub flavor: Flavor,
     pub memory_limit_bytes: u64,
-    pub request_samples: Arc<RequestSamples>,
     pub backups: Arc<Backups>,
     pub encryption: Arc<Rewriter>,
     pub certificates: Arc<CertificateExpiry>,
@@ -47,39 +45,29 @@ pub struct NodeQueries {
     pub shutdown: Shutdown,
 }
 
+impl NodeQueries {
+    pub fn handlers(&self) -> Handlers {
+        let mut handlers = Handlers::default();
+        let node = Arc::clone(&self.node_info);
+        handlers.on(HEALTH, move |id| {
+            Some(Json::of(&node.upstream_health(Uuid::from_slice(&id).ok()?)))
+        });
+        let node = Arc::clone(&self.node_info);
+        handlers.on(TRAFFIC, move |()| Some(Json::of(&node.traffic())));
+        let (flavor, kubernetes, backups) = (self.flavor, self.kubernetes.clone(), Arc::clone(&self.backups));
+        handlers.on(FLAVOR, move |()| Some(Bytes::from(flavor.as_str())));
+        handlers.on(KUBERNETES_ACCESS, move |()| {
+            let access = kubernetes.as_deref().map_or(Access::Off, Kubernetes::access);
+            Some(Bytes::from(vec![access as u8]))
+        });
+        handlers.on(SCHEDULES_BACKUPS, move |()| {
+            Some(Bytes::from(vec![u8::from(backups.has_schedule())]))
+        });
+        handlers
+    }
+}
+
 impl QueryHandler for NodeQueries {
-    fn handle(&self, subject: &str, payload: &[u8]) -> Option<Vec<u8>> {
-        match subject {
-            HEALTH => {
-                let upstream = Uuid::from_slice(payload).ok()?;
-                serde_json::to_vec(&self.node_info.upstream_health(upstream)).ok()
-            }
-            TRAFFIC => serde_json::to_vec(&self.node_info.traffic()).ok(),
-            TRAFFIC_COUNTS => {
-                let question = serde_json::from_slice(payload).ok()?;
-                let answer = self.traffic.counts().answer(&question);
-                serde_json::to_vec(&answer).ok()
-            }
-            EDGE_TRAFFIC => self.traffic.accept_delivery(payload).then(Vec::new),
-            FLAVOR => Some(self.flavor.as_str().into()),
-            KUBERNETES_ACCESS => {
-                let access = self.kubernetes.as_deref().map_or(Access::Off, Kubernetes::access);
-                Some(vec![access as u8])
-            }
-            SCHEDULES_BACKUPS => Some(vec![self.backups.has_schedule().into()]),
-            REQUEST_SAMPLE => Some(self.request_samples.reply()),
-            EDGE_REQUEST_SAMPLE => self.request_samples.receive_from_edge(payload),
-            COUNTS => self.cluster_counters.receive(payload, now_s()),
-            EDGE_COUNTS => self.cluster_counters.receive_from_edge(payload, now_s()),
-            SPENDING => LedgerSync::respond(&self.ledger, payload),
-            _ => None,
-        }
-    }
-
-    fn is_slow(&self, subject: &str) -> bool {
-        subject == TRAFFIC_COUNTS
-    }
-
     fn state(&self) -> ProgramState {
         let errors = self.node_info.plugin_errors().into_iter();
         let warnings = errors
@@ -88,8 +76,11 @@ impl QueryHandler for NodeQueries {
             })
             .chain(self.node_info.config_warnings())
             .chain(self.encryption.warning());
+        let mut incidents = crate::observe::incidents::current();
+        let problems = self.cluster.channel().state.problems().into_iter();
+        incidents.extend(problems.map(|detail| (ReasonCode::NotSynchronized, detail)));
         ProgramState {
-            incidents: crate::observe::incidents::current(),
+            incidents,
             memory_limit_bytes: Some(self.memory_limit_bytes),
             is_draining: self.shutdown.is_draining(),
             router_flavor: Some(self.flavor.as_str().to_owned()),

@@ -9,10 +9,11 @@ use troop_endpoints::Supply;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
 use troop_store::{Outcome, Store, read};
+use troop_topics::Topic;
 use troop_writer::{RequestIds, managed};
 
 /// Subject: the node's [`Access`], as one byte.
-pub const KUBERNETES_ACCESS: &str = "kubernetes_access";
+pub const KUBERNETES_ACCESS: Topic = Topic::new("kubernetes_access");
 
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Checks in a row. When the API server returns, members find it up to 5 s apart, which is no reason for an election.
@@ -50,11 +51,11 @@ pub async fn without_setting(cluster: &Cluster) -> Vec<u64> {
 }
 
 async fn is_off(cluster: &Cluster, node: u64) -> bool {
-    let ask = |subject| cluster.query_node(node, subject, Vec::new());
+    let ask = |topic: Topic| cluster.channel().ask(node, topic, ());
     match ask(KUBERNETES_ACCESS).await {
-        Some(reply) => Access::Off.is(Some(&reply[..])),
+        Ok(reply) => Access::Off.is(Some(&reply[..])),
         // An older version knows only the other question. A node that has just finished its start knows both by now.
-        None => ask(FLAVOR).await.is_some() && ask(KUBERNETES_ACCESS).await.is_none(),
+        Err(_) => ask(FLAVOR).await.is_ok() && ask(KUBERNETES_ACCESS).await.is_err(),
     }
 }
 
@@ -65,7 +66,7 @@ pub async fn follow_access(cluster: Arc<Cluster>) {
         sleep(CHECK_INTERVAL).await;
         let mut watching = Vec::new();
         if is_leader(&cluster) && Access::of(&cluster) == Access::Failing {
-            let replies = cluster.query_all(KUBERNETES_ACCESS, b"").await.into_iter();
+            let replies = cluster.channel().ask_all(KUBERNETES_ACCESS, ()).await.into_iter();
             let replies = replies.filter(|reply| Access::Watching.is(reply.payload.as_deref()));
             watching.extend(replies.map(|reply| reply.node));
         }
@@ -95,7 +96,7 @@ pub async fn release_entities(cluster: Arc<Cluster>, store: Arc<dyn Store>) {
         if !is_leader(&cluster) || !read(&*store, managed::has_controller).unwrap_or_default() {
             continue;
         }
-        let replies = cluster.query_all(KUBERNETES_ACCESS, b"").await;
+        let replies = cluster.channel().ask_all(KUBERNETES_ACCESS, ()).await;
         if !replies
             .iter()
             .all(|reply| Access::Off.is(reply.payload.as_deref()))

@@ -16,7 +16,7 @@ use crate::{
     observe::{log_level::LogLevel, metrics::Metrics},
     options::part_options,
     plugins,
-    sharing::request_samples::RequestSamples,
+    sharing::{budget_sync, cluster_traffic, counter_sync, request_samples},
 };
 use anyhow::Result;
 use serde_json::{Map, Value};
@@ -24,6 +24,7 @@ use std::sync::Arc;
 use troop_admin::{Service, StatusApi};
 use troop_backup::Backups;
 use troop_telemetry::trace::Spans;
+use troop_topics::{Exchange, Handlers, keep_exchanging};
 
 /// The parts that the APIs show and control.
 pub struct Control<'a> {
@@ -45,21 +46,21 @@ impl Control<'_> {
         let mut options = part_options::admin_options(settings, &self.process.hostname);
         options.logins = AdminLogins::of(settings, background)?;
         let (admin_cluster, node_info) = (self.admin_cluster(), self.node_info());
-        cluster.set_query_handler(Arc::new(NodeQueries {
+        let queries = NodeQueries {
             node_info: node_info.clone(),
-            cluster_counters: Arc::clone(&self.plugins.counters),
-            ledger: Arc::clone(&self.plugins.ledger),
+            cluster: Arc::clone(cluster),
             traffic: self.proxy.gateway.status().traffic,
             flavor: settings.router_flavor,
             memory_limit_bytes: crate::host::memory_limit::bytes(settings),
-            request_samples: self.request_samples(),
             backups: Arc::clone(&self.backups),
             encryption: Arc::clone(&self.member.encryption),
             certificates: Arc::clone(&self.proxy.certificates),
             kubernetes: self.kubernetes.clone(),
             plugin_servers: self.plugins.servers.clone(),
             shutdown: self.process.shutdown.clone(),
-        }));
+        };
+        self.share(queries.handlers());
+        cluster.set_query_handler(Arc::new(queries));
         let skipped = records.budget().and_then(|budget| *budget.skipped.borrow());
         if skipped.is_none() {
             cluster.wait_ready_if_only_voter().await;
@@ -100,12 +101,24 @@ impl Control<'_> {
         Ok((servers, status_api))
     }
 
-    fn request_samples(&self) -> Arc<RequestSamples> {
-        let cluster = &self.member.cluster;
-        let samples = RequestSamples::new(cluster.node_id(), self.proxy.gateway.recent_requests.clone());
-        let sending = Arc::clone(&samples).send_from_edge(Arc::clone(cluster));
-        self.process.spawn("request sample of an edge", sending);
-        samples
+    /// Connects the parts to the channel between nodes.
+    fn share(&self, mut handlers: Handlers) {
+        let (cluster, plugins, gateway) = (&self.member.cluster, self.plugins, &self.proxy.gateway);
+        let counters = counter_sync::connect(&mut handlers, plugins.counters.clone(), cluster.is_edge());
+        self.exchange(counters);
+        self.exchange(budget_sync::connect(&mut handlers, plugins.ledger.clone()));
+        let (traffic, me) = (gateway.status().traffic, cluster.node_id());
+        self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
+        let recent = gateway.recent_requests.clone();
+        self.exchange(request_samples::connect(&mut handlers, recent, cluster.clone()));
+        cluster.channel().serve(handlers);
+    }
+
+    fn exchange(&self, exchange: impl Exchange + 'static) {
+        let (cluster, shutdown) = (Arc::clone(&self.member.cluster), self.process.shutdown.clone());
+        let name = exchange.topic().name;
+        let running = async move { keep_exchanging(cluster.channel(), exchange, shutdown.stopping()).await };
+        self.process.tasks.spawn(name, running);
     }
 
     fn admin_cluster(&self) -> Arc<AdminCluster> {

@@ -6,7 +6,6 @@ use crate::{
     cluster::{backups::BackupNode, expiry, kubernetes::Kubernetes},
     observe::log_level::LogLevel,
     options::part_options,
-    sharing::{budget_sync, cluster_traffic, counter_sync},
 };
 use anyhow::Result;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use troop_store::Revision;
 use troop_telemetry::LogLevelHandle;
 
 pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledPlugins) {
-    let (settings, shutdown) = (process.settings, &process.shutdown);
+    let settings = process.settings;
     let cluster = || Arc::clone(&member.cluster);
     let catalog = plugins.all.catalog().clone();
     process.spawn(
@@ -29,19 +28,8 @@ pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledP
         "history retention",
         retention::run(cluster(), catalog, part_options::retention(settings)),
     );
-    let syncing = counter_sync::sync_counters(cluster(), Arc::clone(&plugins.counters), shutdown.clone());
-    process.tasks.spawn("counter sync", syncing);
-    let syncing = budget_sync::keep_synchronized(cluster(), Arc::clone(&plugins.ledger), shutdown.clone());
-    process.tasks.spawn("budget sync", syncing);
     let checking = flavor_check::watch(cluster(), settings.router_flavor.as_str());
     process.spawn("flavor check", checking);
-}
-
-pub fn deliver_traffic(process: &Process<'_>, member: &Member, gateway: &Gateway) {
-    if member.cluster.is_edge() {
-        let delivering = cluster_traffic::deliver(Arc::clone(&member.cluster), gateway.status().traffic);
-        process.spawn("traffic delivery", delivering);
-    }
 }
 
 pub fn start_backups(process: &Process<'_>, member: &Member, target: Option<Target>) -> Arc<Backups> {

@@ -2,21 +2,21 @@
 //! a budget is configured. Disk and network have a task each, so neither holds up the other. Both do a last round after
 //! the last request.
 
-use super::subjects::SPENDING;
 use anyhow::{Context, Result};
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use bytes::Bytes;
 use std::{
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{
-    task::spawn_blocking,
-    time::{MissedTickBehavior, interval, sleep},
-};
-use troop_cluster::{cluster::Cluster, durable::write_private};
+use tokio::{task::spawn_blocking, time::sleep};
+use troop_cluster::durable::write_private;
 use troop_plugins::{Ledger, LedgerFile, LedgerSync};
 use troop_runtime::Shutdown;
+use troop_topics::{Exchange, Failure, Handlers, Topic};
+
+/// Shares of accounts, in both directions.
+const SPENDING: Topic<Bytes> = Topic::new("spending");
 
 const FILE: &str = "budgets";
 
@@ -25,9 +25,6 @@ const ROUND: Duration = Duration::from_millis(100);
 
 /// After an error the whole file is written, which a full disk should not get ten times a second.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// For the last calls. An edge may never return with its file, but a member that is down must not hold up the stop.
-const LAST_CALLS_MAX: Duration = Duration::from_secs(1);
 
 /// Reads what this node knew before it stopped.
 pub fn open(data_dir: &Path, ledger: &Arc<Ledger>) -> Result<LedgerFile> {
@@ -72,44 +69,58 @@ pub async fn keep_saved(ledger: Arc<Ledger>, mut file: LedgerFile, shutdown: Shu
     }
 }
 
-/// Runs until the node stops.
-pub async fn keep_synchronized(cluster: Arc<Cluster>, ledger: Arc<Ledger>, shutdown: Shutdown) {
-    tokio::select! {
-        biased;
-        () = ledger.needed() => {}
-        () = shutdown.stopping() => return,
+pub struct Budgets {
+    ledger: Arc<Ledger>,
+    sync: LedgerSync,
+}
+
+pub fn connect(handlers: &mut Handlers, ledger: Arc<Ledger>) -> Budgets {
+    let own = Arc::clone(&ledger);
+    handlers.on(SPENDING, move |call| {
+        LedgerSync::respond(&own, &call).map(Bytes::from)
+    });
+    let sync = LedgerSync::new(Arc::clone(&ledger));
+    Budgets { ledger, sync }
+}
+
+impl Exchange for Budgets {
+    type Call = Bytes;
+    type Reply = Bytes;
+    const LIMITS: Option<&'static str> = Some("budgets");
+
+    fn topic(&self) -> Topic<Bytes> {
+        SPENDING
     }
-    let (mut sync, mut calls) = (LedgerSync::new(ledger), FuturesUnordered::new());
-    let mut ticks = interval(ROUND);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut others, mut stopping_since) = (cluster.others(), None);
-    loop {
-        let due = tokio::select! {
-            _ = ticks.tick() => {
-                if stopping_since.is_none() {
-                    others = cluster.others();
-                }
-                others.clone()
-            }
-            () = shutdown.stopping(), if stopping_since.is_none() => {
-                stopping_since = Some(Instant::now());
-                others.clone()
-            }
-            Some((node, reply)) = calls.next() => {
-                let reply: Option<bytes::Bytes> = reply;
-                let has_more = sync.replied(node, reply.as_deref(), Instant::now());
-                Vec::from_iter(has_more.then_some(node))
-            }
-        };
-        sync.round(&others, Instant::now());
-        if stopping_since.is_some_and(|since| sync.is_delivered() || since.elapsed() >= LAST_CALLS_MAX) {
-            return;
-        }
-        for node in due {
-            if let Some(call) = sync.call_for(node, Instant::now()) {
-                let cluster = Arc::clone(&cluster);
-                calls.push(async move { (node, cluster.query_node(node, SPENDING, call).await) });
-            }
-        }
+
+    fn interval(&self) -> Duration {
+        ROUND
+    }
+
+    async fn needed(&mut self) {
+        self.ledger.needed().await;
+    }
+
+    fn round(&mut self, peers: &[u64], now: Instant) {
+        self.sync.round(peers, now);
+    }
+
+    async fn call(&mut self, peer: u64, now: Instant) -> Option<Bytes> {
+        self.sync.call_for(peer, now).map(Bytes::from)
+    }
+
+    fn replied(&mut self, peer: u64, reply: Result<Bytes, Failure>, now: Instant) -> bool {
+        self.sync.replied(peer, reply.as_deref().ok(), now)
+    }
+
+    fn is_delivered(&self) -> bool {
+        self.sync.is_delivered()
+    }
+
+    fn is_synchronized(&self) -> bool {
+        self.ledger.is_synchronized()
+    }
+
+    fn set_unheard(&mut self, names: Vec<String>) {
+        self.ledger.set_unheard(names);
     }
 }

@@ -1,27 +1,36 @@
 //! Traffic by service, route and target in the whole cluster: edges hand their counts to the node that they follow, and
 //! a query adds up those of all members.
 
-use super::subjects::{EDGE_TRAFFIC, TRAFFIC_COUNTS};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{task::spawn_blocking, time::sleep};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::task::spawn_blocking;
 use troop_api_types::{
     cluster::{MemberRole, MemberStatus},
     traffic::{CountedNode, MissingNode, TrafficQuery, TrafficReport},
 };
-use troop_cluster::{
-    cluster::Cluster,
-    query::{NodeReply, Told},
-};
+use troop_cluster::cluster::Cluster;
 use troop_gateway::TrafficCollector;
 use troop_stdx::clock::now_s;
-use troop_traffic::{NodeAnswer, Question, report};
+use troop_topics::{Exchange, Failure, Handlers, Json, NodeReply, Payload, Reach, Topic};
+use troop_traffic::{Delivery, NodeAnswer, Question, report};
 
-const DELIVERY_PAUSE: Duration = Duration::from_secs(1);
+/// The requests of the last hour, on a node and the edges below it. Adding them up takes time.
+const TRAFFIC_COUNTS: Topic<Json<Question>, Json<NodeAnswer>> =
+    Topic::new("traffic_counts").with_extra_time(Duration::from_millis(1_500));
+/// The latest counts of an edge. They are not sent again after a timeout, so that is long.
+const EDGE_TRAFFIC: Topic<Json<Delivery>, ()> = Topic::new("edge_traffic")
+    .reaching(Reach::Source)
+    .with_extra_time(Duration::from_millis(3_500));
 
 pub async fn count(cluster: &Cluster, query: TrafficQuery) -> TrafficReport {
     let question = Question::new(query, now_s());
-    let json = serde_json::to_vec(&question).expect("invariant: numbers and ids are JSON");
-    let replies = cluster.query_all(TRAFFIC_COUNTS, &json).await;
+    let replies = cluster
+        .channel()
+        .ask_all(TRAFFIC_COUNTS, Json::of(&question))
+        .await;
     let (_, nodes) = cluster.overview();
     let own_edge = cluster.is_edge().then(|| cluster.node_id());
     let adding = spawn_blocking(move || add_up(&question, &replies, own_edge, nodes));
@@ -30,11 +39,11 @@ pub async fn count(cluster: &Cluster, query: TrafficQuery) -> TrafficReport {
 
 fn add_up(
     question: &Question,
-    replies: &[NodeReply],
+    replies: &[NodeReply<Json<NodeAnswer>>],
     own_edge: Option<u64>,
     nodes: Vec<MemberStatus>,
 ) -> TrafficReport {
-    let read = |reply: &NodeReply| Some((reply.node, serde_json::from_slice(reply.payload.as_ref()?).ok()?));
+    let read = |reply: &NodeReply<Json<NodeAnswer>>| Some((reply.node, reply.payload.as_ref()?.read()?));
     let mut answers: BTreeMap<u64, NodeAnswer> = replies.iter().filter_map(read).collect();
     // The members have the counts of an edge too. It uses its own only if it reaches none of them.
     if let Some(id) = own_edge.filter(|_| answers.len() > 1) {
@@ -65,26 +74,64 @@ fn add_up(
     report
 }
 
-/// Runs on an edge. Counts that may have arrived are not sent again, so none is counted twice.
-pub async fn deliver(cluster: Arc<Cluster>, collector: Arc<TrafficCollector>) {
-    let (me, mut refused) = (cluster.node_id(), None);
-    loop {
-        let collector = Arc::clone(&collector);
-        let earlier = refused.take();
+/// Counts that may have arrived are not sent again, so none is counted twice.
+pub struct Deliveries {
+    me: u64,
+    collector: Arc<TrafficCollector>,
+    /// Under way, or refused.
+    undelivered: Option<Delivery>,
+}
+
+pub fn connect(handlers: &mut Handlers, collector: Arc<TrafficCollector>, me: u64) -> Deliveries {
+    let own = Arc::clone(&collector);
+    handlers.on_slow(TRAFFIC_COUNTS, move |question| {
+        let question = question.read()?;
+        let answer = own.counts().answer(&question);
+        Some(Json::of(&answer))
+    });
+    let own = Arc::clone(&collector);
+    handlers.on(EDGE_TRAFFIC, move |json| {
+        own.accept_delivery(&json.encode()).then_some(())
+    });
+    Deliveries {
+        me,
+        collector,
+        undelivered: None,
+    }
+}
+
+impl Exchange for Deliveries {
+    type Call = Json<Delivery>;
+    type Reply = ();
+
+    fn topic(&self) -> Topic<Self::Call, ()> {
+        EDGE_TRAFFIC
+    }
+
+    fn interval(&self) -> Duration {
+        Duration::from_secs(1)
+    }
+
+    async fn call(&mut self, _: u64, _: Instant) -> Option<Self::Call> {
+        let (me, collector, refused) = (self.me, Arc::clone(&self.collector), self.undelivered.take());
         let taking = spawn_blocking(move || {
             let mut counts = collector.counts();
-            if let Some(earlier) = &earlier {
-                counts.put_back(earlier, now_s());
+            if let Some(refused) = &refused {
+                counts.put_back(refused, now_s());
             }
             let delivery = counts.take_delivery(me, now_s())?;
-            Some((serde_json::to_vec(&delivery).ok()?, delivery))
+            Some((Json::of(&delivery), delivery))
         });
-        if let Ok(Some((json, delivery))) = taking.await
-            && cluster.tell_source(EDGE_TRAFFIC, json).await == Told::NotAccepted
-        {
-            refused = Some(delivery);
+        let (json, delivery) = taking.await.ok()??;
+        self.undelivered = Some(delivery);
+        Some(json)
+    }
+
+    fn replied(&mut self, _: u64, reply: Result<(), Failure>, _: Instant) -> bool {
+        if reply != Err(Failure::Refused) {
+            self.undelivered = None;
         }
-        sleep(DELIVERY_PAUSE).await;
+        false
     }
 }
 

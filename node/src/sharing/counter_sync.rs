@@ -1,53 +1,77 @@
-//! Sends this node's rate-limit counters to the other nodes, every tenth of a second once a counter is in
-//! use. There is one call per node at a time, so a node that does not respond delays no other.
+//! Exchanges rate limit counters with the members, every tenth of a second once a counter is in use.
 
-use super::subjects::{COUNTS, EDGE_COUNTS};
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use std::{sync::Arc, time::Instant};
-use tokio::time::MissedTickBehavior;
-use troop_cluster::{bootstrap::Bootstrapped, cluster::Cluster};
+use bytes::Bytes;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use troop_cluster::bootstrap::Bootstrapped;
 use troop_plugins::{ClusterCounters, CounterSender};
-use troop_runtime::Shutdown;
 use troop_stdx::clock::now_s;
+use troop_topics::{Exchange, Failure, Handlers, Topic};
 
-/// Runs until the node stops.
-pub async fn sync_counters(
-    cluster: Arc<Cluster>,
-    cluster_counters: Arc<ClusterCounters>,
-    shutdown: Shutdown,
-) {
-    tokio::select! {
-        () = shutdown.stopping() => {}
-        () = sync_repeatedly(cluster, cluster_counters) => {}
+/// The counters of a member.
+const COUNTS: Topic<Bytes> = Topic::new("counts");
+/// The counters of an edge. The reply has those of the other nodes.
+const EDGE_COUNTS: Topic<Bytes> = Topic::new("edge_counts");
+
+pub struct Counters {
+    counters: Arc<ClusterCounters>,
+    sender: CounterSender,
+    is_edge: bool,
+}
+
+pub fn connect(handlers: &mut Handlers, counters: Arc<ClusterCounters>, is_edge: bool) -> Counters {
+    let own = Arc::clone(&counters);
+    handlers.on(COUNTS, move |call| own.receive(&call, now_s()).map(Bytes::from));
+    let own = Arc::clone(&counters);
+    handlers.on(EDGE_COUNTS, move |call| {
+        own.receive_from_edge(&call, now_s()).map(Bytes::from)
+    });
+    let sender = CounterSender::new(Arc::clone(&counters));
+    Counters {
+        counters,
+        sender,
+        is_edge,
     }
 }
 
-async fn sync_repeatedly(cluster: Arc<Cluster>, cluster_counters: Arc<ClusterCounters>) {
-    cluster_counters.needed().await;
-    let mut sender = CounterSender::new(cluster_counters);
-    let mut ticks = tokio::time::interval(sender.interval());
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut calls = FuturesUnordered::new();
-    let is_edge = cluster.is_edge();
-    let subject = if is_edge { EDGE_COUNTS } else { COUNTS };
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => {
-                let others = cluster.others();
-                sender.round(&others, Instant::now());
-                for node in others {
-                    if let Some(update) = sender.update_for(node, now_s(), Instant::now()) {
-                        let cluster = Arc::clone(&cluster);
-                        calls.push(async move { (node, cluster.query_node(node, subject, update).await) });
-                    }
-                }
-            }
-            Some((node, reply)) = calls.next() => match reply {
-                Some(reply) if is_edge => sender.delivered_by_edge(node, &reply, Instant::now()),
-                Some(reply) => sender.delivered(node, &reply, Instant::now()),
-                None => sender.lost(node),
-            },
+impl Exchange for Counters {
+    type Call = Bytes;
+    type Reply = Bytes;
+    const LIMITS: Option<&'static str> = Some("rate limit counters");
+
+    fn topic(&self) -> Topic<Bytes> {
+        if self.is_edge { EDGE_COUNTS } else { COUNTS }
+    }
+
+    fn interval(&self) -> Duration {
+        self.sender.interval()
+    }
+
+    async fn needed(&mut self) {
+        self.counters.needed().await;
+    }
+
+    fn round(&mut self, peers: &[u64], now: Instant) {
+        self.sender.round(peers, now);
+    }
+
+    async fn call(&mut self, peer: u64, now: Instant) -> Option<Bytes> {
+        self.sender.update_for(peer, now_s(), now).map(Bytes::from)
+    }
+
+    fn replied(&mut self, peer: u64, reply: Result<Bytes, Failure>, now: Instant) -> bool {
+        match reply {
+            Ok(reply) if self.is_edge => self.sender.delivered_by_edge(peer, &reply, now),
+            Ok(reply) => self.sender.delivered(peer, &reply, now),
+            Err(_) => self.sender.lost(peer),
         }
+        false
+    }
+
+    fn is_synchronized(&self) -> bool {
+        !self.counters.is_cut_off()
     }
 }
 

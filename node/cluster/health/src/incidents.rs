@@ -49,6 +49,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Limit by something that clients cannot choose freely, such as the consumer",
     ),
     (
+        Code::NotSynchronized,
+        "limits can be exceeded",
+        "Check that members reach each other, and upgrade edges and the nodes that they follow",
+    ),
+    (
         Code::LogBlocked,
         "a log takes no lines",
         "Check its disk, or the program or server that reads it",

@@ -1,10 +1,11 @@
 //! Which node makes the scheduled backups: the leader, or if it has no schedule or no place for them, the first member
 //! that has both.
 
-use crate::{cluster::Cluster, query::NodeReply};
+use crate::cluster::Cluster;
+use troop_topics::{NodeReply, Topic};
 
 /// Subject: whether the node is set up for scheduled backups, as one byte.
-pub const SCHEDULES_BACKUPS: &str = "schedules_backups";
+pub const SCHEDULES_BACKUPS: Topic = Topic::new("schedules_backups");
 
 /// For a node that is set up for them, when one is due.
 pub async fn is_own(cluster: &Cluster) -> bool {
@@ -12,7 +13,7 @@ pub async fn is_own(cluster: &Cluster) -> bool {
     match cluster.raft_status().leader {
         Some(leader) if leader == me => true,
         Some(leader) if !cluster.is_edge() => {
-            substitute(&cluster.query_all(SCHEDULES_BACKUPS, b"").await, leader) == Some(me)
+            substitute(&cluster.channel().ask_all(SCHEDULES_BACKUPS, ()).await, leader) == Some(me)
         }
         _ => false,
     }

@@ -6,9 +6,10 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+use troop_topics::Topic;
 
 /// Subject of the query for them. The reply is a JSON list of ids.
-pub(crate) const CALLERS: &str = "callers";
+pub(crate) const CALLERS: Topic = Topic::new("callers");
 /// A round of announcements takes up to seven seconds while some members do not reply.
 const RECENT: Duration = Duration::from_secs(10);
 

@@ -57,16 +57,8 @@ pub struct ClusterAddresses {
     pub join: Vec<String>,
 }
 
-/// Answers queries of other nodes.
+/// What the cluster asks the other parts of this node.
 pub trait QueryHandler: Send + Sync + 'static {
-    /// Returns none when this node does not know the subject.
-    fn handle(&self, subject: &str, payload: &[u8]) -> Option<Vec<u8>>;
-
-    /// Whether the reply may take so long that it must not be made on Raft's runtime.
-    fn is_slow(&self, _subject: &str) -> bool {
-        false
-    }
-
     /// What the other parts of this node contribute to the verdict. Asked often.
     fn state(&self) -> ProgramState {
         ProgramState::default()
@@ -90,8 +82,7 @@ pub struct Cluster {
     /// Held by the leader while it changes who votes. Two changes that are safe alone could cost the quorum
     /// together.
     pub(crate) changing_voters: tokio::sync::Mutex<()>,
-    /// Held while a slow query is answered, so that these take one thread.
-    pub(crate) slow_query: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) topics: troop_topics::ChannelState,
     pub(crate) dir: DataDir,
     pub(crate) store: Arc<RaftStore>,
     pub(crate) connector: Arc<PeerConnector>,
@@ -140,7 +131,7 @@ impl Cluster {
             identity,
             renewing: Mutex::default(),
             changing_voters: tokio::sync::Mutex::default(),
-            slow_query: Arc::default(),
+            topics: troop_topics::ChannelState::default(),
             dir,
             store,
             connector,
@@ -201,7 +192,6 @@ impl Cluster {
         self.encryption_keys.get().cloned().unwrap_or_default()
     }
 
-    /// Sets the handler for queries of other nodes.
     pub fn set_query_handler(&self, query_handler: Arc<dyn QueryHandler>) {
         // Set once by the program.
         let _ = self.query_handler.set(query_handler);

@@ -156,7 +156,7 @@ impl DeadNodes {
 
 /// The nodes that any member has heard from lately. Members of older versions name none.
 async fn heard_by_any_member(cluster: &Cluster) -> BTreeSet<u64> {
-    let replies = cluster.query_all(CALLERS, b"").await.into_iter();
+    let replies = cluster.channel().ask_all(CALLERS, ()).await.into_iter();
     let lists = replies.filter_map(|reply| serde_json::from_slice::<Vec<u64>>(&reply.payload?).ok());
     lists.flatten().collect()
 }

@@ -3,11 +3,12 @@
 //! A difference is not an error that stops a node: it is normal while the nodes of a cluster are restarted
 //! with a new setting.
 
-use crate::{cluster::Cluster, query::NodeReply};
+use crate::cluster::Cluster;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use troop_topics::{NodeReply, Topic};
 
 /// Subject of the query for a node's `router_flavor`.
-pub const FLAVOR: &str = "router_flavor";
+pub const FLAVOR: Topic = Topic::new("router_flavor");
 
 /// Pause between two checks. A wrong setting stays until it is corrected, so half a minute more does not
 /// matter.
@@ -15,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The flavor of each node, by node id. Nodes that do not respond, or do not know the query, are missing.
 pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
-    let replies = cluster.query_all(FLAVOR, b"").await.into_iter();
+    let replies = cluster.channel().ask_all(FLAVOR, ()).await.into_iter();
     let reported = replies.filter_map(|one| Some((one.node, flavor_in(&one)?)));
     reported.collect()
 }
@@ -24,7 +25,7 @@ pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
 pub async fn watch(cluster: Arc<Cluster>, own: &str) {
     let mut known = BTreeMap::new();
     loop {
-        let replies = cluster.query_all(FLAVOR, b"").await;
+        let replies = cluster.channel().ask_all(FLAVOR, ()).await;
         let differ = differing(own, &known, &replies);
         if differ != known {
             report(own, &differ);

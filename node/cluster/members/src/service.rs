@@ -196,11 +196,11 @@ impl cluster_server::Cluster for ClusterService {
     }
 
     async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskReply>, Status> {
-        self.admit(&request)?;
+        let from = self.admit(&request)?.node_id;
         let request = request.into_inner();
         let answer = match request.subject.as_str() {
             freshness::LATEST_INDEX => self.cluster.tell_latest_index().await?,
-            subject => self.cluster.answer_query(subject, &request.question).await?,
+            subject => self.cluster.answer_query(from, subject, request.question).await?,
         };
         Ok(Response::new(wire::AskReply { answer }))
     }

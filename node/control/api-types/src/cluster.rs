@@ -327,6 +327,7 @@ reason_codes! {
     LoadingSnapshot = "loading_snapshot": Warning,
     ServiceStuck = "service_stuck": Warning,
     CountersFull = "counters_full": Warning,
+    NotSynchronized = "not_synchronized": Warning,
     LogBlocked = "log_blocked": Warning,
     RestartNeeded = "restart_needed": Warning,
     KubernetesStarting = "kubernetes_starting": Warning,

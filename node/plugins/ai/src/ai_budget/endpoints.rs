@@ -105,7 +105,9 @@ impl SpendingEndpoints {
             *owner = id;
         }
         // First: what is read afterwards is at least as new.
-        let is_synchronized = self.ledger.is_synchronized();
+        let has_majority = self.ledger.is_synchronized();
+        let unheard = self.ledger.unheard.load().to_vec();
+        let is_synchronized = has_majority && unheard.is_empty();
         let (mut accounts, now_s) = (self.ledger.accounts(), now_s());
         accounts.retain(|account| filter.takes(&account.key, now_s));
         let mut data = Vec::new();
@@ -115,7 +117,8 @@ impl SpendingEndpoints {
         let end = filter.offset.saturating_add(filter.size);
         let next = (end < accounts.len()).then(|| format!("{PATH}?{}offset={end}", filter.kept));
         Ok(
-            json!({"data": data, "next": next, "synchronized": is_synchronized, "saved": self.ledger.is_saved()}),
+            json!({"data": data, "next": next, "synchronized": is_synchronized,
+                "unsynchronized_nodes": unheard, "saved": self.ledger.is_saved()}),
         )
     }
 

@@ -47,6 +47,8 @@ pub struct Ledger {
     shares: Mutex<Shares>,
     is_needed: watch::Sender<bool>,
     pub(super) is_synchronized: AtomicBool,
+    /// The first names of the nodes whose spending does not arrive.
+    pub(crate) unheard: ArcSwap<Vec<String>>,
     /// The position up to which the file has the shares.
     pub(super) saved: AtomicU64,
 }
@@ -122,6 +124,7 @@ impl Default for Ledger {
                 cleaned_s: 0,
             }),
             is_needed: watch::Sender::new(false),
+            unheard: ArcSwap::default(),
             is_synchronized: AtomicBool::new(false),
             saved: AtomicU64::new(0),
         }
@@ -140,8 +143,12 @@ impl Ledger {
     }
 
     /// Whether this node has lately got all that a majority of the members know.
-    pub(crate) fn is_synchronized(&self) -> bool {
+    pub fn is_synchronized(&self) -> bool {
         self.is_synchronized.load(SeqCst)
+    }
+
+    pub fn set_unheard(&self, names: Vec<String>) {
+        self.unheard.store(Arc::new(names));
     }
 
     /// Whether the file has all that this node knows.
