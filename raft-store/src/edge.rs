@@ -18,7 +18,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::Stream;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use prost::Message;
 use std::{io, time::Duration};
 use thiserror::Error;
@@ -161,8 +161,8 @@ impl RaftStore {
             leader_commit,
         };
         match self.raft().append_entries(request).await {
-            Ok(AppendEntriesResponse::Success) => Ok(()),
-            Ok(refused) => Err(EdgeError::Invalid(refused.to_string())),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(refused)) => Err(EdgeError::Invalid(refused.to_string())),
             Err(error) => Err(EdgeError::Stopped(error.to_string())),
         }
     }

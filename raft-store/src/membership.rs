@@ -13,7 +13,7 @@ use crate::{
 use openraft::{
     ChangeMembers,
     async_runtime::WatchReceiver,
-    error::{ClientWriteError, InitializeError, RaftError},
+    error::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -133,7 +133,18 @@ impl RaftStore {
     }
 
     async fn change(&self, change: ChangeMembers<u64, Peer>, retain: bool) -> Result<(), MembershipError> {
-        let changing = self.raft().change_membership(change, retain);
+        let changing = async {
+            let first = self.raft().change_membership(change.clone(), retain).await;
+            let Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(pending),
+            ))) = &first
+            else {
+                return first;
+            };
+            // A new leader must commit an entry of its own first. If Raft stops meanwhile, the next call says so.
+            let _ = self.progress().wait_for(pending.leader_log_id.index).await;
+            self.raft().change_membership(change, retain).await
+        };
         let Ok(changed) = tokio::time::timeout(MEMBERSHIP_TIMEOUT, changing).await else {
             let waited = format!("no majority within {MEMBERSHIP_TIMEOUT:?}");
             return Err(MembershipError::Unconfirmed(waited));

@@ -15,7 +15,7 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// proxying.
 pub const RUNTIME_THREADS: usize = 2;
 /// Entries kept behind a snapshot: a live follower must never need a snapshot (an installed one can overtake
-/// entries that it has not applied yet, which openraft 0.10.0-alpha.37 does not survive,
+/// entries that it has not applied yet, which openraft may not survive,
 /// databendlabs/openraft#2116; installing waits for them, see [`INSTALL_WAIT`]).
 pub const LOG_KEEP_MIN: u64 = 50_000;
 /// Fewer entries than this are accepted, for tests that force snapshots, with a warning: a node that was away

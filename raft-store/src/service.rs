@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::{
     RaftState,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError},
+    raft::{AppendEntriesRequest, AppendError},
 };
 use std::{fmt::Display, future, pin::Pin, sync::Arc};
 use tokio::sync::Semaphore;
@@ -86,7 +86,7 @@ impl PeerService {
     }
 
     /// Waits until all entries known to be committed are applied. A snapshot that overtakes an entry on its
-    /// way to the state takes the entry from the log, and openraft 0.10.0-alpha.37 panics over that
+    /// way to the state takes the entry from the log, and openraft can panic over that
     /// (databendlabs/openraft#2116).
     async fn wait_until_applied(&self) -> Result<(), Status> {
         let known = |state: &RaftState<Types>| state.local_committed().map_or(0, |id| id.index);
@@ -133,7 +133,11 @@ impl peer_server::Peer for PeerService {
             })
             .then(move |request| {
                 let store = Arc::clone(&store);
-                async move { checked(&store, request?).await }
+                async move {
+                    let request = request?;
+                    check_heartbeat(&store, &request)?;
+                    checked(&store, request).await
+                }
             })
             .take_while(|request| future::ready(request.is_ok()))
             .filter_map(|request| future::ready(request.ok()));
@@ -141,7 +145,7 @@ impl peer_server::Peer for PeerService {
         let store = Arc::clone(&self.store);
         let replies = replies.map(move |reply| match reply {
             Ok(result) => {
-                if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+                if !matches!(result, Err(AppendError::HigherVote(_))) {
                     store.record_leader_contact();
                 }
                 Ok(convert::append_reply_out(&result))
@@ -158,7 +162,7 @@ impl peer_server::Peer for PeerService {
         let request = convert::append_in(self.admit_member(request)?)?;
         let request = checked(&self.store, request).await?;
         let response = self.raft().append_entries(request).await.map_err(stopped)?;
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.store.record_leader_contact();
         }
         Ok(Response::new(convert::append_once_out(&response)))
@@ -168,8 +172,10 @@ impl peer_server::Peer for PeerService {
         &self,
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
-        let request = convert::vote_request_in(self.admit_member(request)?)?;
-        let response = self.store.handle_vote(request).await?;
+        let request = self.admit_member(request)?;
+        let is_transfer = request.leadership_transfer;
+        let request = convert::vote_request_in(request)?;
+        let response = self.store.handle_vote(request, is_transfer).await?;
         Ok(Response::new(convert::vote_reply_out(&response)))
     }
 
@@ -264,8 +270,18 @@ impl peer_server::Peer for PeerService {
     }
 }
 
+/// Refuses a heartbeat while later entries wait for a disk that hangs. openraft would answer it, and the leader would
+/// report a quorum with which it cannot commit.
+fn check_heartbeat(store: &RaftStore, request: &AppendEntriesRequest<Types>) -> Result<(), Status> {
+    let confirmed = request.prev_log_id.map_or(0, |id| id.index);
+    if request.entries.is_empty() && store.disk_times().hangs() && confirmed < store.status().last_log_index {
+        return Err(Status::unavailable("the disk of this node hangs"));
+    }
+    Ok(())
+}
+
 /// Refuses entries that contradict applied ones, and stops Raft: the cluster has lost committed entries, such as after
-/// a majority was restored from old copies. openraft 0.10.0-alpha.37 takes every entry up to the last applied one for
+/// a majority was restored from old copies. openraft takes every entry up to the last applied one for
 /// known, and would confirm what this node does not have.
 async fn checked(
     store: &Arc<RaftStore>,

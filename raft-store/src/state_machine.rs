@@ -28,7 +28,11 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{io, pin::pin, sync::Arc};
+use std::{
+    io,
+    pin::pin,
+    sync::{Arc, OnceLock},
+};
 use tokio::sync::watch::{self, error::RecvError};
 use troop_store::{
     Op, Outcome, Overlay, Revision, StateError, StateView, Table, Txn, codec,
@@ -77,6 +81,7 @@ pub struct StateMachine {
     log: Option<LogReader>,
     /// Bytes of the entries that were applied since Raft took the last snapshot.
     log_bytes: usize,
+    failure: Arc<OnceLock<String>>,
 }
 
 impl StateMachine {
@@ -97,6 +102,7 @@ impl StateMachine {
             holds: Arc::default(),
             log: None,
             log_bytes: 0,
+            failure: Arc::default(),
         };
         state_machine.finish_interrupted()?;
         state_machine.announce()?;
@@ -109,7 +115,7 @@ impl StateMachine {
     }
 
     /// Has the commit mark of this log written when an entry cannot be applied. The next start then fails at the same
-    /// entry, instead of serving the state before it.
+    /// entry, instead of serving the state before it. Large transactions are read from this log.
     pub(crate) fn of_log(self, log: LogReader) -> Self {
         let log = Some(log);
         StateMachine { log, ..self }
@@ -117,6 +123,15 @@ impl StateMachine {
 
     pub fn progress(&self) -> Progress {
         self.progress.clone()
+    }
+
+    /// The error that ended this state machine. If Raft has more work for it at that moment, it reports a regular stop.
+    pub(crate) fn failure(&self) -> Arc<OnceLock<String>> {
+        Arc::clone(&self.failure)
+    }
+
+    fn record_failure(&self, error: &io::Error) {
+        self.failure.get_or_init(|| error.to_string());
     }
 
     /// Log id of the last applied entry.
@@ -365,7 +380,7 @@ impl RaftStateMachine<Types> for StateMachine {
         {
             tracing::warn!(%error, "the log does not record that the entry which failed is committed");
         }
-        applied
+        applied.inspect_err(|error| self.record_failure(error))
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
@@ -397,7 +412,7 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotDir,
     ) -> Result<(), io::Error> {
-        panics::as_error(|| self.install(meta, &snapshot))
+        panics::as_error(|| self.install(meta, &snapshot)).inspect_err(|error| self.record_failure(error))
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
@@ -417,7 +432,11 @@ impl StateMachine {
         let mut entries = pin!(entries);
         let (mut run, mut bytes) = (Vec::new(), 0);
         while let Some(entry) = entries.next().await {
-            let entry = DecodedEntry::new(entry?)?;
+            let mut entry = entry?;
+            if let Some(log) = &self.log {
+                log.fill_in(&mut entry.0)?;
+            }
+            let entry = DecodedEntry::new(entry)?;
             let entry_bytes = size_of_payload(&entry.entry.0.payload);
             self.log_bytes = self.log_bytes.saturating_add(entry_bytes);
             if entry.txn.as_ref().is_some_and(is_chunked) {

@@ -94,6 +94,7 @@ pub struct RaftStore {
     /// Permits for proposals in flight, in KiB.
     proposals: Semaphore,
     stopped: watch::Receiver<Option<String>>,
+    leader_changes: watch::Receiver<Option<u64>>,
     /// Why this node has stopped Raft itself.
     own_reason: Arc<OnceLock<String>>,
     leader_contact: LeaderContact,
@@ -150,11 +151,12 @@ impl RaftStore {
         let network = Network::new(connector, cluster.clone(), options.node_id, Arc::clone(&holds));
         let config = Arc::new(config(&options, &cluster).validate()?);
         let log_reader = log.reader();
+        let own_reason = state_machine.failure();
         let raft = Raft::new(options.node_id, config, network.clone(), log, state_machine)
             .await
             .map_err(|e| OpenError::Start(e.to_string()))?;
-        let own_reason: Arc<OnceLock<String>> = Arc::default();
-        let stopped = watch_for_stop(&raft, Arc::clone(&own_reason));
+        let (leader, leader_changes) = watch::channel(None);
+        let stopped = watch_raft(&raft, leader, Arc::clone(&own_reason));
         let store = Arc::new(RaftStore {
             raft,
             options,
@@ -165,6 +167,7 @@ impl RaftStore {
             network,
             proposals: Semaphore::new(options::PROPOSALS_MAX_BYTES >> 10),
             stopped,
+            leader_changes,
             own_reason,
             leader_contact: LeaderContact::new(),
             measurements: Measurements::default(),
@@ -398,16 +401,24 @@ fn warn_if_log_is_short(options: &Options) {
     }
 }
 
-/// Reports when Raft ends, and why.
+/// Reports changes of the leader, and when Raft ends and why.
 ///
 /// A core that panicked cannot report it: its last metrics still say that it runs. That the metrics channel
 /// closed shows the end.
-fn watch_for_stop(raft: &Raft, own_reason: Arc<OnceLock<String>>) -> watch::Receiver<Option<String>> {
+fn watch_raft(
+    raft: &Raft,
+    leader: watch::Sender<Option<u64>>,
+    own_reason: Arc<OnceLock<String>>,
+) -> watch::Receiver<Option<String>> {
     let (stopped, watched) = watch::channel(None);
     // The receivers only: a handle on Raft itself would keep it alive.
     let (mut server, all) = (raft.server_metrics(), raft.metrics());
     tokio::spawn(async move {
-        while server.changed().await.is_ok() {}
+        // On a follower they change with every message of the leader, too often to wake each waiting request.
+        while server.changed().await.is_ok() {
+            let now = server.borrow_watched().current_leader;
+            leader.send_if_modified(|known| std::mem::replace(known, now) != now);
+        }
         let final_state = all.borrow_watched().running_state.clone();
         let own_reason = own_reason.get().cloned();
         let was_requested = own_reason.is_none() && matches!(final_state, Err(Fatal::Stopped));
@@ -434,6 +445,7 @@ fn config(options: &Options, cluster: &str) -> Config {
         // openraft's times cannot change while it runs, so its timers are off: `elections` and `leading` have their
         // own. What is left of these three are upper limits: for a heartbeat, for a vote, and for the lease.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: millis(options::REPLY_TIMEOUT),
         election_timeout_min: millis(options::REPLY_TIMEOUT) + 1_000,
         election_timeout_max: millis(options::REPLY_TIMEOUT) * 2,
@@ -448,9 +460,7 @@ fn config(options: &Options, cluster: &str) -> Config {
         // leader would stop because of it.
         allow_log_reversion: Some(true),
         broadcast_submitted_on_append: Some(true),
-        // A leader that restarts must be elected again. Entries are sent before they are synced here, so
-        // others may have committed what this disk has lost: as leader of the same term it would give the
-        // same log ids to other entries.
+        // Otherwise a leader that restarts campaigns at once and without a pre-vote, and may depose its successor.
         enable_leader_restore: Some(false),
         ..Config::default()
     }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     failpoints::{Failpoint, Timing, hit},
     options::APPEND_MAX_BYTES,
-    types::{Entry, LogId, Types, Vote},
+    types::{Entry, LogId, Payload, Types, Vote},
 };
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -380,6 +380,9 @@ impl RaftLogStorage<Types> for LogStore {
     }
 }
 
+/// openraft reads 1,024 entries ahead of those being applied: 16 MiB at this size. Most changes of one entity are smaller.
+const READ_AHEAD_ENTRY_MAX_BYTES: usize = 16 << 10;
+
 /// Reads the log for replication and for applying, in pages, because a node that was away for long has more
 /// to apply than fits in memory.
 ///
@@ -401,6 +404,16 @@ impl LogReader {
     /// The vote that this node holds. It is written before the node grants it.
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
         self.log.vote()
+    }
+
+    /// Reads the transaction of an entry if `entries_stream` has left it out.
+    pub(crate) fn fill_in(&self, entry: &mut Entry) -> Result<(), io::Error> {
+        if matches!(&entry.payload, Payload::Normal(packed) if packed.0.is_empty()) {
+            let index = entry.log_id.index;
+            let found = self.entries(index..index + 1, usize::MAX)?.pop();
+            *entry = found.ok_or_else(|| self.log.missing(index))?;
+        }
+        Ok(())
     }
 
     /// Log id of the entry at an index, also of the last purged one.
@@ -493,7 +506,17 @@ impl RaftLogReader<Types> for LogReader {
         &mut self,
         range: RB,
     ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend {
-        stream::iter(self.read_all(half_open(&range)))
+        // openraft collects the whole stream before it applies any of it, so large transactions stay in the log until
+        // `LogReader::fill_in`.
+        stream::iter(self.read_all(half_open(&range)).map(|entry| {
+            let mut entry = entry?;
+            if let Payload::Normal(packed) = &mut entry.payload
+                && packed.0.len() > READ_AHEAD_ENTRY_MAX_BYTES
+            {
+                packed.0 = Bytes::new();
+            }
+            Ok(entry)
+        }))
     }
 
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(

@@ -2,9 +2,6 @@
 //!
 //! Each failed attempt doubles the pause, up to [`PAUSE_MAX`]. A member that calls this node is tried again
 //! at once. Calls during a pause fail without an attempt; the stream that carries the log waits for its end.
-//!
-//! openraft 0.10.0-alpha.37 pauses between messages of a stream, not between attempts to open one: without
-//! this, a member that is down costs the leader 20,000 attempts a second.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

@@ -14,8 +14,8 @@ use openraft::{
     error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use std::{
@@ -23,10 +23,13 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, peer_client::PeerClient, snapshot_part};
+
+/// Longest wait for replies after the last entries of a stream: over three times what 4 MiB take at 1 Mbit/s.
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each class of traffic to a member has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -87,8 +90,7 @@ impl Network {
             .max_encoding_message_size(MESSAGE_MAX_BYTES)
     }
 
-    /// Membership lists a member at this address. openraft keeps the connections of a member whose address
-    /// alone changed, so they look it up here on each reconnect.
+    /// Membership lists a member at this address. Connections look it up here on each reconnect.
     pub fn listed(&self, node_id: u64, address: &str) {
         self.addresses().listed(node_id, address);
     }
@@ -172,30 +174,28 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let reply = within(
             option.soft_ttl(),
             self.client().append_once(convert::append_out(&rpc)),
         )
         .await?;
-        convert::append_once_in(reply).map_err(failed)
+        convert::append_once_in(&rpc, reply).map_err(failed)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         async move {
             let backoff = self.network.connector.backoff(self.target);
             backoff.wait().await;
-            let requests = input.map(|request| convert::append_out(&request));
+            let (requests, overdue) = with_deadline(input, self.class);
+            let requests = requests.map(|request| convert::append_out(&request));
             let opened = within(REPLY_TIMEOUT, self.client().append(requests)).await;
             match &opened {
                 Ok(_) => drop(backoff.reset()),
@@ -205,7 +205,7 @@ impl RaftNetworkV2<Types> for Connection {
                 }
                 Err(_) => {}
             }
-            let replies = opened?;
+            let replies = opened?.take_until(overdue);
             let replies = replies.map(|reply| {
                 let reply = reply.and_then(convert::append_reply_in).map_err(failed)?;
                 if let Ok(Some(upto)) = &reply {
@@ -278,6 +278,27 @@ impl RaftNetworkV2<Types> for Connection {
         .await?;
         Ok(Ok(()))
     }
+}
+
+/// Returns the requests, and a future that ends when their replies are overdue. openraft reads a stream to its end,
+/// also after it has ceased to lead, and sends a member no further heartbeat until then.
+fn with_deadline<S: Stream>(
+    requests: S,
+    class: TrafficClass,
+) -> (impl Stream<Item = S::Item>, BoxFuture<'static, ()>) {
+    let (sending, sent) = oneshot::channel::<()>();
+    let overdue = async move {
+        if class == TrafficClass::Heartbeat {
+            return tokio::time::sleep(REPLY_TIMEOUT).await;
+        }
+        // The sender is dropped with the requests.
+        let _ = sent.await;
+        tokio::time::sleep(LAST_REPLY_TIMEOUT).await;
+    };
+    let requests = requests.inspect(move |_| {
+        let _held = &sending;
+    });
+    (requests, overdue.boxed())
 }
 
 /// Reads a snapshot on a blocking thread, a few blocks ahead of the network. The log after it is kept for the receiver.
@@ -355,5 +376,22 @@ fn streaming(error: RPCError<Types>) -> StreamingError<Types> {
         RPCError::Unreachable(e) => e.into(),
         RPCError::Network(e) => e.into(),
         RPCError::RemoteError(e) => StreamingError::Network(NetworkError::from_string(e)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::stream::pending;
+    use tokio::time::timeout;
+
+    #[tokio::test(start_paused = true)]
+    async fn replies_have_a_deadline_unless_more_entries_may_follow() {
+        let (_requests, overdue) = with_deadline(pending::<()>(), TrafficClass::Heartbeat);
+        timeout(REPLY_TIMEOUT * 2, overdue).await.unwrap();
+        let (requests, mut overdue) = with_deadline(pending::<()>(), TrafficClass::Log);
+        timeout(LAST_REPLY_TIMEOUT * 2, &mut overdue).await.unwrap_err();
+        drop(requests);
+        timeout(LAST_REPLY_TIMEOUT * 2, overdue).await.unwrap();
     }
 }

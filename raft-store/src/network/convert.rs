@@ -5,8 +5,7 @@ use crate::types::{
     Types, Vote,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -130,60 +129,69 @@ pub(crate) fn append_in(request: wire::AppendRequest) -> Result<AppendEntriesReq
     })
 }
 
-pub(crate) fn append_reply_out(result: &StreamAppendResult<Types>) -> wire::AppendReply {
+pub(crate) fn append_reply_out(result: &AppendResult<Types>) -> wire::AppendReply {
     let result = match result {
         Ok(upto) => append_reply::Result::Flushed(wire::Flushed {
             upto: upto.as_ref().map(log_id_out),
         }),
-        Err(StreamAppendError::Conflict(at)) => append_reply::Result::Conflict(log_id_out(at)),
-        Err(StreamAppendError::HigherVote(vote)) => append_reply::Result::HigherVote(vote_out(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => append_reply::Result::Conflict(log_id_out(log_id)),
+        Err(AppendError::HigherVote(vote)) => append_reply::Result::HigherVote(vote_out(vote)),
     };
     wire::AppendReply { result: Some(result) }
 }
 
-pub(crate) fn append_reply_in(reply: wire::AppendReply) -> Result<StreamAppendResult<Types>, Status> {
+pub(crate) fn append_reply_in(reply: wire::AppendReply) -> Result<AppendResult<Types>, Status> {
     Ok(match reply.result.ok_or_else(|| missing("result"))? {
         append_reply::Result::Flushed(flushed) => Ok(flushed.upto.map(log_id_in)),
-        append_reply::Result::Conflict(at) => Err(StreamAppendError::Conflict(log_id_in(at))),
-        append_reply::Result::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_in(Some(vote))?)),
+        append_reply::Result::Conflict(at) => Err(conflict(log_id_in(at))),
+        append_reply::Result::HigherVote(vote) => Err(AppendError::HigherVote(vote_in(Some(vote))?)),
     })
 }
 
-pub(crate) fn append_once_out(response: &AppendEntriesResponse<Types>) -> wire::AppendOnceReply {
+pub(crate) fn append_once_out(result: &AppendResult<Types>) -> wire::AppendOnceReply {
     use append_once_reply::Result as Reply;
-    let result = match response {
-        AppendEntriesResponse::Success => Reply::Success(wire::Empty {}),
-        AppendEntriesResponse::PartialSuccess(upto) => Reply::Partial(wire::Flushed {
-            upto: upto.as_ref().map(log_id_out),
-        }),
-        AppendEntriesResponse::Conflict => Reply::Conflict(wire::Empty {}),
-        AppendEntriesResponse::HigherVote(vote) => Reply::HigherVote(vote_out(vote)),
+    let result = match result {
+        // Raft takes all entries of a request or none.
+        Ok(_) => Reply::Success(wire::Empty {}),
+        Err(AppendError::Conflict { .. }) => Reply::Conflict(wire::Empty {}),
+        Err(AppendError::HigherVote(vote)) => Reply::HigherVote(vote_out(vote)),
     };
     wire::AppendOnceReply { result: Some(result) }
 }
 
-pub(crate) fn append_once_in(reply: wire::AppendOnceReply) -> Result<AppendEntriesResponse<Types>, Status> {
+pub(crate) fn append_once_in(
+    request: &AppendEntriesRequest<Types>,
+    reply: wire::AppendOnceReply,
+) -> Result<AppendResult<Types>, Status> {
     use append_once_reply::Result as Reply;
+    let before = request.prev_log_id;
     Ok(match reply.result.ok_or_else(|| missing("result"))? {
-        Reply::Success(_) => AppendEntriesResponse::Success,
-        Reply::Partial(flushed) => AppendEntriesResponse::PartialSuccess(flushed.upto.map(log_id_in)),
-        Reply::Conflict(_) => AppendEntriesResponse::Conflict,
-        Reply::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_in(Some(vote))?),
+        Reply::Success(_) => Ok(request.entries.last().map(|entry| entry.log_id).or(before)),
+        Reply::Partial(flushed) => Ok(flushed.upto.map(log_id_in)),
+        Reply::Conflict(_) => Err(conflict(before.ok_or_else(|| missing("log id"))?)),
+        Reply::HigherVote(vote) => Err(AppendError::HigherVote(vote_in(Some(vote))?)),
     })
+}
+
+/// The wire has no hint, so the leader finds the last common entry by bisection.
+fn conflict(log_id: LogId) -> AppendError<Types> {
+    AppendError::Conflict { log_id, hint: None }
 }
 
 pub(crate) fn vote_request_out(request: &VoteRequest<Types>) -> wire::VoteRequest {
     wire::VoteRequest {
         vote: Some(vote_out(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_out),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
+/// Without `leadership_transfer`, which concerns the lease of the store and not that of openraft.
 pub(crate) fn vote_request_in(request: wire::VoteRequest) -> Result<VoteRequest<Types>, Status> {
-    let mut out = VoteRequest::new(vote_in(request.vote)?, request.last_log_id.map(log_id_in));
-    out.leadership_transfer = request.leadership_transfer;
-    Ok(out)
+    Ok(VoteRequest::new(
+        vote_in(request.vote)?,
+        request.last_log_id.map(log_id_in),
+    ))
 }
 
 pub(crate) fn vote_reply_out(response: &VoteResponse<Types>) -> wire::VoteReply {

@@ -63,7 +63,7 @@ impl RaftStore {
     }
 
     /// How long the leader has been silent. It sends the next heartbeat when this node has answered the last, and that
-    /// answer waits for the disk, so that time does not count.
+    /// answer may wait for the disk, so that time does not count.
     fn leader_silence(&self) -> Option<Duration> {
         let silence = self.leader_contact.silence()?;
         Some(silence.saturating_sub(self.disk_times().pending_for))
@@ -104,14 +104,15 @@ impl RaftStore {
     pub(crate) async fn handle_vote(
         &self,
         request: VoteRequest<Types>,
+        is_transfer: bool,
     ) -> Result<VoteResponse<Types>, Status> {
-        if !request.leadership_transfer && self.holds_lease() {
+        if !is_transfer && self.holds_lease() {
             return self.own_position().await;
         }
         self.check_disk()?;
-        // With this flag openraft skips its own lease, and nothing else.
+        // For a transfer from the vote that it holds, openraft skips its own lease, and nothing else.
         let request = VoteRequest {
-            leadership_transfer: true,
+            leadership_transfer_from: Some(self.vote_now().await.map_err(unavailable)?),
             ..request
         };
         self.raft.vote(request).await.map_err(unavailable)

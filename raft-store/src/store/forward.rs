@@ -8,11 +8,10 @@ use super::{RaftStore, leader::LocalWrite};
 use crate::{
     network::{TrafficClass, client::Client},
     options::{PROPOSAL_MIN_BYTES, PROPOSALS_MAX_BYTES},
-    types::Types,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use openraft::{alias::WatchReceiverOf, async_runtime::WatchReceiver, metrics::RaftServerMetrics};
+use openraft::async_runtime::WatchReceiver;
 use std::{error::Error, time::Duration};
 use tokio::{
     sync::watch,
@@ -104,7 +103,7 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
         if let Some(stopped) = store.stopped_because() {
             return Err(give_up(perhaps_sent, stopped, ProposeError::Stopped));
         }
-        let mut metrics_receiver = metrics_receiver(store);
+        let mut leader_changes = leader_changes(store);
         let attempt = until.min(Instant::now() + attempt_max(store));
         let tried = tokio::select! {
             tried = timeout_at(attempt, try_propose(store, packed.clone())) => tried,
@@ -123,7 +122,7 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
         if Instant::now() + PAUSE >= until {
             return Err(give_up(perhaps_sent, reason, ProposeError::Unavailable));
         }
-        pause(&mut metrics_receiver).await;
+        pause(&mut leader_changes).await;
     }
 }
 
@@ -184,7 +183,7 @@ async fn linearize(store: &RaftStore, deadline: Duration) -> Result<Revision, Re
         if let Some(stopped) = store.stopped_because() {
             return Err(ReadError::Stopped(stopped));
         }
-        let mut metrics_receiver = metrics_receiver(store);
+        let mut leader_changes = leader_changes(store);
         let attempt = until.min(Instant::now() + attempt_max(store));
         let tried = tokio::select! {
             tried = timeout_at(attempt, try_read_index(store)) => tried,
@@ -198,7 +197,7 @@ async fn linearize(store: &RaftStore, deadline: Duration) -> Result<Revision, Re
         if Instant::now() + PAUSE >= until {
             return Err(ReadError::Unavailable(reason));
         }
-        pause(&mut metrics_receiver).await;
+        pause(&mut leader_changes).await;
     }
 }
 
@@ -232,13 +231,13 @@ async fn wait_for_index(store: &RaftStore, index: u64, until: Instant) -> Result
 /// second copy does no harm.
 async fn leader_changed(store: &RaftStore) {
     let known_leader = store.status().leader;
-    let mut metrics = store.raft().server_metrics();
+    let (mut changes, metrics) = (leader_changes(store), store.raft().server_metrics());
     loop {
         let leads = metrics.borrow_watched().current_leader;
         if known_leader.is_some() && leads.is_some() && leads != known_leader {
             return;
         }
-        if metrics.changed().await.is_err() {
+        if changes.changed().await.is_err() {
             return std::future::pending().await;
         }
     }
@@ -261,21 +260,19 @@ fn find_leader(store: &RaftStore) -> Target {
     }
 }
 
-type MetricsReceiver = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
-
 /// Reports changes of leadership from now on. Created before an attempt, so that changes during it are not
 /// missed.
-fn metrics_receiver(store: &RaftStore) -> MetricsReceiver {
-    let mut metrics_receiver = store.raft.server_metrics();
+fn leader_changes(store: &RaftStore) -> watch::Receiver<Option<u64>> {
+    let mut leader_changes = store.leader_changes.clone();
     // A new receiver reports the current value as changed.
-    metrics_receiver.borrow_and_update();
-    metrics_receiver
+    leader_changes.borrow_and_update();
+    leader_changes
 }
 
 /// Waits for a change of leadership, or for [`PAUSE`].
-async fn pause(metrics_receiver: &mut MetricsReceiver) {
+async fn pause(leader_changes: &mut watch::Receiver<Option<u64>>) {
     // The caller checks again in either case.
-    let _ = tokio::time::timeout(PAUSE, metrics_receiver.changed()).await;
+    let _ = tokio::time::timeout(PAUSE, leader_changes.changed()).await;
 }
 
 fn never_connected(status: &Status) -> bool {

@@ -100,7 +100,7 @@ impl RaftStore {
         let request = VoteRequest::<Types> {
             vote: Vote::new(term + 1, NOBODY),
             last_log_id: Some(LogId::new(Vote::new(term + 1, NOBODY).leader_id, 0)),
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(term, self.node_id())),
         };
         let _ = timeout(lease, self.raft.vote(request)).await;
     }

@@ -1,9 +1,6 @@
 //! Confirms that a majority still follows this leader, before every linearizable read. Each voter is asked
 //! which vote it holds after the read arrived. If a majority still holds ours, no other leader was elected
 //! before. Concurrent reads share a round.
-//!
-//! openraft 0.10.0-alpha.37 accepts replies to earlier requests as confirmation, so a leader that was paused
-//! for some seconds could answer from an old state.
 
 use super::RaftStore;
 use crate::{

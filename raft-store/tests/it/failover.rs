@@ -1,10 +1,11 @@
 //! Loss and transfer of leadership, and loss of the quorum.
 
 use crate::{
-    cluster::{Cluster, SHORT_DEADLINE, TRANSFER_DEADLINE, put, txn, value_of, write},
+    cluster::{CLUSTER, Cluster, SHORT_DEADLINE, TRANSFER_DEADLINE, put, txn, value_of, write},
     until::until,
 };
 use std::time::{Duration, Instant};
+use troop_proto::peer::{Vote, VoteRequest};
 use troop_store::{ProposeError, ReadError, Store};
 
 /// Shorter than any election.
@@ -42,6 +43,28 @@ async fn after_a_leadership_transfer_the_old_leader_forwards_writes() {
     .await;
     write(cluster.store(old), 1, "a", "1").await;
     cluster.wait_converged().await;
+    cluster.end().await;
+}
+
+/// No release says from whom it takes over. The lease of an only voter never ends by itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_flag_of_a_transfer_alone_gets_a_vote_during_a_lease() {
+    let cluster = Cluster::of(1).await;
+    let store = cluster.store(1);
+    until("it reports that it leads", async || store.status().leader).await;
+    for leadership_transfer in [false, true] {
+        let request = VoteRequest {
+            vote: Some(Vote {
+                term: store.status().term + 1,
+                node_id: 2,
+                committed: false,
+            }),
+            last_log_id: store.last_entry().unwrap(),
+            leadership_transfer,
+        };
+        let reply = cluster.client(CLUSTER, 2, 1).request_vote(request).await;
+        assert_eq!(reply.unwrap().into_inner().granted, leadership_transfer);
+    }
     cluster.end().await;
 }
 

@@ -79,3 +79,17 @@ fn a_full_queue_is_written_and_what_left_the_memory_is_read_from_the_database() 
     let all = log.reader().entries(0..3, usize::MAX).unwrap();
     assert_eq!(ids(all), [(1, 0), (1, 1), (1, 2)]);
 }
+
+#[tokio::test]
+async fn a_large_transaction_is_not_held_in_memory_before_it_is_applied() {
+    let (log, _dir) = open();
+    let mut reader = log.reader();
+    enqueue(&log, 1, 0..1, READ_AHEAD_ENTRY_MAX_BYTES);
+    enqueue(&log, 1, 1..2, READ_AHEAD_ENTRY_MAX_BYTES + 1);
+    let whole = reader.entries(0..2, usize::MAX).unwrap();
+    let mut ahead: Vec<Entry> = reader.entries_stream(0..2).await.try_collect().await.unwrap();
+    assert_eq!(ahead[0].payload, whole[0].payload);
+    assert_eq!(ahead[1].payload, Payload::Normal(Packed(Bytes::new())));
+    reader.fill_in(&mut ahead[1]).unwrap();
+    assert_eq!(ahead[1].payload, whole[1].payload);
+}
