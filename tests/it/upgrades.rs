@@ -1,14 +1,17 @@
 //! Rolling upgrades from the earlier releases, and back.
 
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::{path::PathBuf, thread, time::Duration};
 use troop_tests::{
+    background::while_repeating,
     cluster::{Cluster, token, with_cluster, with_cluster_and, with_cluster_of},
     deadline::{DEADLINE, eventually},
+    load::LoadGenerator,
     node::{Node, inventory},
     origin::Origin,
     permits::ProcessPermits,
     release,
+    wire::Request,
 };
 
 /// A plugin with entities.
@@ -53,11 +56,96 @@ fn order(cluster: &mut Cluster) -> Vec<usize> {
     order
 }
 
+/// Between two requests of a client in the background.
+const PACE: Duration = Duration::from_millis(100);
+
+/// No request to the nodes other than `n` may fail during `step`.
+#[track_caller]
+fn with_traffic_beside(cluster: &mut Cluster, n: usize, step: impl FnOnce(&mut Cluster)) {
+    let others = cluster.others(n).into_iter();
+    let proxies: Vec<_> = others.map(|n| cluster.node(n).addresses().proxy).collect();
+    let load = LoadGenerator::start(&proxies, "/echo", PACE);
+    step(cluster);
+    for (proxy, stats) in load.finish() {
+        assert_eq!(stats.failed, 0, "{proxy}: {stats:?}");
+    }
+}
+
+/// Voter `single` has another version than voter 2 and the third one. Leadership is transferred in both directions.
+/// Then one election needs the votes of both versions, and one replaces a leader of the other version.
+fn change_leaders(cluster: &mut Cluster, single: usize) {
+    for (from, to) in [(single, 2), (2, single)] {
+        with_traffic_beside(cluster, to, |cluster| {
+            for n in [from, to] {
+                cluster.make_leader(n);
+                cluster.wait_writable(from, "between");
+            }
+            cluster.node_mut(to).kill();
+            cluster.leader();
+            cluster.wait_writable(from, "between");
+            cluster.start_stopped();
+        });
+    }
+}
+
+/// Each node counts the requests to all nodes against a new limit, and each of them once.
+fn check_shared_limit(cluster: &Cluster, origin: &Origin, name: &str) {
+    // So high that no node gets there alone while it is asked.
+    const LIMIT: u64 = 1_000_000;
+    let (admin, path) = (cluster.node(1).admin(), format!("/{name}"));
+    admin.publish(name, origin.address(), &path);
+    let config = json!({"year": LIMIT, "limit_by": "service", "policy": "cluster"});
+    let plugin = json!({"name": "rate-limiting", "config": config});
+    admin
+        .post(&format!("/services/{name}/plugins?wait=all"), &plugin)
+        .expecting(201);
+    let mut left = LIMIT;
+    for n in cluster.numbers().repeat(2) {
+        eventually(DEADLINE, &format!("node {n} has all counts of {name}"), || {
+            let response = cluster.node(n).fetch(&path);
+            let told = response.header("X-RateLimit-Remaining-Year");
+            let told = told.ok_or_else(|| format!("{response:?}"))?;
+            left -= 1;
+            (told == left.to_string())
+                .then_some(())
+                .ok_or(format!("{told} left instead of {left}"))
+        });
+    }
+}
+
+/// Writes through all nodes in turn during `test`. No acknowledged write may be missing afterwards.
+fn with_writes(cluster: &mut Cluster, test: impl FnOnce(&mut Cluster)) {
+    let admins: Vec<_> = cluster
+        .numbers()
+        .iter()
+        .map(|n| cluster.node(*n).admin())
+        .collect();
+    let (mut count, mut acknowledged) = (0_usize, Vec::new());
+    let write = || {
+        count += 1;
+        let path = format!("/consumers/written-{count}");
+        let request = Request::new("PUT", &path).json(&json!({"tags": ["written"]}));
+        let response = admins[count % admins.len()].try_send(&request);
+        if response.is_ok_and(|response| response.status == 200) {
+            acknowledged.push(path);
+        }
+        thread::sleep(PACE);
+    };
+    while_repeating([write], || test(cluster));
+    assert!(!acknowledged.is_empty());
+    cluster.wait_same_state();
+    for path in acknowledged {
+        admins[0].get(&path).expecting(200);
+    }
+}
+
 #[test]
 #[ignore = "needs the latest release"]
 fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
     let origin = Origin::start("origin");
     with_cluster_of(release::latest_binary(), 3, |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
         let admin = cluster.node(1).admin();
         admin.publish("echo", origin.address(), "/echo");
         let role = ["admin-role", "set", "a", "--tag", "a", "--host", "unused.test"];
@@ -65,15 +153,22 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
         admin
             .post("/consumer_groups", &json!({"name": "gold"}))
             .expecting(201);
-        for release in [None, Some(release::latest_binary())] {
-            for n in order(cluster) {
-                restart_with(cluster, n, release.clone());
-                assert_eq!(level(cluster.node(n)), 4);
+        with_writes(cluster, |cluster| {
+            for (word, release) in [("up", None), ("back", Some(release::latest_binary()))] {
+                // With the voter that is then the only one of its version.
+                for (n, single) in [(1, Some(1)), (edge, None), (2, Some(3)), (3, None)] {
+                    with_traffic_beside(cluster, n, |cluster| restart_with(cluster, n, release.clone()));
+                    assert_eq!(level(cluster.node(n)), 4);
+                    if let Some(single) = single {
+                        change_leaders(cluster, single);
+                    }
+                    check_shared_limit(cluster, &origin, &format!("limited-{word}-{n}"));
+                }
             }
-        }
-        // One for each restart and node, and the first.
+        });
+        // For each restart, one for each node and one with a limit; `echo` and `between`.
         let services = admin.get("/services").expecting(200).json();
-        assert_eq!(services["data"].as_array().map(Vec::len), Some(6 * 3 + 1));
+        assert_eq!(services["data"].as_array().map(Vec::len), Some(8 * (4 + 1) + 2));
         admin.get("/consumer_groups/gold").expecting(200);
     });
 }
