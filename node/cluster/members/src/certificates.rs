@@ -16,6 +16,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use std::{
+    collections::BTreeSet,
     ops::Range,
     sync::{Arc, PoisonError},
     time::Duration,
@@ -253,7 +254,8 @@ impl Cluster {
             let reason = reason_to_wait(authorities, replacement, node)?;
             Some(format!("node {} ({}) {reason}", node.id, node.name))
         });
-        let is_listed = |node: &Admitted| nodes.iter().any(|listed| listed.id == node.id);
+        let listed: BTreeSet<u64> = nodes.iter().map(|node| node.id).collect();
+        let is_listed = |node: &Admitted| listed.contains(&node.id);
         let now = now_ms();
         let joining = admitted
             .iter()

@@ -316,11 +316,20 @@ impl Cluster {
 
     /// This node's state for other nodes.
     pub(crate) fn report(&self) -> wire::NodeReport {
+        self.report_with(Self::self_report)
+    }
+
+    /// Each edge asks when its health is checked, so the cost must not depend on the number of edges.
+    pub(crate) fn report_for_edge(&self) -> wire::NodeReport {
+        self.report_with(Self::self_report_without_edges)
+    }
+
+    fn report_with(&self, own: fn(&Self) -> troop_health::SelfReport) -> wire::NodeReport {
         let status = self.store.status();
         let summary = self.store.summary().unwrap_or_default();
         // Before the report on itself, which must not be older.
         let served_revision = self.served().map_or(0, |served| served.borrow().get());
-        let (warnings, observation) = crate::reports::encode(&self.self_report());
+        let (warnings, observation) = crate::reports::encode(&own(self));
         wire::NodeReport {
             node_id: self.node_id(),
             served_revision,

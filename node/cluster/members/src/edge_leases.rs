@@ -17,8 +17,7 @@ const LEASE_CHECK: Duration = Duration::from_millis(250);
 
 /// What a node knows of the edges below it, and an edge of the nodes above it.
 pub(crate) struct Edges {
-    /// By the id of the edge that follows this node.
-    leases: Mutex<BTreeMap<u64, Lease>>,
+    leases: Mutex<Leases>,
     /// Changes with each report.
     reported: watch::Sender<u64>,
     /// The latest revision that somebody waits for.
@@ -33,11 +32,52 @@ pub(crate) struct Edges {
     diverged: Mutex<bool>,
 }
 
+/// The id of an edge.
+type LeaseKey = u64;
+
+#[derive(Default)]
+struct Leases {
+    /// By the edge that follows this node.
+    all: BTreeMap<LeaseKey, Lease>,
+    /// By their oldest revision. A wait looks after each report, so it must not look at all leases.
+    by_served: BTreeSet<(u64, LeaseKey)>,
+}
+
+impl Leases {
+    fn insert(&mut self, key: LeaseKey, lease: Lease) {
+        self.remove(key);
+        self.by_served
+            .extend(lease.least_served().map(|served| (served, key)));
+        self.all.insert(key, lease);
+    }
+
+    fn remove(&mut self, key: LeaseKey) {
+        if let Some(served) = self.all.remove(&key).and_then(|lease| lease.least_served()) {
+            self.by_served.remove(&(served, key));
+        }
+    }
+
+    fn live(&self) -> impl Iterator<Item = &wire::EdgeReport> {
+        let live = self.all.values().filter(|lease| lease.is_live());
+        live.flat_map(|lease| &lease.reports)
+    }
+}
+
 struct Lease {
     /// The stream that it came from. An edge that connects again may do so before its old stream ends.
     stream: u64,
     at: Instant,
     reports: Vec<wire::EdgeReport>,
+}
+
+impl Lease {
+    fn is_live(&self) -> bool {
+        self.at.elapsed() < LEASE
+    }
+
+    fn least_served(&self) -> Option<u64> {
+        self.reports.iter().map(|edge| edge.served_revision).min()
+    }
 }
 
 impl Default for Edges {
@@ -72,8 +112,12 @@ impl Edges {
     /// The stream ended: nobody has to wait for the rest of the lease.
     pub(crate) fn end(&self, node_id: u64, stream: u64) {
         let mut leases = locked(&self.leases);
-        if leases.get(&node_id).is_some_and(|lease| lease.stream == stream) {
-            leases.remove(&node_id);
+        if leases
+            .all
+            .get(&node_id)
+            .is_some_and(|lease| lease.stream == stream)
+        {
+            leases.remove(node_id);
             drop(leases);
             self.reported.send_modify(|count| *count += 1);
         }
@@ -81,18 +125,25 @@ impl Edges {
 
     /// The live edges below this node.
     pub(crate) fn live(&self) -> Vec<wire::EdgeReport> {
-        let mut leases = locked(&self.leases);
-        leases.retain(|_, lease| lease.at.elapsed() < LEASE);
-        let reports = leases.values().flat_map(|lease| &lease.reports);
-        merged(reports.cloned())
+        merged(locked(&self.leases).live().cloned())
     }
 
     /// Their ids, in ascending order.
     pub(crate) fn live_ids(&self) -> Vec<u64> {
-        let leases = locked(&self.leases);
-        let live = leases.values().filter(|lease| lease.at.elapsed() < LEASE);
-        let ids = live.flat_map(|lease| &lease.reports).map(|report| report.node_id);
-        ids.collect::<BTreeSet<u64>>().into_iter().collect()
+        let ids: BTreeSet<u64> = locked(&self.leases).live().map(|edge| edge.node_id).collect();
+        ids.into_iter().collect()
+    }
+
+    /// The oldest revision that one of them serves.
+    pub(crate) fn least_served(&self) -> Option<u64> {
+        let mut leases = locked(&self.leases);
+        loop {
+            let (served, key) = *leases.by_served.first()?;
+            if leases.all.get(&key).is_some_and(Lease::is_live) {
+                return Some(served);
+            }
+            leases.by_served.pop_first();
+        }
     }
 
     pub(crate) fn reported(&self) -> watch::Receiver<u64> {
@@ -117,11 +168,10 @@ impl Edges {
             self.await_revision(revision);
         }
         loop {
-            let live = self.live();
-            let is_served = live.iter().all(|edge| edge.served_revision >= revision);
+            let is_served = self.least_served().is_none_or(|served| served >= revision);
             let now = tokio::time::Instant::now();
             if is_served || now >= until {
-                return live;
+                return self.live();
             }
             // In either case the leases are looked at again.
             let _ = tokio::time::timeout_at(until.min(now + LEASE_CHECK), reported.changed()).await;
@@ -210,6 +260,22 @@ mod tests {
         assert_eq!(served(&edges.live()), [(7, 11)]);
         edges.end(7, 2);
         assert_eq!(served(&edges.live()), []);
+    }
+
+    #[test]
+    fn the_oldest_revision_is_that_of_the_latest_reports_with_a_lease() {
+        let edges = Edges::default();
+        edges.record(7, 1, vec![report(7, 10), report(9, 4)]);
+        edges.record(8, 2, vec![report(8, 6)]);
+        assert_eq!(edges.least_served(), Some(4));
+        edges.record(7, 1, vec![report(7, 10)]);
+        assert_eq!(edges.least_served(), Some(6));
+        edges.end(8, 2);
+        assert_eq!(edges.least_served(), Some(10));
+        for lease in locked(&edges.leases).all.values_mut() {
+            lease.at -= LEASE;
+        }
+        assert_eq!(edges.least_served(), None);
     }
 
     #[tokio::test]

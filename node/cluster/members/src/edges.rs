@@ -39,14 +39,12 @@ impl Cluster {
 
     /// All edges of the cluster. With `alone` no other node is called.
     pub async fn edges(&self, alone: bool) -> Result<Vec<EdgeStatus>, MemberRecordsError> {
-        let mut reports = self.edge_reports(0, Duration::ZERO, alone).await?.live;
+        let live = self.edge_reports(0, Duration::ZERO, alone).await?.live;
+        let mut reports: BTreeMap<_, _> = live.into_iter().map(|edge| (edge.node_id, edge)).collect();
         let edges = self.admitted_edges()?.into_iter().map(|node| EdgeStatus {
             id: node.id,
             name: node.row.name,
-            report: reports
-                .iter()
-                .position(|report| report.node_id == node.id)
-                .map(|at| reports.swap_remove(at)),
+            report: reports.remove(&node.id),
         });
         Ok(edges.collect())
     }

@@ -416,8 +416,8 @@ impl Cluster {
     /// The oldest revision that this node or a live edge below it serves.
     fn least_served(&self) -> u64 {
         let own = self.served().map_or(0, |served| served.borrow().get());
-        let below = self.edges.live().into_iter().map(|edge| edge.served_revision);
-        below.fold(own, u64::min)
+        let below = self.edges.least_served();
+        below.map_or(own, |below| below.min(own))
     }
 
     /// Completes when this node and all edges below it serve more than `revision`.

@@ -138,7 +138,14 @@ impl Maintenance {
     /// One membership change per check.
     async fn promote(&mut self, last_log_index: u64) {
         let members = self.cluster.store.members();
-        let Ok(admitted) = self.cluster.admitted() else {
+        // Only learners need the records, and those of all edges would be read ten times a second.
+        let has_learner = members.iter().any(|member| !member.voter);
+        let admitted = if has_learner {
+            self.cluster.admitted()
+        } else {
+            Ok(Vec::new())
+        };
+        let Ok(admitted) = admitted else {
             return;
         };
         let ready = self.ready_to_vote(&members, &admitted, last_log_index).await;

@@ -10,6 +10,13 @@ use troop_stdx::clock::now_ms;
 
 impl Cluster {
     pub(crate) fn self_report(&self) -> SelfReport {
+        let mut own = self.self_report_without_edges();
+        own.memory_limit_bytes = self.lowest_with_edges(own.memory_limit_bytes);
+        own.edges = (!self.is_edge()).then(|| self.edges.live_ids());
+        own
+    }
+
+    pub(crate) fn self_report_without_edges(&self) -> SelfReport {
         let measured = self.store.observations();
         let own = self.own_state(&measured);
         let link = |member: &MemberObservation| Link {
@@ -22,12 +29,12 @@ impl Cluster {
             has_quorum: Some(self.store.status().quorum),
             uptime_ms: self.sightings.uptime().as_millis() as u64,
             sync_ms: own.sync.map(milliseconds),
-            memory_limit_bytes: self.lowest_with_edges(own.program.memory_limit_bytes),
+            memory_limit_bytes: own.program.memory_limit_bytes,
             router_flavor: own.program.router_flavor,
             failing_services: own.program.failing_services,
             closed_listeners: self.closed_listeners(),
             links: measured.members.iter().map(link).collect(),
-            edges: (!self.is_edge()).then(|| self.edges.live_ids()),
+            edges: None,
             source_round_trip_ms: self.source_time().map(|source| milliseconds(source.round_trip)),
         }
     }

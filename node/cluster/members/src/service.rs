@@ -154,8 +154,11 @@ impl cluster_server::Cluster for ClusterService {
     }
 
     async fn report(&self, request: Request<wire::Empty>) -> Result<Response<wire::NodeReport>, Status> {
-        self.admit(&request)?;
-        Ok(Response::new(self.cluster.report()))
+        Ok(Response::new(if self.admit(&request)?.is_edge {
+            self.cluster.report_for_edge()
+        } else {
+            self.cluster.report()
+        }))
     }
 
     async fn wait_served(
