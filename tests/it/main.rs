@@ -41,6 +41,7 @@ mod declarative_config;
 mod declarative_start;
 mod distant_members;
 mod documentation;
+mod edge_autoscaling;
 mod edges;
 mod edges_after_recovery;
 mod edges_after_restore;

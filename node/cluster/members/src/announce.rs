@@ -164,7 +164,7 @@ impl Cluster {
 
     /// Handles a process with this node's identity that was found at `address`. The one that started later
     /// exits.
-    fn handle_duplicate(&self, process: Option<wire::Process>, address: &str) {
+    pub(crate) fn handle_duplicate(&self, process: Option<wire::Process>, address: &str) {
         let Some(other) = process.map(Process::from_wire) else {
             return;
         };

@@ -18,6 +18,10 @@ const LEASE_CHECK: Duration = Duration::from_millis(250);
 /// What a node knows of the edges below it, and an edge of the nodes above it.
 pub(crate) struct Edges {
     leases: Mutex<Leases>,
+    /// By node id, the processes of the edges that seem to have several.
+    pub(crate) duplicates: watch::Sender<BTreeMap<u64, Vec<wire::EdgeReport>>>,
+    /// The numbers of the other processes that this edge names in its report.
+    pub(crate) has_seen: watch::Sender<Vec<u64>>,
     /// Changes with each report.
     reported: watch::Sender<u64>,
     /// The latest revision that somebody waits for.
@@ -32,8 +36,12 @@ pub(crate) struct Edges {
     diverged: Mutex<bool>,
 }
 
-/// The id of an edge.
-type LeaseKey = u64;
+/// The id of an edge and the number of its process, which is zero for an earlier release.
+type LeaseKey = (u64, u64);
+
+fn key_of(edge: &wire::EdgeReport) -> LeaseKey {
+    (edge.node_id, edge.process.map_or(0, |process| process.number))
+}
 
 #[derive(Default)]
 struct Leases {
@@ -55,6 +63,10 @@ impl Leases {
         if let Some(served) = self.all.remove(&key).and_then(|lease| lease.least_served()) {
             self.by_served.remove(&(served, key));
         }
+    }
+
+    fn of_node(&self, id: u64) -> impl Iterator<Item = (&LeaseKey, &Lease)> {
+        self.all.range((id, 0)..=(id, u64::MAX))
     }
 
     fn live(&self) -> impl Iterator<Item = &wire::EdgeReport> {
@@ -84,6 +96,8 @@ impl Default for Edges {
     fn default() -> Self {
         Edges {
             leases: Mutex::default(),
+            duplicates: watch::Sender::new(BTreeMap::new()),
+            has_seen: watch::Sender::new(Vec::new()),
             reported: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
             path: Mutex::default(),
@@ -100,24 +114,22 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Edges {
     pub(crate) fn record(&self, node_id: u64, stream: u64, reports: Vec<wire::EdgeReport>) {
+        let key = (node_id, reports.first().map_or(0, |own| key_of(own).1));
         let lease = Lease {
             stream,
             at: Instant::now(),
             reports,
         };
-        locked(&self.leases).insert(node_id, lease);
+        locked(&self.leases).insert(key, lease);
         self.reported.send_modify(|count| *count += 1);
     }
 
     /// The stream ended: nobody has to wait for the rest of the lease.
     pub(crate) fn end(&self, node_id: u64, stream: u64) {
         let mut leases = locked(&self.leases);
-        if leases
-            .all
-            .get(&node_id)
-            .is_some_and(|lease| lease.stream == stream)
-        {
-            leases.remove(node_id);
+        let ended = leases.of_node(node_id).find(|(_, lease)| lease.stream == stream);
+        if let Some((&key, _)) = ended {
+            leases.remove(key);
             drop(leases);
             self.reported.send_modify(|count| *count += 1);
         }
@@ -128,10 +140,10 @@ impl Edges {
         merged(locked(&self.leases).live().cloned())
     }
 
-    /// Their ids, in ascending order.
+    /// Their ids, in ascending order, once for each process.
     pub(crate) fn live_ids(&self) -> Vec<u64> {
-        let ids: BTreeSet<u64> = locked(&self.leases).live().map(|edge| edge.node_id).collect();
-        ids.into_iter().collect()
+        let keys: BTreeSet<LeaseKey> = locked(&self.leases).live().map(key_of).collect();
+        keys.into_iter().map(|(id, _)| id).collect()
     }
 
     /// The oldest revision that one of them serves.
@@ -144,6 +156,19 @@ impl Edges {
             }
             leases.by_served.pop_first();
         }
+    }
+
+    /// The duplicates that concern an edge that follows this node, or one below it.
+    pub(crate) fn duplicates_for(&self, node_id: u64) -> Vec<wire::EdgeReport> {
+        let leases = locked(&self.leases);
+        let below = leases.of_node(node_id).flat_map(|(_, lease)| &lease.reports);
+        let ids: BTreeSet<u64> = below.map(|edge| edge.node_id).collect();
+        let duplicates = self.duplicates.borrow();
+        ids.iter()
+            .filter_map(|id| duplicates.get(id))
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn reported(&self) -> watch::Receiver<u64> {
@@ -212,16 +237,23 @@ impl Edges {
     }
 }
 
-/// One report for each edge, ordered by id. One that has just moved to another node may still be known at two.
+/// One report for each process, ordered by id. One that has just moved to another node may still be known at two.
 pub(crate) fn merged(reports: impl Iterator<Item = wire::EdgeReport>) -> Vec<wire::EdgeReport> {
-    let mut latest: BTreeMap<u64, wire::EdgeReport> = BTreeMap::new();
+    let mut latest: BTreeMap<LeaseKey, wire::EdgeReport> = BTreeMap::new();
     for report in reports {
-        match latest.get(&report.node_id) {
+        match latest.get(&key_of(&report)) {
             Some(known) if known.served_revision >= report.served_revision => {}
-            _ => drop(latest.insert(report.node_id, report)),
+            _ => drop(latest.insert(key_of(&report), report)),
         }
     }
     latest.into_values().collect()
+}
+
+/// One report for each id. Of several processes, the one that is furthest behind stands for the edge.
+pub(crate) fn by_id(mut reports: Vec<wire::EdgeReport>) -> BTreeMap<u64, wire::EdgeReport> {
+    reports.sort_by_key(|edge| (edge.node_id, edge.served_revision));
+    reports.dedup_by_key(|edge| edge.node_id);
+    reports.into_iter().map(|edge| (edge.node_id, edge)).collect()
 }
 
 #[cfg(test)]

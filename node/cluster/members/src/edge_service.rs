@@ -239,6 +239,7 @@ impl Following {
                     }
                     return Ok(Some(follow_reply::Part::Status(wire::SourceStatus {
                         path: cluster.source_path(),
+                        duplicates: cluster.edges.duplicates_for(self.lease.edge),
                         // The edge takes the index for that of the cluster.
                         has_quorum: raft.quorum && cluster.has_started() && !cluster.store.is_loading_snapshot(),
                         applied_index: raft.applied_index,

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, within},
-    edge_leases::merged,
+    edge_leases::{by_id, merged},
     member_records::{Admitted, MemberRecordsError},
     members::{EdgeStatus, ServedBy, WaitScope},
     token::Role,
@@ -39,14 +39,21 @@ impl Cluster {
 
     /// All edges of the cluster. With `alone` no other node is called.
     pub async fn edges(&self, alone: bool) -> Result<Vec<EdgeStatus>, MemberRecordsError> {
-        let live = self.edge_reports(0, Duration::ZERO, alone).await?.live;
-        let mut reports: BTreeMap<_, _> = live.into_iter().map(|edge| (edge.node_id, edge)).collect();
+        let mut reports = by_id(self.edge_processes(alone).await?);
         let edges = self.admitted_edges()?.into_iter().map(|node| EdgeStatus {
             id: node.id,
             name: node.row.name,
             report: reports.remove(&node.id),
         });
         Ok(edges.collect())
+    }
+
+    /// A report of each process that follows somebody.
+    pub(crate) async fn edge_processes(
+        &self,
+        alone: bool,
+    ) -> Result<Vec<wire::EdgeReport>, MemberRecordsError> {
+        Ok(self.edge_reports(0, Duration::ZERO, alone).await?.live)
     }
 
     pub(crate) fn admitted_edges(&self) -> Result<Vec<Admitted>, MemberRecordsError> {
@@ -72,7 +79,7 @@ impl Cluster {
         };
         out.complete &= edges.moving.is_empty();
         out.behind.extend(edges.moving);
-        for edge in edges.live {
+        for edge in by_id(edges.live).into_values() {
             if edge.served_revision >= revision.get() {
                 out.add(edge.node_id, crate::reports::closed_listeners(&edge.observation));
             } else {
@@ -171,6 +178,8 @@ impl Cluster {
             feature_level: KNOWN_LEVEL,
             certificate: Some(self.certificate_report()),
             encryption_keys: self.encryption_keys(),
+            process: Some(self.process.to_wire()),
+            has_seen: self.edges.has_seen.borrow().clone(),
         }
     }
 

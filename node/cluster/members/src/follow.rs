@@ -407,6 +407,7 @@ impl Cluster {
             self.store.record_leader_contact();
             self.edges.confirm_index(status.applied_index);
         }
+        self.take_duplicates(&status.duplicates);
         let has_path = !status.path.is_empty();
         self.edges.set_path(status.path.clone());
         self.edges.record_source_index(status.applied_index);

@@ -12,7 +12,7 @@
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
-//! | [`edges`], `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
+//! | [`edges`], `duplicate_edges`, `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
 //! | `endpoint_feed`, `endpoint_relay`, [`endpoint_file`] | endpoints, which are not in the log, on their way to other nodes and to the disk |
 //! | [`backup_duty`], [`flavor_check`] | settings that nodes ask each other for |
 //! | [`advertise`], [`port`], [`listen`], [`service`], [`connect`], `peer_names`, `probes`, [`query`], [`writer`] | calls between nodes, and writes |
@@ -38,6 +38,7 @@ pub mod current_identity;
 pub mod data_dir;
 mod dead_nodes;
 mod discovery;
+mod duplicate_edges;
 pub mod durable;
 mod edge_leases;
 mod edge_service;

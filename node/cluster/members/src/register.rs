@@ -34,7 +34,10 @@ impl Cluster {
     /// calls already.
     pub async fn bootstrap_or_register(self: Arc<Self>, new_authority: Option<Authority>, seeds: Vec<Seed>) {
         if self.is_edge() {
-            tokio::join!(self.follow(seeds), self.list_name());
+            tokio::select! {
+                () = self.follow(seeds) => {}
+                () = self.keep_name_listed() => {}
+            }
             return;
         }
         match new_authority {
@@ -45,6 +48,17 @@ impl Cluster {
         }
         self.register(seeds).await;
         self.list_name().await;
+    }
+
+    /// A copy of an edge may list its own name before it is refused.
+    async fn keep_name_listed(&self) {
+        let mut copies = self.edges.has_seen.subscribe();
+        loop {
+            self.list_name().await;
+            // The sender lives longer than this future.
+            let _ = copies.wait_for(|seen| !seen.is_empty()).await;
+            let _ = copies.wait_for(Vec::is_empty).await;
+        }
     }
 
     /// Lists this node under its present name, which may be another one than when it joined.

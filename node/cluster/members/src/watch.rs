@@ -53,7 +53,13 @@ impl Cluster {
         let replies = join_all(members.iter().map(ask)).await;
         self.time.record(compare_clocks(&members, &replies), own_clock);
         self.record_edges(&replies);
+        let reports = replies.iter().filter_map(|(_, report)| report.as_ref());
+        let edges: Vec<u64> = reports
+            .filter_map(|report| report.own.edges.clone())
+            .flatten()
+            .collect();
         self.sightings.record(replies, Instant::now());
+        self.find_duplicate_edges(&edges).await;
     }
 
     fn record_edges(&self, replies: &[(u64, Option<Report>)]) {
