@@ -182,7 +182,8 @@ async fn run_parts(
         .configure(process, &plugins.all, declarative_config)
         .await?
     {
-        end(&member.store, member.background, &process.shutdown).await;
+        let (cluster, store) = (&member.cluster, &member.store);
+        end(cluster, store, member.background, &process.shutdown).await;
         return Ok((exit_reason, HeldSockets::default()));
     }
 

@@ -82,12 +82,16 @@ pub async fn stop(
     if !unfinished.is_empty() {
         tracing::warn!(?unfinished, "requests to the Admin or status API cancelled");
     }
-    end(store, background, shutdown).await;
+    end(cluster, store, background, shutdown).await;
     held
 }
 
 /// Stops Raft and the background tasks.
-pub async fn end(store: &RaftStore, background: Background, shutdown: &Shutdown) {
+pub async fn end(cluster: &Cluster, store: &RaftStore, background: Background, shutdown: &Shutdown) {
+    tokio::select! {
+        () = cluster.report_stop() => {}
+        () = shutdown.stopping() => {}
+    }
     shutdown.stop("drained");
     // The peer port is open until here: this node votes, follows and serves as the leader until then.
     store.stop().await;

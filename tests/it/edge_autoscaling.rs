@@ -28,3 +28,17 @@ fn a_copy_of_an_edge_exits_with_the_cause() {
         );
     });
 }
+
+#[test]
+fn a_stopped_edge_is_off_the_list_until_it_starts_again() {
+    with_cluster(1, |cluster| {
+        let edge = cluster.join("edge");
+        let id = cluster.node(edge).id();
+        wait_listed(cluster.node(1), id);
+        assert_eq!(cluster.node_mut(edge).stop(), Some(0));
+        cluster.wait_removed(1, id);
+        cluster.node_mut(edge).start();
+        cluster.node_mut(edge).wait_healthy();
+        wait_listed(cluster.node(1), id);
+    });
+}

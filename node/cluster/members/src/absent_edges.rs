@@ -1,86 +1,149 @@
-//! Edges that the cluster has taken off its list by itself, because they did not respond. They may be cut off and still
+//! Edges that are off the list because they were stopped or did not respond. They may start again, or be cut off and still
 //! serve clients, so they get no tombstone: their record is put aside, and the member that one follows again lists it.
 //!
 //! An absent edge counts for nothing, such as the feature level or the number of nodes.
 
 use crate::{
-    cluster::Cluster,
+    cluster::{CALL_TIMEOUT, Cluster},
     member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
 };
-use std::time::Duration;
-use troop_store::{Guard, Op, Outcome, read};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+use troop_store::{Guard, Op, Outcome, Store, read};
 
 /// An edge reports this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Edges that come or go within this time share a log entry, which all others have to apply.
+const BATCH_PAUSE: Duration = Duration::from_millis(100);
+/// Edges in one entry, which then has some kilobytes.
+const BATCH_MAX: usize = 64;
+/// How long an edge delays its exit: enough to find another source if its own stops too.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Lists edges again that follow this member. Runs until Raft stops or this node leaves the cluster.
+/// Updates the list for the edges that follow this member. Runs until Raft stops or this node leaves the cluster.
 pub(crate) async fn run(cluster: &Cluster) {
     if cluster.is_edge() {
         return;
     }
     while cluster.store.status().stopped.is_none() && !cluster.has_departed() {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        for edge in cluster.edges.live() {
-            if !cluster.store.status().quorum {
-                break;
-            }
-            if let Err(error) = cluster.list_again(edge.node_id).await {
-                tracing::debug!(
-                    node_id = edge.node_id,
-                    error,
-                    "cannot list an edge again; retrying"
-                );
-            }
+        // In either case the list is checked.
+        let _ = timeout(CHECK_INTERVAL, cluster.edges.came_or_went.notified()).await;
+        if cluster.store.status().quorum
+            && let Err(error) = cluster.update_edge_list().await
+        {
+            tracing::debug!(error, "cannot update the list of edges; retrying");
         }
+        sleep(BATCH_PAUSE).await;
     }
 }
 
 impl Cluster {
-    /// Takes an edge off the list until it connects again.
-    pub(crate) async fn set_absent(&self, id: u64) -> Result<(), String> {
-        let nodes = self.admitted().map_err(|e| e.to_string())?;
-        let Some(node) = nodes.into_iter().find(|node| node.id == id) else {
-            return Ok(());
-        };
-        let row = NodeRow {
-            founder: Some(id),
-            ..node.row
-        };
-        let put = Op::Put {
-            key: member_records::absent_key(id),
-            value: row.to_bytes().map_err(|e| e.to_string())?,
-        };
-        // If the guard fails, somebody has removed it meanwhile.
-        let guards = vec![Guard::Present(node.key.clone())];
-        let written = self
-            .writer
-            .write(guards, vec![put, Op::Delete { key: node.key }])
-            .await;
-        written.map(drop).map_err(|e| e.to_string())
+    /// Has an edge taken off the list once it serves no clients any more. Does nothing on a member.
+    pub async fn report_stop(&self) {
+        // The id of a refused copy belongs to the process that stays.
+        let cannot_report = self.edges.is_diverged() || self.store.status().stopped.is_some();
+        if !self.is_edge() || self.has_departed() || cannot_report {
+            return;
+        }
+        self.edges.is_stopping.send_replace(true);
+        self.edges.came_or_went.notify_one();
+        let key = member_records::absent_key(self.node_id());
+        let until = Instant::now() + STOP_WAIT_MAX;
+        while Instant::now() < until {
+            // First, so that the report is sent: a member may be about to list this edge again.
+            sleep(BATCH_PAUSE).await;
+            if matches!(read(&*self.store, |view| view.get(&key)), Ok(Some(_))) {
+                return;
+            }
+        }
+        tracing::info!("the cluster has not confirmed the stop of this edge; it may stay listed");
     }
 
-    /// Does nothing unless the edge is absent.
-    async fn list_again(&self, id: u64) -> Result<(), String> {
-        let key = member_records::absent_key(id);
-        let Some(row) = read(&*self.store, |view| view.get(&key)).map_err(|e| e.to_string())? else {
-            return Ok(());
-        };
-        let nodes = self.admitted().map_err(|e| e.to_string())?;
-        if nodes.len() >= MEMBER_RECORDS_MAX {
-            return Err(format!("the cluster has {MEMBER_RECORDS_MAX} nodes"));
+    pub(crate) async fn update_edge_list(&self) -> Result<(), String> {
+        let stopped = self.edges.stopped();
+        if !stopped.is_empty() {
+            // One may have been listed a moment ago.
+            self.store
+                .linearize(CALL_TIMEOUT)
+                .await
+                .map_err(|e| e.to_string())?;
+            self.set_absent(&stopped).await?;
+            self.edges.forget_stopped(&stopped);
+            tracing::info!(node_ids = ?stopped, "edges have stopped and are off the list");
         }
-        let guards = vec![
-            Guard::Present(key.clone()),
-            Guard::Absent(member_records::tombstone_key(id)),
-        ];
-        let put = Op::Put {
-            key: member_records::returned_key(id),
-            value: row.value,
-        };
-        let written = self.writer.write(guards, vec![put, Op::Delete { key }]).await;
-        if let Outcome::Applied(_) = written.map_err(|e| e.to_string())? {
-            tracing::info!(node_id = id, "an absent edge has connected and is listed again");
+        self.list_again().await
+    }
+
+    /// Takes edges off the list until they connect again.
+    pub(crate) async fn set_absent(&self, ids: &BTreeSet<u64>) -> Result<(), String> {
+        let mut edges = self.admitted_edges().map_err(|e| e.to_string())?;
+        edges.retain(|edge| ids.contains(&edge.id));
+        for batch in edges.chunks(BATCH_MAX) {
+            let (mut guards, mut ops) = (Vec::new(), Vec::new());
+            for edge in batch {
+                let row = NodeRow {
+                    founder: Some(edge.id),
+                    ..edge.row.clone()
+                };
+                guards.push(Guard::Present(edge.key.clone()));
+                ops.push(Op::Put {
+                    key: member_records::absent_key(edge.id),
+                    value: row.to_bytes().map_err(|e| e.to_string())?,
+                });
+                ops.push(Op::Delete {
+                    key: edge.key.clone(),
+                });
+            }
+            self.move_records(guards, ops).await?;
         }
         Ok(())
+    }
+
+    /// Lists absent edges that follow this member.
+    async fn list_again(&self) -> Result<(), String> {
+        let mut returned = Vec::new();
+        for edge in self.edges.live() {
+            let key = member_records::absent_key(edge.node_id);
+            let row = read(&*self.store, |view| view.get(&key)).map_err(|e| e.to_string())?;
+            // An older report may be from before the stop, at a node that the edge has followed earlier.
+            if let Some(row) = row
+                && !edge.is_stopping
+                && edge.applied_index >= row.created.get()
+            {
+                returned.push((edge.node_id, key, row.value));
+            }
+        }
+        if returned.is_empty() {
+            return Ok(());
+        }
+        let nodes = self.admitted().map_err(|e| e.to_string())?.len();
+        if nodes >= MEMBER_RECORDS_MAX {
+            return Err(format!("the cluster has {MEMBER_RECORDS_MAX} nodes"));
+        }
+        returned.dedup_by_key(|(id, ..)| *id);
+        returned.truncate(BATCH_MAX.min(MEMBER_RECORDS_MAX - nodes));
+        let (mut ids, mut guards, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, key, value) in returned {
+            ids.push(id);
+            guards.push(Guard::Present(key.clone()));
+            guards.push(Guard::Absent(member_records::tombstone_key(id)));
+            ops.push(Op::Put {
+                key: member_records::returned_key(id),
+                value,
+            });
+            ops.push(Op::Delete { key });
+        }
+        self.move_records(guards, ops).await?;
+        for node_id in ids {
+            tracing::info!(node_id, "an absent edge has connected and is listed again");
+        }
+        Ok(())
+    }
+
+    async fn move_records(&self, guards: Vec<Guard>, ops: Vec<Op>) -> Result<(), String> {
+        match self.writer.write(guards, ops).await.map_err(|e| e.to_string())? {
+            Outcome::Applied(_) => Ok(()),
+            Outcome::Refused { .. } => Err("somebody else has changed the record of an edge".into()),
+        }
     }
 }

@@ -98,13 +98,14 @@ impl DeadNodes {
         let dead = self.failed.iter().filter(|(_, failed)| **failed >= checks);
         let has_vote = |id: &u64| members.iter().any(|member| member.id == *id && member.voter);
         let (voters, others): (Vec<u64>, Vec<u64>) = dead.map(|(id, _)| *id).partition(has_vote);
-        for id in others {
-            let ids = BTreeSet::from([id]);
-            if edges.iter().any(|edge| edge.id == id) {
-                report(&ids, cluster.set_absent(id).await);
-            } else {
-                report(&ids, cluster.remove_because(id, Some(Exclusion::Absence)).await);
-            }
+        let is_edge = |id: &u64| members.iter().all(|member| member.id != *id);
+        let (edges, learners): (BTreeSet<u64>, BTreeSet<u64>) = others.into_iter().partition(is_edge);
+        if !edges.is_empty() {
+            report(&edges, cluster.set_absent(&edges).await);
+        }
+        for id in learners {
+            let removed = cluster.remove_because(id, Some(Exclusion::Absence)).await;
+            report(&BTreeSet::from([id]), removed);
         }
         // One at a time first: each may be replaced by a learner.
         for count in 1..=voters.len() {
@@ -133,7 +134,7 @@ impl DeadNodes {
     }
 
     async fn make_room(&mut self, cluster: &Cluster, node_id: u64) {
-        match cluster.set_absent(node_id).await {
+        match cluster.set_absent(&BTreeSet::from([node_id])).await {
             Ok(()) => {
                 self.failed.remove(&node_id);
                 tracing::warn!(

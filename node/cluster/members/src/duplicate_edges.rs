@@ -44,7 +44,10 @@ fn process_of(report: &wire::EdgeReport) -> Option<Process> {
 /// The ids with several processes, and those in the order of their starts.
 fn duplicates(reports: &[wire::EdgeReport]) -> BTreeMap<u64, Vec<wire::EdgeReport>> {
     let mut by_id: BTreeMap<u64, Vec<wire::EdgeReport>> = BTreeMap::new();
-    for report in reports.iter().filter(|report| report.process.is_some()) {
+    for report in reports
+        .iter()
+        .filter(|report| report.process.is_some() && !report.is_stopping)
+    {
         by_id.entry(report.node_id).or_default().push(wire::EdgeReport {
             node_id: report.node_id,
             address: report.address.clone(),

@@ -2,12 +2,13 @@
 //! latest report for [`LEASE`]. An edge can follow another one; its reports then contain those of the edges
 //! below it.
 
+use crate::member_records::MEMBER_RECORDS_MAX;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use troop_proto::peer as wire;
 
 /// An edge counts as live for this long after its last report. It reports every second.
@@ -22,6 +23,12 @@ pub(crate) struct Edges {
     pub(crate) duplicates: watch::Sender<BTreeMap<u64, Vec<wire::EdgeReport>>>,
     /// The numbers of the other processes that this edge names in its report.
     pub(crate) has_seen: watch::Sender<Vec<u64>>,
+    /// The edges that have reported their stop and may still be listed. They outlast their leases.
+    stopped: Mutex<BTreeSet<u64>>,
+    /// This edge serves no clients any more.
+    pub(crate) is_stopping: watch::Sender<bool>,
+    /// An edge has come or goes. Then an edge reports at once, and a member updates the list.
+    pub(crate) came_or_went: Notify,
     /// Changes with each report.
     reported: watch::Sender<u64>,
     /// The latest revision that somebody waits for.
@@ -88,7 +95,8 @@ impl Lease {
     }
 
     fn least_served(&self) -> Option<u64> {
-        self.reports.iter().map(|edge| edge.served_revision).min()
+        let serving = self.reports.iter().filter(|edge| !edge.is_stopping);
+        serving.map(|edge| edge.served_revision).min()
     }
 }
 
@@ -98,6 +106,9 @@ impl Default for Edges {
             leases: Mutex::default(),
             duplicates: watch::Sender::new(BTreeMap::new()),
             has_seen: watch::Sender::new(Vec::new()),
+            stopped: Mutex::default(),
+            is_stopping: watch::Sender::new(false),
+            came_or_went: Notify::new(),
             reported: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
             path: Mutex::default(),
@@ -115,12 +126,24 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Edges {
     pub(crate) fn record(&self, node_id: u64, stream: u64, reports: Vec<wire::EdgeReport>) {
         let key = (node_id, reports.first().map_or(0, |own| key_of(own).1));
+        let mut is_news = !locked(&self.leases).all.contains_key(&key);
+        for edge in &reports {
+            let mut stopped = locked(&self.stopped);
+            if !edge.is_stopping {
+                stopped.remove(&edge.node_id);
+            } else if stopped.len() < MEMBER_RECORDS_MAX {
+                is_news |= stopped.insert(edge.node_id);
+            }
+        }
         let lease = Lease {
             stream,
             at: Instant::now(),
             reports,
         };
         locked(&self.leases).insert(key, lease);
+        if is_news {
+            self.came_or_went.notify_one();
+        }
         self.reported.send_modify(|count| *count += 1);
     }
 
@@ -169,6 +192,14 @@ impl Edges {
             .flatten()
             .cloned()
             .collect()
+    }
+
+    pub(crate) fn stopped(&self) -> BTreeSet<u64> {
+        locked(&self.stopped).clone()
+    }
+
+    pub(crate) fn forget_stopped(&self, ids: &BTreeSet<u64>) {
+        locked(&self.stopped).retain(|id| !ids.contains(id));
     }
 
     pub(crate) fn reported(&self) -> watch::Receiver<u64> {

@@ -3,7 +3,7 @@
 use crate::{
     cluster::{Cluster, within},
     edge_leases::{by_id, merged},
-    member_records::{Admitted, MemberRecordsError},
+    member_records::{self, Admitted, MemberRecordsError},
     members::{EdgeStatus, ServedBy, WaitScope},
     token::Role,
 };
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, edges_client::EdgesClient};
 use troop_raft_store::{Connector, MemberInfo, TrafficClass, network::CallMetadata};
-use troop_store::{Revision, feature_level::KNOWN_LEVEL};
+use troop_store::{Revision, feature_level::KNOWN_LEVEL, read};
 
 /// Edges between an edge and the member that its entries come from. Each one adds its own delay.
 pub const RELAYS_MAX: usize = 3;
@@ -72,13 +72,14 @@ impl Cluster {
             }
         };
         let (mut out, edges) = tokio::join!(self.members_serving(revision, scope, limit), edges);
-        let Ok(edges) = edges else {
+        let Ok(mut edges) = edges else {
             // There may be edges that do not serve it.
             out.complete = false;
             return out;
         };
         out.complete &= edges.moving.is_empty();
         out.behind.extend(edges.moving);
+        edges.live.retain(|edge| !edge.is_stopping);
         for edge in by_id(edges.live).into_values() {
             if edge.served_revision >= revision.get() {
                 out.add(edge.node_id, crate::reports::closed_listeners(&edge.observation));
@@ -115,7 +116,8 @@ impl Cluster {
         alone: bool,
     ) -> Result<EdgeReports, MemberRecordsError> {
         let listed: Vec<u64> = self.admitted_edges()?.iter().map(|node| node.id).collect();
-        if listed.is_empty() {
+        // One that returns serves before it is listed again.
+        if listed.is_empty() && !read(&*self.store, member_records::has_absent)? {
             return Ok(EdgeReports::default());
         }
         let ask = |member: MemberInfo| async move {
@@ -180,6 +182,8 @@ impl Cluster {
             encryption_keys: self.encryption_keys(),
             process: Some(self.process.to_wire()),
             has_seen: self.edges.has_seen.borrow().clone(),
+            // After the index: no report has the entry that a stop has caused without the stop.
+            is_stopping: *self.edges.is_stopping.borrow(),
         }
     }
 

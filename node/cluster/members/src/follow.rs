@@ -308,6 +308,7 @@ impl Cluster {
                     continue;
                 }
                 never = &mut comparing => match never {},
+                () = self.edges.came_or_went.notified() => {}
                 _ = report_due.tick() => {}
                 () = self.serves_more_than(reported), if reported < awaited => {}
             }

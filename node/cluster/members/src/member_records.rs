@@ -214,6 +214,10 @@ fn admitted(key: Key, row: &Row) -> Result<Admitted, MemberRecordsError> {
     })
 }
 
+pub(crate) fn has_absent(view: &dyn ReadView) -> Result<bool, MemberRecordsError> {
+    Ok(!view.scan(&Key::system(ABSENT, b""), None, 1)?.is_empty())
+}
+
 /// Whether a node was removed, as far as this node knows.
 pub fn is_removed(view: &dyn ReadView, id: u64) -> Result<bool, MemberRecordsError> {
     Ok(view.get(&tombstone_key(id))?.is_some())

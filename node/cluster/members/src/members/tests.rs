@@ -90,3 +90,37 @@ async fn a_change_is_not_refused_after_one_missed_probe() {
     assert!(waited.iter().all(|time| *time > REPORT_TIMEOUT * 2), "{waited:?}");
     cluster.store.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_edges_leave_the_list_and_no_earlier_report_brings_one_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let report = |node_id: u64, applied_index: u64, is_stopping: bool| {
+        let report = wire::EdgeReport {
+            node_id,
+            applied_index,
+            is_stopping,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(node_id, 1, vec![report]);
+    };
+    let mut ops = Vec::new();
+    for id in 100..200 {
+        let mut row = member_records::NodeRow::joined("edge".into(), crate::token::Role::Edge, 0);
+        row.founder = Some(id);
+        ops.push(Op::Put {
+            key: member_records::returned_key(id),
+            value: row.to_bytes().unwrap(),
+        });
+        report(id, 0, true);
+        cluster.edges.end(id, 1);
+    }
+    cluster.writer.write(Vec::new(), ops).await.unwrap();
+    assert_eq!(cluster.admitted_edges().unwrap().len(), 100);
+    for (applied_index, is_stopping, listed) in [(u64::MAX, true, 0), (1, false, 0), (u64::MAX, false, 1)] {
+        report(100, applied_index, is_stopping);
+        cluster.update_edge_list().await.unwrap();
+        assert_eq!(cluster.admitted_edges().unwrap().len(), listed);
+    }
+    cluster.store.stop().await;
+}
