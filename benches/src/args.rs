@@ -31,6 +31,8 @@ pub enum Subject {
     Writes(WritesArgs),
     /// Five nodes that are far apart: latency of writes, compared with the round trip to the nearest majority
     Distance(DistanceArgs),
+    /// More and more edges: time until the last one serves a write, and CPU time of the idle leader
+    Edges(EdgesArgs),
     /// Memory of an idle node and of a cluster with a configuration, and whether writes get slower with it
     Memory(MemoryArgs),
     /// Three nodes: `troop config apply` with very many consumers
@@ -61,7 +63,7 @@ pub enum Subject {
     Snapshot(SnapshotArgs),
     /// The controller with a real API server, compared with Traefik: time until a route is served, failed requests, memory
     Kubernetes(KubernetesArgs),
-    /// All figures of docs/src/reference/performance.md about whole processes, except for growth, large inputs, hashing, the large document, the snapshot
+    /// All figures of docs/src/reference/performance.md about whole processes, except for edges, growth, large inputs, hashing, the large document, the snapshot
     /// and the comparisons with etcd and Traefik
     Compare(CompareArgs),
     /// Be the baseline `relay`
@@ -136,6 +138,16 @@ pub struct DistanceArgs {
     /// Number of sequential writes for each figure
     #[arg(long, default_value_t = 30)]
     pub distant_writes: usize,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct EdgesArgs {
+    /// Numbers of edges, in ascending order
+    #[arg(long, value_delimiter = ',', default_value = "25,50,100,200")]
+    pub counts: Vec<usize>,
+    /// No more edges are started after this many seconds. Those that run by then are the last count
+    #[arg(long, default_value_t = 150)]
+    pub seconds: u64,
 }
 
 #[derive(Args, Clone, Copy, Debug)]

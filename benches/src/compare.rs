@@ -4,7 +4,7 @@
 use crate::{
     access_log,
     args::{CompareArgs, Subject},
-    churn, compression, connections, distance, document, etcd,
+    churn, compression, connections, distance, document, edges, etcd,
     figure::Report,
     growth, handshakes, hashing, instructions, kubernetes, large_inputs, memory, plugins, proxy, snapshot,
     workers, writes,
@@ -22,6 +22,7 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
         Subject::Distance(args) => part(report, "distance", |report| {
             distance::measure(troop, args, report)
         }),
+        Subject::Edges(args) => part(report, "edges", |report| edges::measure(troop, args, report)),
         Subject::Memory(args) => part(report, "memory", |report| memory::measure(troop, *args, report)),
         Subject::Document(args) => part(report, "document", |report| {
             document::measure(troop, *args, report)

@@ -8,7 +8,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `distance.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs`, `compression.rs` | one measurement each |
+//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `distance.rs`, `edges.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs`, `compression.rs` | one measurement each |
 //! | `etcd.rs`, `etcd/` | the comparison with etcd |
 //! | `kubernetes.rs`, `kubernetes/` | the controller, compared with Traefik |
 //! | `growth.rs`, `entity_kinds.rs` | costs with N and with 10 N entities |
@@ -40,6 +40,7 @@ mod delayed_port;
 mod disk;
 mod distance;
 mod document;
+mod edges;
 mod entity_kinds;
 mod etcd;
 mod figure;

@@ -17,6 +17,8 @@ use std::{
 
 /// Starting and joining take less than a second, but fifty times as long under valgrind on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(240);
+/// An edge that takes longer does not fit on the machine.
+const EDGE_START_TIMEOUT: Duration = Duration::from_secs(30);
 const MEMBERS: usize = 3;
 
 #[derive(Clone, Debug)]
@@ -102,6 +104,17 @@ impl Node {
             .wait_until("the node has caught up", START_TIMEOUT, || {
                 let status = Connection::open(admin)?.get("/troop/status?consistency=local")?;
                 Ok(status["served_revision"].as_u64() >= newest)
+            })?;
+        Ok(node)
+    }
+
+    /// Starts an edge with [`join_arguments`], and returns when it has the configuration.
+    pub fn join_as_edge(setup: &Setup, dir: &Path, name: &str, join: &[OsString]) -> Result<Self> {
+        let mut node = Node::spawn(setup, dir, name, "", join)?;
+        let proxy = node.proxy;
+        node.program
+            .wait_until("the edge serves", EDGE_START_TIMEOUT, || {
+                Ok(Connection::open(proxy)?.exchange("GET", "/", None)?.status == 404)
             })?;
         Ok(node)
     }
@@ -349,7 +362,7 @@ impl Cluster {
 }
 
 /// Arguments for `troop start` on joining nodes.
-fn join_arguments(troop: &Path, admin: SocketAddr, uses: usize, role: &str) -> Result<Vec<OsString>> {
+pub fn join_arguments(troop: &Path, admin: SocketAddr, uses: usize, role: &str) -> Result<Vec<OsString>> {
     let (admin, uses) = (admin.to_string(), uses.to_string());
     let mut command = vec![troop.as_os_str().to_owned()];
     command.extend(words([
