@@ -429,6 +429,7 @@ impl Cluster {
         let deadline = Instant::now() + RECOVERY / 2;
         while Instant::now() < deadline {
             if self.node_mut(number).has_exited() {
+                self.conditions().begin(number, Trouble::Stopped);
                 return true;
             }
             sleep(POLL_INTERVAL / 4).await;

@@ -131,9 +131,9 @@ impl ConditionLog {
 
     /// What is wrong with disk and clock outlasts a process.
     fn replace_process(&self, number: usize, state: Trouble) {
-        use Trouble::{Down, FailedSync, FailedWrite, Paused, Starting, Stopping};
+        use Trouble::{Down, FailedSync, FailedWrite, Paused, Starting, Stopped, Stopping};
         self.change_node(number, |node, now| {
-            let of_process = [Down, Starting, Stopping, Paused, FailedSync, FailedWrite];
+            let of_process = [Down, Starting, Stopping, Stopped, Paused, FailedSync, FailedWrite];
             node.troubles.retain(|trouble| !of_process.contains(trouble));
             node.troubles.insert(state);
             if state == Starting {

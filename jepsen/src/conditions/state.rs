@@ -18,6 +18,8 @@ pub enum Trouble {
     Starting,
     /// It was told to stop, or its power is failing.
     Stopping,
+    /// Its last process exited after it was told to stop. An edge leaves the list then, if it reaches a quorum.
+    Stopped,
     Paused,
     /// It is being removed or replaced.
     Leaving,

@@ -182,6 +182,7 @@ fn codes_of_edge(
         .filter(|(_, other)| other.role != Role::Edge);
     let is_alone = members.all(|(member, other)| other.is_silent() || conditions.is_cut(number, *member));
     Some(match node {
+        _ if node.has(Trouble::Stopped) => return None,
         _ if node.is_silent() || is_alone => &[DETACHED],
         _ if !node.runs() => return None,
         _ if node.has(Trouble::HungDisk) => &[HANGING, DETACHED],
@@ -331,6 +332,7 @@ mod tests {
             ),
             (all().with(1, Trouble::Down).with(2, Trouble::Paused), 2, ""),
             (all().with(4, Trouble::Down), 1, "edge_detached about node 4"),
+            (all().with(4, Trouble::Down).with(4, Trouble::Stopped), 1, ""),
             (alone(), 1, "no_quorum"),
             (alone(), 2, "member_unreachable or link_down about node 1"),
             (alone(), 4, ""),
