@@ -1,6 +1,7 @@
 //! Checkers: each verifies one guarantee against the recorded histories. A checker that cannot decide reports
 //! that; an undecided result never counts as clean.
 
+pub mod content;
 pub mod events;
 pub mod guards;
 pub mod health;

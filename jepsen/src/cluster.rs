@@ -5,6 +5,7 @@
 //! when it is killed (`setpriv --pdeathsig`). That requires that the main thread starts all of them, so this
 //! code runs in the main task.
 
+pub mod content;
 pub mod damage;
 pub mod disk;
 mod identity;

@@ -7,6 +7,7 @@ mod link_faults;
 pub mod log;
 pub mod nemesis;
 mod node_faults;
+mod old_disks;
 pub mod schedule;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -119,6 +120,12 @@ pub enum Kind {
     ClockDaysLeader,
     /// A majority is killed or paused for a long time, and returns.
     LostMajority,
+    /// An edge restarts with an earlier copy of its data directory.
+    OldEdgeDisk,
+    /// A copy of an edge's data directory is started while the edge runs.
+    CloneEdge,
+    /// All members restart with earlier copies of their data directories. Happens once, after the workloads.
+    OldMemberDisks,
     /// Requests pile up for a backend that never responds.
     StuckBackend,
     /// Requests or idle connections need more files than a node may open.
@@ -144,6 +151,7 @@ pub enum Requirement {
     /// The previous version of the program.
     Previous,
     /// Network namespaces, and edges.
+    NetworkAndEdges,
     Edges,
 }
 
@@ -170,7 +178,8 @@ impl Capabilities {
             Requirement::Disks => self.disks,
             Requirement::Shim => self.shim,
             Requirement::Previous => self.previous,
-            Requirement::Edges => self.network && self.edges,
+            Requirement::NetworkAndEdges => self.network && self.edges,
+            Requirement::Edges => self.edges,
         }
     }
 }
@@ -187,7 +196,7 @@ const fn entry(kind: Kind, name: &'static str, needs: Requirement) -> Entry {
     Entry { kind, name, needs }
 }
 
-pub const KINDS: [Entry; 59] = [
+pub const KINDS: [Entry; 62] = [
     entry(Kind::KillOne, "kill-one", Requirement::Nothing),
     entry(Kind::KillLeader, "kill-leader", Requirement::Nothing),
     entry(Kind::KillMajority, "kill-majority", Requirement::Nothing),
@@ -228,7 +237,7 @@ pub const KINDS: [Entry; 59] = [
     entry(Kind::Upgrade, "upgrade", Requirement::Previous),
     entry(Kind::BitFlip, "bit-flip", Requirement::Nothing),
     entry(Kind::RemovedReturns, "removed-returns", Requirement::Nothing),
-    entry(Kind::EdgeAlone, "edge-alone", Requirement::Edges),
+    entry(Kind::EdgeAlone, "edge-alone", Requirement::NetworkAndEdges),
     entry(Kind::SwapVoter, "swap-voter", Requirement::Nothing),
     entry(Kind::NewAuthority, "new-authority", Requirement::Nothing),
     entry(Kind::FarLinks, "far-links", Requirement::Network),
@@ -242,6 +251,9 @@ pub const KINDS: [Entry; 59] = [
     entry(Kind::ClockDays, "clock-days", Requirement::Shim),
     entry(Kind::ClockDaysLeader, "clock-days-leader", Requirement::Shim),
     entry(Kind::LostMajority, "lost-majority", Requirement::Nothing),
+    entry(Kind::OldEdgeDisk, "old-edge-disk", Requirement::Edges),
+    entry(Kind::CloneEdge, "clone-edge", Requirement::Edges),
+    entry(Kind::OldMemberDisks, "old-member-disks", Requirement::Edges),
     entry(Kind::StuckBackend, "stuck-backend", Requirement::Nothing),
     entry(Kind::FewFiles, "few-files", Requirement::Nothing),
     entry(Kind::LargeBodies, "large-bodies", Requirement::Nothing),
@@ -374,6 +386,8 @@ impl Kind {
                 | Kind::RollingRestart
                 | Kind::Upgrade
                 | Kind::EdgeAlone
+                | Kind::OldEdgeDisk
+                | Kind::CloneEdge
                 | Kind::FarLinks
                 | Kind::SlowLine
                 | Kind::SyncHangs
@@ -420,6 +434,9 @@ impl Kind {
                     | Kind::RemovedReturns
                     | Kind::EdgeAlone
                     | Kind::SwapVoter
+                    | Kind::OldEdgeDisk
+                    | Kind::CloneEdge
+                    | Kind::OldMemberDisks
             )
     }
 }

@@ -110,7 +110,8 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
         .map(str::to_owned)
         .into(),
         // An edge that starts alone has to lose unsynced data, if that is possible.
-        own_disks: need(Requirement::Disks) || need(Requirement::Edges) && Disk::are_possible().is_ok(),
+        own_disks: need(Requirement::Disks)
+            || need(Requirement::NetworkAndEdges) && Disk::are_possible().is_ok(),
         shim: match need(Requirement::Shim) {
             true => Some(Shim::build(&out)?),
             false => None,
@@ -226,6 +227,8 @@ struct TestRun {
     fault_log: log::FaultLog,
     /// Of each greedy fault.
     observations: Vec<Observations>,
+    /// Of the comparisons of edges with a member.
+    contents: Findings,
     findings: Findings,
     invalid: Vec<String>,
     /// Whether the faults ended because the cluster did not recover.
@@ -266,6 +269,7 @@ impl TestRun {
             lasted: Duration::ZERO,
             fault_log: log::FaultLog::default(),
             observations: Vec::new(),
+            contents: Findings::default(),
             findings: Findings::default(),
             invalid: Vec::new(),
             ended_early: false,
@@ -283,8 +287,10 @@ impl TestRun {
         }
         let faults = async {
             sleep(WARM_UP).await;
-            let schedule = Schedule::new(self.seed, kinds, args.at_once, args.lasting);
-            self.inject_faults(schedule, kinds, WARM_UP + args.span(), ended)
+            let mut scheduled = kinds.to_vec();
+            scheduled.retain(|kind| *kind != Kind::OldMemberDisks);
+            let schedule = Schedule::new(self.seed, &scheduled, args.at_once, args.lasting);
+            self.inject_faults(schedule, &scheduled, WARM_UP + args.span(), ended)
                 .await;
         };
         tokio::select! {
@@ -315,6 +321,17 @@ impl TestRun {
                 for workload in &self.workloads {
                     workload.finish(&self.context).await;
                 }
+                let mut nemesis = self.nemesis();
+                let result = nemesis.finish(kinds).await;
+                let Nemesis {
+                    was_stalled,
+                    contents,
+                    ..
+                } = nemesis;
+                self.contents.add(contents);
+                if let Err(reason) = result {
+                    self.record_no_recovery(reason, was_stalled);
+                }
             };
             tokio::select! {
                 () = finishing => {}
@@ -335,16 +352,16 @@ impl TestRun {
         until: Duration,
         mut ended: watch::Receiver<bool>,
     ) {
-        let mut nemesis = Nemesis::new(
-            &mut self.cluster,
-            self.context.clock,
-            self.context.stall_watch.clone(),
-            self.voters,
-            self.fault_log.clone(),
-        );
+        let mut nemesis = self.nemesis();
         let result = nemesis.run(schedule, kinds, until, &mut ended).await;
-        let was_stalled = nemesis.was_stalled;
-        self.observations = std::mem::take(&mut nemesis.observations);
+        let Nemesis {
+            was_stalled,
+            observations,
+            contents,
+            ..
+        } = nemesis;
+        self.observations = observations;
+        self.contents = contents;
         match result {
             Ok(()) => {
                 let rest = until.saturating_sub(self.context.clock.elapsed());
@@ -359,17 +376,42 @@ impl TestRun {
                     self.context.stall_watch.sleep_calm(rest).await;
                 }
             }
-            Err(reason) if was_stalled => {
-                self.findings
-                    .undecided("recovery", "cluster", format!("the machine stalled; {reason}"));
-                self.ended_early = true;
-            }
             Err(reason) => {
-                let now = self.context.clock.now();
-                self.findings.violated("recovery", "cluster", now, reason);
+                self.record_no_recovery(reason, was_stalled);
                 self.ended_early = true;
             }
         }
+    }
+
+    fn nemesis(&mut self) -> Nemesis<'_> {
+        Nemesis::new(
+            &mut self.cluster,
+            self.context.clock,
+            self.context.stall_watch.clone(),
+            self.voters,
+            self.fault_log.clone(),
+        )
+    }
+
+    fn record_no_recovery(&mut self, reason: String, was_stalled: bool) {
+        if was_stalled {
+            self.findings
+                .undecided("recovery", "cluster", format!("the machine stalled; {reason}"));
+        } else {
+            let now = self.context.clock.now();
+            self.findings.violated("recovery", "cluster", now, reason);
+        }
+    }
+
+    /// Reported like a workload, if there are edges.
+    fn content_result(&self) -> Option<(&'static str, workload::WorkloadResult)> {
+        let checked = self.contents.checked;
+        let result = workload::WorkloadResult {
+            findings: self.contents.clone(),
+            remarks: vec![format!("{checked} comparisons of an edge with a member")],
+            ..Default::default()
+        };
+        (checked > 0).then_some(("content", result))
     }
 
     /// Reported like a workload. Its clients belong to the greedy faults, so no run has these without their checks.
@@ -422,6 +464,7 @@ impl TestRun {
             .iter()
             .map(|workload| (workload.name(), workload.evaluate()))
             .chain(self.isolation_result())
+            .chain(self.content_result())
             .collect();
         let ok: u64 = workload_results
             .iter()

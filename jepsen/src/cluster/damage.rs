@@ -3,6 +3,7 @@
 
 use super::{Cluster, POLL_INTERVAL, RECOVERY, REQUEST_TIMEOUT, STATUS_TIMEOUT};
 use crate::{
+    check::content::difference,
     conditions::Trouble,
     connection::{AdminRequest, NoResponse, Reply, send_once},
 };
@@ -232,16 +233,13 @@ fn compared(own: &Reply, right: &Reply) -> Option<Result<String, String>> {
     if own_head != right_head {
         return None;
     }
-    if own == right {
-        return Some(Ok(format!(
+    Some(match difference(own, right) {
+        Some(text) => Err(text),
+        None => Ok(format!(
             "it serves the same {} records as the others",
             own.lines().count()
-        )));
-    }
-    let mut lines = own.lines().zip(right.lines());
-    let different = lines.find(|(own, right)| own != right);
-    let (own, right) = different.unwrap_or(("a different number of records", ""));
-    Some(Err(format!("{own} instead of {right}")))
+        )),
+    })
 }
 
 /// Flips a bit. All kinds of files are equally likely, whatever their number and size.

@@ -1,6 +1,7 @@
 //! Nodes that restart: with another address or program, or from a copied data directory.
 
 use super::{Cluster, POLL_INTERVAL, RECOVERY, damage::Aftermath, node::Node};
+use crate::conditions::Trouble;
 use anyhow::{Context as _, Result, bail};
 use std::{
     net::SocketAddr,
@@ -49,6 +50,29 @@ impl Cluster {
         })
     }
 
+    /// Kills these nodes, copies their data directories aside, and starts them.
+    pub fn save_disks(&mut self, numbers: &[usize]) -> Result<()> {
+        self.while_down(numbers, Node::save_data)
+    }
+
+    /// Kills these nodes, and starts them with those copies. They go back, as after a power failure.
+    pub fn restore_disks(&mut self, numbers: &[usize]) -> Result<()> {
+        self.while_down(numbers, Node::restore_data)?;
+        for number in numbers {
+            self.node_table.power_failed(*number);
+        }
+        Ok(())
+    }
+
+    /// All are down together, so that their disks are of one moment.
+    fn while_down(&mut self, numbers: &[usize], action: fn(&Node) -> Result<()>) -> Result<()> {
+        for number in numbers {
+            self.kill(*number);
+        }
+        numbers.iter().try_for_each(|number| action(self.node(*number)))?;
+        numbers.iter().try_for_each(|number| self.start(*number))
+    }
+
     /// Copies the data directory of a stopped node, restarts the node, and starts the copy on a free host.
     /// The copy must exit by itself.
     pub async fn start_copy(&mut self, number: usize) -> Result<Aftermath> {
@@ -60,8 +84,16 @@ impl Cluster {
         self.next_number += 1;
         let mut copy = Node::new(copy_number, host, &self.hosts[host], &self.config, None)?;
         copy.copy_data_of(self.node(number))?;
+        let is_edge = self.node(number).is_edge;
+        if is_edge {
+            self.conditions().begin(number, Trouble::Cloned);
+        }
         self.start(number)?;
         self.wait_healthy(&[number]).await?;
+        if is_edge {
+            // While the edge changes its source, `wait=all` has only the reports of the copy.
+            self.node_table.down(number);
+        }
         copy.start()?;
         copy.expect_exit();
         let deadline = Instant::now() + RECOVERY;
@@ -71,11 +103,13 @@ impl Cluster {
             has_exited = copy.has_exited();
         }
         let log = copy.log_tail();
+        // The copy of an edge has served, and logs more while it drains.
+        let whole_log = std::fs::read(copy.log_path())?;
         copy.kill();
         copy.delete_data();
         let wrong = if !has_exited {
             Some(format!("a copy of node {number} did not exit: {log}"))
-        } else if !log.contains("copy of its data directory") {
+        } else if !String::from_utf8_lossy(&whole_log).contains("copy of its data directory") {
             Some(format!(
                 "a copy of node {number} exited for another reason: {log}"
             ))

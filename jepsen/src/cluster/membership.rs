@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     /// Sends a request to the active members in turn until one gives an acceptable answer.
-    async fn ask_until(
+    pub async fn ask_until(
         &mut self,
         method: Method,
         path: &str,

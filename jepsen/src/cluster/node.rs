@@ -55,6 +55,7 @@ impl ClusterConfig {
 #[derive(Debug)]
 pub struct Node {
     number: usize,
+    name: String,
     /// Whether it follows the cluster without being a member.
     pub is_edge: bool,
     host_index: usize,
@@ -97,6 +98,7 @@ impl Node {
         Ok(Node {
             shared_memory: shared_memory.transpose()?,
             number,
+            name: format!("node-{number}"),
             is_edge: false,
             host_index,
             host: host.clone(),
@@ -123,14 +125,31 @@ impl Node {
         self.host.peer = address;
     }
 
-    /// Copies the data directory of another node, which must be stopped.
-    pub(super) fn copy_data_of(&self, other: &Node) -> Result<()> {
-        let (from, to) = (other.data_dir(), self.data_dir());
-        fs::create_dir_all(to.parent().context("a directory above the data")?)?;
-        let copied = Command::new("cp").arg("-r").arg(&from).arg(&to).status();
-        let copied = copied.with_context(|| format!("copying {}", from.display()))?;
-        ensure!(copied.success(), "copying {} failed", from.display());
+    /// Copies the data directory of another node, which must be stopped. The image of an edge has its name, too.
+    pub(super) fn copy_data_of(&mut self, other: &Node) -> Result<()> {
+        if other.is_edge {
+            self.name.clone_from(&other.name);
+        }
+        replace_directory(&other.data_dir(), &self.data_dir())
+    }
+
+    /// Copies its data directory aside. It must be stopped.
+    pub(super) fn save_data(&self) -> Result<()> {
+        replace_directory(&self.data_dir(), &self.saved_dir())
+    }
+
+    /// Puts that copy back. It must be stopped.
+    pub(super) fn restore_data(&self) -> Result<()> {
+        replace_directory(&self.saved_dir(), &self.data_dir())?;
+        if self.disk.is_some() {
+            // Otherwise the next power failure would take files that the node had synced.
+            rustix::fs::syncfs(File::open(self.data_dir())?).context("syncing the old disk")?;
+        }
         Ok(())
+    }
+
+    fn saved_dir(&self) -> PathBuf {
+        self.config.directory.join(format!("saved-{}", self.number))
     }
 
     pub fn host(&self) -> usize {
@@ -231,7 +250,7 @@ impl Node {
         command.arg("start").arg("--data-dir").arg(self.data_dir());
         command.args([
             "--node-name",
-            &format!("node-{}", self.number),
+            &self.name,
             "--proxy-access-log",
             "off",
             "--proxy-listen",
@@ -425,6 +444,17 @@ impl Node {
     pub fn log_tail(&self) -> String {
         last_lines(&self.log_path())
     }
+}
+
+fn replace_directory(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        fs::remove_dir_all(to).with_context(|| format!("clearing {}", to.display()))?;
+    }
+    fs::create_dir_all(to.parent().context("a directory above the data")?)?;
+    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
+    let copied = copied.with_context(|| format!("copying {}", from.display()))?;
+    ensure!(copied.success(), "copying {} failed", from.display());
+    Ok(())
 }
 
 fn is_stopped(stat: &str) -> bool {

@@ -23,6 +23,8 @@ pub enum Trouble {
     Paused,
     /// It is being removed or replaced.
     Leaving,
+    /// A copy of this edge may run, and report in its name.
+    Cloned,
     SlowDisk,
     HungDisk,
     LowDisk,

@@ -11,15 +11,19 @@ use super::{
     schedule::{Schedule, ScheduledStep},
 };
 use crate::{
-    check::isolation::Observations,
-    cluster::{Cluster, RECOVERY, damage::Aftermath},
+    check::{Findings, isolation::Observations},
+    cluster::{
+        Cluster, RECOVERY,
+        content::{DIGEST, RECORDS},
+        damage::Aftermath,
+    },
     conditions::Trouble,
     history::{Nanos, nanos, recorder::Clock},
     network::rules::{LinkQuality, Rules},
     stalls::StallWatch,
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::{sync::watch, time::sleep};
 
 /// At this rate heartbeats fail and connections break. At a tenth, TCP hides the loss.
@@ -38,6 +42,7 @@ const EXTRA_ROUNDS: usize = 3;
 
 /// How many times as long a recovery is waited for on a machine that stalls.
 const RECOVERY_ROUNDS: u64 = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How to repair a fault.
 #[derive(Debug)]
@@ -81,6 +86,10 @@ pub(super) enum Repair {
         number: usize,
     },
     Heal,
+    /// Puts the saved disk back, and waits until the edge has caught up.
+    RestoreEdge,
+    /// Puts the saved disks back, and waits until the edges follow.
+    RestoreMembers,
     EndLoad(GreedyFault),
 }
 
@@ -121,6 +130,8 @@ pub struct Nemesis<'c> {
     pub was_stalled: bool,
     /// Of each greedy fault.
     pub observations: Vec<Observations>,
+    /// Of the comparisons of edges with a member.
+    pub contents: Findings,
 }
 
 impl<'c> Nemesis<'c> {
@@ -139,6 +150,7 @@ impl<'c> Nemesis<'c> {
             fault_log,
             was_stalled: false,
             observations: Vec::new(),
+            contents: Findings::default(),
         }
     }
 
@@ -165,11 +177,78 @@ impl<'c> Nemesis<'c> {
                     continue;
                 }
             }
-            let gap = step.gap;
+            let (kind, gap) = (step.kind, step.gap);
             self.step(step).await?;
-            let _ = tokio::time::timeout(gap, stop.wait_for(|stop| *stop)).await;
+            // An edge that is missed under writes is compared after the next step, and in any case at the end.
+            let next = Instant::now() + gap;
+            let compared = self.cluster.compare_edges(DIGEST, next).await;
+            self.record_comparison(kind.name(), compared);
+            if kind == Kind::OldEdgeDisk {
+                let compared = self.cluster.compare_edges(RECORDS, next).await;
+                self.record_comparison(kind.name(), compared);
+            }
+            let _ = tokio::time::timeout_at(next.into(), stop.wait_for(|stop| *stop)).await;
         }
         Ok(())
+    }
+
+    /// What needs a cluster without clients: the comparison that misses no edge, and the fault that loses writes.
+    pub async fn finish(&mut self, requested: &[Kind]) -> Result<(), String> {
+        self.compare_every_edge("the workloads").await?;
+        let kind = Kind::OldMemberDisks;
+        if !requested.contains(&kind) {
+            return Ok(());
+        }
+        let step = ScheduledStep {
+            kind,
+            others: Vec::new(),
+            seed: 0,
+            duration: Duration::ZERO,
+            lasts: Duration::ZERO,
+            gap: Duration::ZERO,
+        };
+        self.step(step).await?;
+        self.compare_every_edge(kind.name()).await
+    }
+
+    async fn compare_every_edge(&mut self, after: &str) -> Result<(), String> {
+        for path in [DIGEST, RECORDS] {
+            let compare = async |cluster: &Cluster| match cluster.compare_edges(path, Instant::now()).await {
+                Ok(open) if !open.is_empty() => Err(format!(
+                    "after {after}: the nodes {open:?} do not respond to {path} from the members' revision"
+                )),
+                compared => Ok(compared),
+            };
+            let compared = self.wait_for(compare).await?;
+            self.record_comparison(after, compared);
+        }
+        Ok(())
+    }
+
+    fn record_comparison(&mut self, after: &str, compared: Result<Vec<usize>, String>) {
+        match compared {
+            Ok(open) => self.contents.checked += (self.cluster.edges().len() - open.len()) as u64,
+            Err(text) => {
+                self.contents.checked += 1;
+                self.contents
+                    .violated("content", format!("after {after}"), self.clock.now(), text);
+            }
+        }
+    }
+
+    /// Repeats an attempt for as long as a recovery may take.
+    pub(super) async fn wait_for<T, E>(
+        &mut self,
+        attempt: impl AsyncFn(&Cluster) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let began = self.clock.now();
+        loop {
+            let result = attempt(&*self.cluster).await;
+            if result.is_ok() || self.is_overdue(began) {
+                return result;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn step(&mut self, step: ScheduledStep) -> Result<(), String> {
@@ -191,12 +270,13 @@ impl<'c> Nemesis<'c> {
             }
             self.fault_log.record(fault.closed(self.clock.now()));
         }
+        let has_failed_by_stall = self.was_stalled;
         let recovered = self.wait_recovered().await;
         let now = self.clock.now();
         self.fault_log.recovered(count, now);
         match (failed, recovered) {
             (Some(reason), _) => {
-                self.was_stalled = false;
+                self.was_stalled = has_failed_by_stall;
                 Err(reason)
             }
             (None, Err(reason)) => Err(format!("after {}: {reason}", step.kind.name())),
@@ -204,25 +284,25 @@ impl<'c> Nemesis<'c> {
         }
     }
 
-    /// The time for the recovery counts only while the machine works.
-    async fn wait_recovered(&mut self) -> Result<(), String> {
-        let (began, limit) = (self.clock.now(), nanos(RECOVERY));
+    pub(super) async fn wait_recovered(&mut self) -> Result<(), String> {
+        let began = self.clock.now();
         loop {
             let Err(reason) = self.cluster.wait_recovered(self.voters).await else {
                 return Ok(());
             };
-            let now = self.clock.now();
-            // A process has ended, or the cluster has had its time.
-            let is_decided = self.cluster.active_nodes().len() < self.cluster.numbers().len()
-                || self.stall_watch.stalls().calm(began..now) >= limit;
-            if is_decided {
-                return Err(reason);
-            }
-            if now >= began + limit * RECOVERY_ROUNDS {
-                self.was_stalled = true;
+            let has_lost_process = self.cluster.active_nodes().len() < self.cluster.numbers().len();
+            if has_lost_process || self.is_overdue(began) {
                 return Err(reason);
             }
         }
+    }
+
+    /// The time for a recovery counts only while the machine works.
+    fn is_overdue(&mut self, began: Nanos) -> bool {
+        let (now, limit) = (self.clock.now(), nanos(RECOVERY));
+        let has_had_time = self.stall_watch.stalls().calm(began..now) >= limit;
+        self.was_stalled = !has_had_time && now >= began + limit * RECOVERY_ROUNDS;
+        has_had_time || self.was_stalled
     }
 
     async fn begin(&mut self, kind: Kind, random: &mut StdRng) -> ActiveFault {
@@ -316,13 +396,13 @@ impl<'c> Nemesis<'c> {
                 active.sort_unstable();
                 active
             }
-            Kind::EdgeAlone => {
-                let mut edges = self.cluster.edges();
-                edges.retain(|number| active.contains(number));
-                edges.truncate(1);
-                edges
+            Kind::EdgeAlone | Kind::OldEdgeDisk | Kind::CloneEdge => {
+                active.retain(|number| self.cluster.node(*number).is_edge);
+                active.truncate(1);
+                active
             }
             Kind::KillAll
+            | Kind::OldMemberDisks
             | Kind::PowerAll
             | Kind::Learner
             | Kind::Ring
@@ -382,7 +462,9 @@ impl<'c> Nemesis<'c> {
                 );
                 fault.repair = Some(Repair::Join { host });
             }
-            Kind::CopyDirectory => {
+            Kind::OldEdgeDisk => self.save_disks(fault, Repair::RestoreEdge).await,
+            Kind::OldMemberDisks => self.save_disks(fault, Repair::RestoreMembers).await,
+            Kind::CopyDirectory | Kind::CloneEdge => {
                 fault.happened(self.cluster.start_copy(nodes[0]).await);
                 fault.repair = Some(Repair::Start(nodes));
             }
@@ -577,6 +659,12 @@ impl<'c> Nemesis<'c> {
                 self.observations.push(seen);
                 fault.proof = proof;
                 greedy.delete_entities().await.map_err(text)?;
+            }
+            Some(Repair::RestoreEdge) => {
+                fault.proof = Ok(self.restore_edge(fault.nodes[0]).await.map_err(text)?);
+            }
+            Some(Repair::RestoreMembers) => {
+                fault.proof = Ok(self.restore_members(&fault.nodes).await.map_err(text)?);
             }
             Some(Repair::Reconnect) => self.cluster.set_links(Rules::default()),
             Some(Repair::Heal) => {

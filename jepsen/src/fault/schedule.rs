@@ -4,7 +4,7 @@
 //! happens twice, and a kind that is named twice happens twice as often. In some steps further faults begin while
 //! the first one lasts.
 
-use super::Kind;
+use super::{Kind, Requirement};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::time::Duration;
 
@@ -116,8 +116,11 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<ScheduledStep> {
         if self.remaining.is_empty() {
-            self.remaining = self.kinds.clone();
-            self.remaining.shuffle(&mut self.random);
+            // The copies of edges end a round, so that a seed begins with the same faults with and without them.
+            let is_last = |kind: &Kind| kind.needs() == Requirement::Edges;
+            let (last, mut first): (Vec<Kind>, Vec<Kind>) = self.kinds.iter().copied().partition(is_last);
+            first.shuffle(&mut self.random);
+            self.remaining = [last, first].concat();
         }
         let kind = self.remaining.pop()?;
         let others = self.others(kind);

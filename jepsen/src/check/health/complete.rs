@@ -7,7 +7,10 @@ use super::{
     evidence::{Checked, Truth, is_lasting},
     marker::Marker,
 };
-use crate::{conditions::Phase, history::Nanos};
+use crate::{
+    conditions::{Phase, Trouble},
+    history::Nanos,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A write of the marker with `wait=all` that was complete. Numbers that proxies showed are by node.
@@ -35,7 +38,10 @@ pub fn check(truth: &Truth, marker: &Marker, completions: &[Completion]) -> Chec
             ended,
             ..
         } = *completion;
-        let is_same = |number: usize| truth.phases.same_process(number, sent..ended).is_some();
+        let is_same = |number: usize| {
+            let condition = truth.phases.same_process(number, sent..ended);
+            condition.is_some_and(|condition| !condition.has(Trouble::Cloned))
+        };
         let Some(phase) = truth.phases.at(sent).filter(|_| is_same(node)) else {
             continue;
         };
@@ -141,6 +147,12 @@ mod tests {
             counts(&edge_lacks(&truth(&phases, &[(28, 29)]), 30, false)),
             [2, 0, 1]
         );
+    }
+
+    #[test]
+    fn an_edge_is_not_judged_while_its_clone_may_report_for_it() {
+        let truth = truth(&[(60, Conditions::example().with(4, Trouble::Cloned))], &[]);
+        assert_eq!(counts(&edge_lacks(&truth, 30, true)), [2, 0, 0]);
     }
 
     #[test]
