@@ -57,10 +57,10 @@ pub const BUGS: [Bug; 19] = [
         lasting: false,
         edits: &[Edit {
             file: "raft-store/src/store/leader.rs",
-            good: "        match self.raft.get_read_log_id(LinearizerOption::new(None, true)).await {\n",
+            good: "        match raft.get_read_log_id(LinearizerOption::new(None, true)).await {\n",
             bad: "        let status = self.status();\n        if status.leader == Some(self.node_id()) {\n            \
                   return Ok(status.applied_index);\n        }\n        \
-                  match self.raft.get_read_log_id(LinearizerOption::new(None, true)).await {\n",
+                  match raft.get_read_log_id(LinearizerOption::new(None, true)).await {\n",
         }],
     },
     Bug {

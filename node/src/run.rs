@@ -29,7 +29,6 @@ use crate::{
 };
 use anyhow::{Context, Result, anyhow};
 use control::Control;
-use diverged_edge::DivergedEdge;
 use identity::Identity;
 use installed_plugins::InstalledPlugins;
 use member::Member;
@@ -61,7 +60,6 @@ pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
 
 /// Runs a node until it is told to stop.
 pub fn start(args: &StartArgs) -> ExitCode {
-    let binary = diverged_edge::own_binary();
     troop_runtime::inherit_sockets();
     let (loaded, prepared) = match prepare(args) {
         Ok(prepared) => prepared,
@@ -69,7 +67,6 @@ pub fn start(args: &StartArgs) -> ExitCode {
     };
     match run(&loaded, prepared) {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
-        Ok(ExitReason::Restart) => report_error(troop_cli::exit::FAILED, &diverged_edge::restart(binary)),
         Ok(ExitReason::Removed) => ExitCode::from(troop_cli::exit::REMOVED),
         Ok(ExitReason::Duplicate) => ExitCode::from(troop_cli::exit::FAILED),
         Err(error) => report_error(exit_code_of(&error), &*crate::host::full_disk::with_advice(error)),
@@ -229,10 +226,7 @@ async fn run_parts(
         tracing::warn!("{warning}");
     }
     process.spawn("settings reload", reloader.run(reloads));
-    let diverged = DivergedEdge::watch(process, &member);
-    let serving = serve(process, member, proxy.gateway, api_servers, &status_api);
-    let check_settings = || prepare(&prepared.args).map(drop);
-    Ok(diverged.during(process, check_settings, serving).await)
+    Ok(serve(process, member, proxy.gateway, api_servers, &status_api).await)
 }
 
 /// Waits until the node has to end, and stops its parts.

@@ -36,6 +36,10 @@ impl ApplyTimes {
         entries.get(at).filter(|_| known).map(|(_, moment)| *moment)
     }
 
+    pub(crate) fn clear(&self) {
+        self.entries().clear();
+    }
+
     fn entries(&self) -> MutexGuard<'_, VecDeque<(Revision, Instant)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

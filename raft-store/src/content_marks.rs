@@ -32,6 +32,10 @@ impl ContentMarks {
         });
     }
 
+    pub(crate) fn clear(&self) {
+        self.marks().clear();
+    }
+
     pub fn latest(&self) -> Option<ContentMark> {
         self.marks().back().copied()
     }

@@ -2,7 +2,7 @@
 //! member, but gets committed entries from any node, and is never asked for a vote.
 //!
 //! Entries are synced before they are applied, and the whole log is applied at the start. So an edge never serves
-//! an older revision than before, also after a power failure.
+//! an older revision than before, also after a power failure, unless the cluster has lost that revision.
 
 use crate::{
     content_marks::ContentMarks,
@@ -12,7 +12,7 @@ use crate::{
     options::INSTALL_WAIT,
     recover::TERMS_SKIPPED,
     service,
-    state_machine::lacks_latest_event,
+    state_machine::{StateMachine, lacks_latest_event, open_checked},
     store::RaftStore,
     types::{Entry, LogId, Vote},
 };
@@ -168,7 +168,7 @@ impl RaftStore {
     }
 
     /// Every entry in the log of an edge is committed, so it can be applied without asking anybody.
-    pub(crate) async fn apply_own_log(&self) -> Result<(), String> {
+    pub async fn apply_own_log(&self) -> Result<(), String> {
         let Some(last) = self.feed().last_log_id().map_err(|e| e.to_string())? else {
             return Ok(());
         };
@@ -226,6 +226,24 @@ impl RaftStore {
             .map_err(|error| EdgeError::Stopped(error.to_string()))
     }
 
+    /// Replaces log and state by the current state of the cluster, whatever this edge has. That begins the next
+    /// [generation](troop_store::Store::generation). Nothing changes unless all of it arrives.
+    pub async fn replace_state(
+        &self,
+        parts: impl Stream<Item = Result<wire::SnapshotPart, Status>> + Unpin,
+    ) -> Result<(), EdgeError> {
+        let (_, Snapshot { meta, snapshot }) = service::receive(self.state(), parts).await?;
+        let own = self.last_entry()?.unwrap_or_default();
+        let is_of_cluster = |last: LogId| !is_after_recovery(own.term, last.leader_id.term);
+        if !self.is_edge() || !meta.last_log_id.is_some_and(is_of_cluster) {
+            return Err(EdgeError::DoesNotFollow { last: own.index });
+        }
+        self.apply_own_log().await.map_err(EdgeError::Stopped)?;
+        let received = tokio::task::block_in_place(|| open_checked(self.state(), &meta, &snapshot));
+        let received = received.map_err(|error| EdgeError::Invalid(error.to_string()))?;
+        self.restart_with(received).await.map_err(EdgeError::Stopped)
+    }
+
     /// Whether the cluster has lost changes of this node.
     fn has_more_than(&self, received: &SnapshotDir) -> Result<bool, DiskError> {
         lacks_latest_event(&OpenState::open_read_only(received)?, &self.state().current())
@@ -236,7 +254,23 @@ impl RaftStore {
         &self,
         edge: u64,
     ) -> Result<impl Stream<Item = wire::SnapshotPart> + Send + use<>, Status> {
-        let Snapshot { meta, snapshot } = self.latest_snapshot().await.map_err(Status::unavailable)?;
+        self.parts_of(self.latest_snapshot().await, edge)
+    }
+
+    /// The state as it is now. The latest snapshot may be hours old, and the edge serves what it gets at once.
+    pub async fn current_parts(
+        &self,
+        edge: u64,
+    ) -> Result<impl Stream<Item = wire::SnapshotPart> + Send + use<>, Status> {
+        self.parts_of(self.snapshot_by(|state_machine| state_machine.copy()).await, edge)
+    }
+
+    fn parts_of(
+        &self,
+        taken: Result<Snapshot, String>,
+        edge: u64,
+    ) -> Result<impl Stream<Item = wire::SnapshotPart> + Send + use<>, Status> {
+        let Snapshot { meta, snapshot } = taken.map_err(Status::unavailable)?;
         let last = meta.last_log_id;
         let last = last.ok_or_else(|| Status::unavailable("this node has no entries yet"))?;
         let header = convert::snapshot_header_out(&vote_of(last), &meta, stream::FORMAT);
@@ -250,8 +284,16 @@ impl RaftStore {
             return Ok(found);
         }
         // Raft itself has needed none since this node started.
-        let taken = self.raft().with_state_machine(|state_machine| {
-            let taken = state_machine.take_snapshot().map_err(|e| e.to_string());
+        self.snapshot_by(StateMachine::take_snapshot).await
+    }
+
+    async fn snapshot_by(
+        &self,
+        take: fn(&mut StateMachine) -> Result<Snapshot, DiskError>,
+    ) -> Result<Snapshot, String> {
+        let raft = self.raft();
+        let taken = raft.with_state_machine(move |state_machine| {
+            let taken = take(state_machine).map_err(|e| e.to_string());
             Box::pin(async move { taken })
         });
         taken.await.map_err(|e| e.to_string())?

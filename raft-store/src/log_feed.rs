@@ -105,6 +105,11 @@ impl LogFeed {
         self.log.last_log_id()
     }
 
+    /// The log was emptied.
+    pub(crate) fn forget_entries(&self) {
+        self.recent().clear();
+    }
+
     fn check_has(&self, last: LogId) -> Result<(), FeedError> {
         let applied = self.applied_from(last.index)?;
         let own = if applied.index == last.index {

@@ -81,7 +81,7 @@ impl PeerService {
         Ok((message, is_accepted))
     }
 
-    fn raft(&self) -> &Raft {
+    fn raft(&self) -> Raft {
         self.store.raft()
     }
 
@@ -141,7 +141,8 @@ impl peer_server::Peer for PeerService {
             })
             .take_while(|request| future::ready(request.is_ok()))
             .filter_map(|request| future::ready(request.ok()));
-        let replies = self.raft().stream_append(requests);
+        let raft = self.raft();
+        let replies = raft.stream_append(requests);
         let store = Arc::clone(&self.store);
         let replies = replies.map(move |reply| match reply {
             Ok(result) => {

@@ -6,6 +6,7 @@
 //! metadata.
 
 mod chunked;
+mod successor;
 
 use crate::{
     apply_times::ApplyTimes,
@@ -31,7 +32,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{
     io,
     pin::pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
 };
 use tokio::sync::watch::{self, error::RecvError};
 use troop_store::{
@@ -54,6 +55,9 @@ pub struct Progress {
     pub applied: watch::Sender<Option<LogId>>,
     pub apply_times: Arc<ApplyTimes>,
     pub content_marks: Arc<ContentMarks>,
+    generation: Arc<Mutex<u64>>,
+    /// Closed when the state machine has ended, which may be after Raft.
+    pub(crate) state_machines: watch::Sender<()>,
 }
 
 impl Progress {
@@ -81,6 +85,7 @@ pub struct StateMachine {
     log: Option<LogReader>,
     /// Bytes of the entries that were applied since Raft took the last snapshot.
     log_bytes: usize,
+    _running: watch::Receiver<()>,
     failure: Arc<OnceLock<String>>,
 }
 
@@ -94,8 +99,11 @@ impl StateMachine {
             applied: watch::Sender::new(None),
             apply_times: Arc::default(),
             content_marks: Arc::default(),
+            generation: Arc::default(),
+            state_machines: watch::Sender::new(()),
         };
         let state_machine = StateMachine {
+            _running: progress.state_machines.subscribe(),
             state,
             progress,
             snapshot: None,
@@ -263,6 +271,25 @@ fn membership_in(state: &OpenState) -> Result<StoredMembership, DiskError> {
         None => Ok(StoredMembership::default()),
         Some(stored) => stored.try_into().map_err(|what| damaged(state, what)),
     }
+}
+
+/// Opens a received state beside the current one, if this version can use it.
+pub(crate) fn open_checked(
+    state: &StateDb,
+    meta: &SnapshotMeta,
+    snapshot: &SnapshotDir,
+) -> Result<OpenState, DiskError> {
+    let received = state.open_received(snapshot)?;
+    check_feature_level(&received)?;
+    let holds = (applied_in(&received)?, membership_in(&received)?);
+    if holds != (meta.last_log_id, meta.last_membership.clone()) {
+        let what = format!(
+            "the snapshot says it is of {:?} and is of {:?}",
+            meta.last_log_id, holds.0
+        );
+        return Err(damaged(&received, what));
+    }
+    Ok(received)
 }
 
 /// Whether a received state lacks the latest event of this node, although its history reaches back that far. Whoever
@@ -461,16 +488,7 @@ impl StateMachine {
 
     fn install(&mut self, meta: &SnapshotMeta, snapshot: &SnapshotDir) -> Result<(), DiskError> {
         self.state.hit(Failpoint::Install, Timing::Before)?;
-        let received = self.state.open_received(snapshot)?;
-        check_feature_level(&received)?;
-        let holds = (applied_in(&received)?, membership_in(&received)?);
-        if holds != (meta.last_log_id, meta.last_membership.clone()) {
-            let what = format!(
-                "the snapshot says it is of {:?} and is of {:?}",
-                meta.last_log_id, holds.0
-            );
-            return Err(damaged(&received, what));
-        }
+        let received = open_checked(&self.state, meta, snapshot)?;
         let own = self.state.current();
         if lacks_latest_event(&received, &own)? {
             let what = "it has changes that the cluster has lost, probably because other nodes were restored from old copies";
@@ -488,13 +506,19 @@ impl StateMachine {
     pub(crate) fn take_snapshot(&mut self) -> Result<Snapshot, DiskError> {
         // Sync first: once a snapshot exists the log before it may be purged.
         self.state.sync()?;
+        let taken = self.copy()?;
+        self.snapshot = Some((taken.meta.clone(), taken.snapshot.clone()));
+        Ok(taken)
+    }
+
+    /// A snapshot that Raft does not know of.
+    pub(crate) fn copy(&self) -> Result<Snapshot, DiskError> {
         let state = self.state.current();
         let meta = SnapshotMeta {
             last_log_id: applied_in(&state)?,
             last_membership: membership_in(&state)?,
         };
         let snapshot = self.state.checkpoint()?;
-        self.snapshot = Some((meta.clone(), snapshot.clone()));
         Ok(Snapshot { meta, snapshot })
     }
 }

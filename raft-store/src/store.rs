@@ -8,6 +8,7 @@ pub(crate) mod leader;
 mod leading;
 mod measuring;
 mod read_index;
+mod restart;
 mod turns;
 
 use crate::{
@@ -27,7 +28,7 @@ use openraft::{
 use std::{
     error::Error as _,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -84,7 +85,9 @@ impl DiskSpace {
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
 pub struct RaftStore {
-    raft: Raft,
+    raft: RwLock<Raft>,
+    /// Locked while an edge restarts Raft. Then it has the new instance, for the task that watched the former one.
+    successor: Arc<Mutex<Option<Raft>>>,
     options: Options,
     cluster: String,
     state: StateDb,
@@ -146,6 +149,9 @@ impl RaftStore {
             .holding(Arc::clone(&holds))
             .of_log(log.reader());
         log.check_continuity(state_machine.applied()?)?;
+        if options.is_edge {
+            log.resume_if_empty(state_machine.applied()?)?;
+        }
         let progress = state_machine.progress();
         let feed = LogFeed::new(log.reader(), progress.applied.subscribe(), Arc::clone(&holds));
         let network = Network::new(connector, cluster.clone(), options.node_id, Arc::clone(&holds));
@@ -156,9 +162,11 @@ impl RaftStore {
             .await
             .map_err(|e| OpenError::Start(e.to_string()))?;
         let (leader, leader_changes) = watch::channel(None);
-        let stopped = watch_raft(&raft, leader, Arc::clone(&own_reason));
+        let successor = Arc::new(Mutex::new(None));
+        let stopped = watch_raft(&raft, Arc::clone(&successor), leader, Arc::clone(&own_reason));
         let store = Arc::new(RaftStore {
-            raft,
+            raft: RwLock::new(raft),
+            successor,
             options,
             cluster,
             state,
@@ -209,7 +217,7 @@ impl RaftStore {
     }
 
     pub fn status(&self) -> RaftStatus {
-        let metrics = self.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let has_resigned = metrics.state == openraft::ServerState::Leader
             && metrics.current_term == self.resigned_term.load(Ordering::Relaxed);
@@ -274,7 +282,7 @@ impl RaftStore {
 
     /// Index of the last entry that was removed from the beginning of the log.
     pub fn purged_index(&self) -> u64 {
-        let metrics = self.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         metrics.purged.as_ref().map_or(0, |purged| purged.index)
     }
@@ -283,11 +291,12 @@ impl RaftStore {
     /// taken first, so this is to be repeated until [`RaftStore::purged_index`] shows that they are gone.
     pub async fn purge_log(&self, upto: u64) {
         let snapshot = {
-            let metrics = self.raft.metrics();
+            let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();
             metrics.snapshot.as_ref().map_or(0, |snapshot| snapshot.index)
         };
-        let trigger = self.raft.trigger();
+        let raft = self.raft();
+        let trigger = raft.trigger();
         // An error means that Raft has stopped.
         let _ = if snapshot < upto {
             trigger.snapshot().await
@@ -298,9 +307,11 @@ impl RaftStore {
 
     /// Stops Raft. The applied state stays readable.
     pub async fn stop(&self) {
-        if let Err(error) = self.raft.shutdown().await {
+        let no_restart = self.successor.lock().await;
+        if let Err(error) = self.raft().shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
+        drop(no_restart);
         if let Err(error) = self.log.write_queued() {
             tracing::warn!(%error, "writing the log at shutdown failed; no acknowledged entry is lost");
         }
@@ -316,8 +327,8 @@ impl RaftStore {
         self.stop().await;
     }
 
-    pub(crate) fn raft(&self) -> &Raft {
-        &self.raft
+    pub(crate) fn raft(&self) -> Raft {
+        self.raft.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn progress(&self) -> &Progress {
@@ -359,7 +370,7 @@ impl RaftStore {
 
     /// The address in the membership, which may be outdated.
     pub(crate) fn listed_address(&self, node_id: u64) -> Option<String> {
-        let metrics = self.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let peer = metrics.membership_config.membership().get_node(&node_id)?;
         Some(peer.address.clone())
@@ -407,15 +418,22 @@ fn warn_if_log_is_short(options: &Options) {
 /// closed shows the end.
 fn watch_raft(
     raft: &Raft,
+    successor: Arc<Mutex<Option<Raft>>>,
     leader: watch::Sender<Option<u64>>,
     own_reason: Arc<OnceLock<String>>,
 ) -> watch::Receiver<Option<String>> {
     let (stopped, watched) = watch::channel(None);
     // The receivers only: a handle on Raft itself would keep it alive.
-    let (mut server, all) = (raft.server_metrics(), raft.metrics());
+    let (mut server, mut all) = (raft.server_metrics(), raft.metrics());
     tokio::spawn(async move {
         // On a follower they change with every message of the leader, too often to wake each waiting request.
-        while server.changed().await.is_ok() {
+        loop {
+            if server.changed().await.is_err() {
+                let Some(next) = successor.lock().await.take() else {
+                    break;
+                };
+                (server, all) = (next.server_metrics(), next.metrics());
+            }
             let now = server.borrow_watched().current_leader;
             leader.send_if_modified(|known| std::mem::replace(known, now) != now);
         }

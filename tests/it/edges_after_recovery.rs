@@ -45,7 +45,7 @@ fn an_edge_gives_up_changes_that_were_lost_with_the_majority() {
         cluster.wait_same_state();
         cluster.node_mut(edge).wait_healthy();
         cluster.node(edge).fetch("/kept").expecting(200);
-        cluster.node(edge).fetch("/lost").expecting(404);
+        crate::returning_edges::wait_for_status(cluster.node(edge), "/lost", 404);
         cluster.node(edge).admin().get("/services/new").expecting(200);
     });
 }

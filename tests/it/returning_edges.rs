@@ -1,10 +1,11 @@
 //! Edges that no longer fit their cluster.
 
 use serde_json::json;
-use std::fs;
+use std::{fs, time::Duration};
 use troop_tests::{
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
+    load::LoadGenerator,
     node::{Node, copy_directory},
     origin::Origin,
 };
@@ -17,8 +18,16 @@ fn wait_for_reason(node: &Node, text: &str) {
     });
 }
 
+#[track_caller]
+pub fn wait_for_status(node: &Node, path: &str, expected: u16) {
+    eventually(DEADLINE, &format!("{path} responds with {expected}"), || {
+        let status = node.fetch(path).status;
+        (status == expected).then_some(()).ok_or(status)
+    });
+}
+
 #[test]
-fn after_old_disks_are_put_back_an_edge_saves_its_state_and_refuses_a_deleted_key() {
+fn after_old_disks_are_put_back_an_edge_refuses_a_deleted_key_and_fails_no_request() {
     let origin = Origin::start("origin");
     with_cluster(1, |cluster| {
         let edge = cluster.join("edge");
@@ -28,6 +37,7 @@ fn after_old_disks_are_put_back_an_edge_saves_its_state_and_refuses_a_deleted_ke
             ("/plugins", json!({"name": "key-auth"})),
             ("/consumers", json!({"username": "ann"})),
             ("/consumers/ann/key-auth", json!({"key": "k"})),
+            ("/consumers/ann/key-auth", json!({"key": "kept"})),
         ] {
             admin.post(path, &body).expecting(201);
         }
@@ -36,9 +46,10 @@ fn after_old_disks_are_put_back_an_edge_saves_its_state_and_refuses_a_deleted_ke
         copy_directory(&cluster.node(1).data_dir(), &copy);
         cluster.node_mut(1).start();
         cluster.node_mut(1).wait_healthy();
-        admin
-            .post("/consumers", &json!({"username": "lost"}))
-            .expecting(201);
+        // More changes than follow, so that the revision of the edge goes back.
+        for name in ["a", "b", "c", "lost"] {
+            admin.publish(name, origin.address(), &format!("/{name}"));
+        }
         cluster.wait_same_state();
         cluster.node_mut(edge).stop();
         cluster.node_mut(1).stop();
@@ -53,11 +64,24 @@ fn after_old_disks_are_put_back_an_edge_saves_its_state_and_refuses_a_deleted_ke
         cluster.node_mut(edge).start();
         wait_for_reason(cluster.node(edge), "cannot replace its state");
         wait_for_reason(cluster.node(1), "edge_diverged");
+        cluster.node(edge).fetch("/lost?apikey=k").expecting(200);
+        let proxy = cluster.node(edge).addresses().proxy;
+        let load = LoadGenerator::start(&[proxy], "/shop?apikey=kept", Duration::from_millis(10));
         fs::remove_file(&saved).unwrap();
 
-        cluster.wait_same_state();
+        wait_for_status(cluster.node(edge), "/shop?apikey=k", 401);
+        wait_for_status(cluster.node(edge), "/lost?apikey=kept", 404);
+        admin.publish("later", origin.address(), "/later");
+        wait_for_status(cluster.node(edge), "/later?apikey=kept", 200);
         cluster.node_mut(edge).wait_healthy();
-        cluster.node(edge).fetch("/shop?apikey=k").expecting(401);
+        eventually(DEADLINE, "the edge reports the revision that it serves", || {
+            let served = cluster.node(edge).admin().status()?["served_revision"].clone();
+            (served == admin.digest()?["revision"])
+                .then_some(())
+                .ok_or(served.to_string())
+        });
+        let (_, stats) = load.finish().remove(0);
+        assert_eq!(stats.failed, 0, "{stats:?}");
         let file = fs::read_dir(&saved).unwrap().next().unwrap().unwrap().file_name();
         for n in [1, edge] {
             wait_for_reason(cluster.node(n), file.to_str().unwrap());

@@ -76,7 +76,7 @@ impl LuaPlugins {
                     return;
                 }
                 let now = both(&gateway, &known);
-                served.send_if_modified(|served| std::mem::replace(served, now.max(*served)) < now);
+                served.send_if_modified(|served| std::mem::replace(served, now) != now);
             }
         };
         tasks.spawn(

@@ -1,7 +1,7 @@
 //! This node as a part of its cluster: the store, the peer port, and the configuration that it starts with.
 
 use super::{
-    cluster_tasks,
+    cluster_tasks, diverged_edge,
     identity::Identity,
     process::{ExitReason, Process},
 };
@@ -84,6 +84,7 @@ impl Member {
             crate::cluster::config_budget::start(settings, &cluster, plugins.clone(), process.background());
         let versions = Arc::new(ClusterVersions(Arc::clone(&cluster)));
         let records = LevelledStore::new(records, versions, Some(budget), plugins.clone());
+        diverged_edge::start(process, &cluster, &store);
         let registering = Arc::clone(&cluster).bootstrap_or_register(new_authority, seeds);
         process.spawn_on_raft("registration", registering);
         let announcing = Arc::clone(&cluster);

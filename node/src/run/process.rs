@@ -19,8 +19,6 @@ pub struct Process<'a> {
 
 pub enum ExitReason {
     Stopped,
-    /// The binary is executed again.
-    Restart,
     Removed,
     Duplicate,
 }

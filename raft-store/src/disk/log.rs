@@ -201,14 +201,38 @@ impl LogStore {
     /// Lets an empty log begin after a position that the state has, and syncs it.
     pub fn begin_after(&self, position: LogId) -> Result<(), DiskError> {
         let leader = position.leader_id;
+        self.begin_with(position, Vote::new(leader.term, leader.node_id))
+    }
+
+    fn begin_with(&self, position: LogId, vote: Vote) -> Result<(), DiskError> {
         let purged = self.encode_mark(PURGED, &StoredLogId::from(position))?;
-        let vote = Vote::new(leader.term, leader.node_id);
         let vote = self.encode_mark(VOTE, &StoredVote::from(&vote))?;
         self.write(|batch| {
             batch.put_cf(self.family(META), PURGED, purged);
             batch.put_cf(self.family(META), VOTE, vote);
         })?;
         self.syncer.sync().map_err(layout::file("sync", &self.path))
+    }
+
+    /// Empties the log of an edge whose state has all entries, while Raft does not run.
+    pub(crate) fn clear(&self) -> Result<(), DiskError> {
+        self.state.sync()?;
+        self.tail().keep(0..0);
+        self.write(|batch| {
+            batch.delete_range_cf(self.family(LOG), key_of(0), key_of(u64::MAX));
+            batch.delete_cf(self.family(META), PURGED);
+            batch.delete_cf(self.family(META), COMMITTED);
+        })?;
+        self.syncer.sync().map_err(layout::file("sync", &self.path))
+    }
+
+    /// Lets the log of an edge continue its state after [`LogStore::clear`]. The vote may go back: nobody counts it.
+    pub(crate) fn resume_if_empty(&self, applied: Option<LogId>) -> Result<(), DiskError> {
+        let (Some(applied), None) = (applied, self.last_log_id()?) else {
+            return Ok(());
+        };
+        let leader = applied.leader_id;
+        self.begin_with(applied, Vote::new_committed(leader.term, leader.node_id))
     }
 
     /// One entry, without an iterator: that would look into every table of the log.
@@ -392,6 +416,10 @@ pub struct LogReader {
 }
 
 impl LogReader {
+    pub(crate) fn store(&self) -> LogStore {
+        self.log.clone()
+    }
+
     pub(crate) fn last_log_id(&self) -> Result<Option<LogId>, io::Error> {
         Ok(self.log.last_log_id()?)
     }

@@ -46,7 +46,7 @@ impl RaftStore {
 
     fn view(&self) -> View {
         let disk = self.disk_times();
-        let metrics = self.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let voters = || metrics.membership_config.membership().voter_ids();
         // A voter whose removal is not committed may be the only one whose log can win.
@@ -79,24 +79,24 @@ impl RaftStore {
         // openraft's own lease is longer than ours, and it ends one early only for a transfer of leadership. This one
         // is to nobody. Errors mean that Raft has stopped.
         let transfer = TransferLeaderRequest::<Types>::new(vote, NOBODY, None);
-        let _ = self.raft.handle_transfer_leader(transfer).await;
-        let _ = self.raft.trigger().elect(true).await;
+        let _ = self.raft().handle_transfer_leader(transfer).await;
+        let _ = self.raft().trigger().elect(true).await;
     }
 
     /// Whether this node leads and a majority has answered it lately, or follows a leader that it has heard lately.
     pub(super) fn holds_lease(&self) -> bool {
         let (lease, leader) = (self.election_timing().lease(), self.status().leader);
         if leader == Some(self.node_id()) {
-            return is_followed(&self.raft.metrics().borrow_watched(), lease);
+            return is_followed(&self.raft().metrics().borrow_watched(), lease);
         }
-        let has_leader = self.raft.metrics().borrow_watched().current_leader.is_some();
+        let has_leader = self.raft().metrics().borrow_watched().current_leader.is_some();
         let is_heard = self.leader_silence().is_some_and(|silence| silence < lease);
         has_leader && is_heard && !self.leader_contact.is_given_up()
     }
 
     /// The leader with this vote hands over or steps down.
     pub(crate) fn end_lease_of(&self, vote: &Vote) {
-        if self.raft.metrics().borrow_watched().vote == *vote {
+        if self.raft().metrics().borrow_watched().vote == *vote {
             self.leader_contact.give_up();
         }
     }
@@ -115,7 +115,7 @@ impl RaftStore {
             leadership_transfer_from: Some(self.vote_now().await.map_err(unavailable)?),
             ..request
         };
-        self.raft.vote(request).await.map_err(unavailable)
+        self.raft().vote(request).await.map_err(unavailable)
     }
 
     /// A pre-vote changes nothing, so it is answered here, by the rules for a vote.

@@ -59,6 +59,10 @@ impl Store for RaftStore {
         self.progress.revision.subscribe()
     }
 
+    fn generation(&self) -> u64 {
+        self.progress.generation()
+    }
+
     fn applied_at(&self, revision: Revision) -> Option<std::time::Instant> {
         self.progress.apply_times.of(revision)
     }

@@ -58,7 +58,7 @@ impl RaftStore {
     }
 
     async fn append_and_apply(&self, packed: Bytes) -> LocalWrite {
-        match self.raft.client_write(Packed(packed)).await {
+        match self.raft().client_write(Packed(packed)).await {
             Ok(response) => match response.data {
                 ApplyResponse(Some(outcome)) => LocalWrite::Done(outcome),
                 ApplyResponse(None) => {
@@ -82,7 +82,8 @@ impl RaftStore {
         caller: Option<(u64, Vote)>,
     ) -> Result<u64, (Option<u64>, String)> {
         // openraft asks the followers only if its lease has run out. The read relies on the confirmation below.
-        match self.raft.get_read_log_id(LinearizerOption::new(None, true)).await {
+        let raft = self.raft();
+        match raft.get_read_log_id(LinearizerOption::new(None, true)).await {
             // Read the index before confirming leadership: everything acknowledged before the read is at or
             // below it.
             Ok((read, _applied)) => {

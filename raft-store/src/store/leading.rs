@@ -73,7 +73,7 @@ impl RaftStore {
         match troubles.reason_to_step_down(look, &observations, Instant::now()) {
             Some(reason) => self.step_down(status.term, successor, reason).await,
             // An error means that Raft has stopped.
-            None => drop(self.raft.trigger().heartbeat().await),
+            None => drop(self.raft().trigger().heartbeat().await),
         }
     }
 
@@ -85,14 +85,14 @@ impl RaftStore {
         let lease = self.timing().lease();
         let to = successor.unwrap_or(self.node_id());
         // Errors mean that Raft has stopped, or that the time is over.
-        let _ = self.raft.trigger().transfer_leader(to).await;
+        let _ = self.raft().trigger().transfer_leader(to).await;
         if successor.is_some() {
-            let waiting = self.raft.wait(Some(lease));
+            let waiting = self.raft().wait(Some(lease));
             let _ = waiting
                 .metrics(|now| now.current_term > term, "the next term")
                 .await;
         }
-        if self.raft.metrics().borrow_watched().state != ServerState::Leader {
+        if self.raft().metrics().borrow_watched().state != ServerState::Leader {
             return;
         }
         // openraft's leader stays until it sees a higher vote. This one is lower than that of any real candidate in the
@@ -102,7 +102,7 @@ impl RaftStore {
             last_log_id: Some(LogId::new(Vote::new(term + 1, NOBODY).leader_id, 0)),
             leadership_transfer_from: Some(Vote::new_committed(term, self.node_id())),
         };
-        let _ = timeout(lease, self.raft.vote(request)).await;
+        let _ = timeout(lease, self.raft().vote(request)).await;
     }
 }
 

@@ -94,7 +94,7 @@ impl RaftStore {
     }
 
     pub(super) fn commit_progress(&self) -> CommitProgress {
-        let metrics = self.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let committed = metrics.local_committed.map_or(0, |id| id.index);
         self.measurements
@@ -151,7 +151,7 @@ impl RaftStore {
 
     /// The delay that the timing of this node must allow for.
     fn delay(&self) -> Delay {
-        let leader = self.raft.metrics().borrow_watched().current_leader;
+        let leader = self.raft().metrics().borrow_watched().current_leader;
         let voters = self.members().into_iter().filter(|member| member.voter);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
         let own_sync = self.disk_times().sync.unwrap_or_default();

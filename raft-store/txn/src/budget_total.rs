@@ -38,7 +38,8 @@ impl ConfigBudget {
                 total += self.bytes_of(entity, Some(&row?.1.value[..]));
             }
         }
-        self.remember(view.revision(), total);
+        // Also instead of a later revision, which may be of a state that was replaced.
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some((view.revision(), total));
         Ok(total)
     }
 }

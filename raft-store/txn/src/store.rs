@@ -152,6 +152,13 @@ pub trait Store: Send + Sync + 'static {
     /// The last revision applied on this node, and each one after it.
     fn applied(&self) -> watch::Receiver<Revision>;
 
+    /// How often this process has replaced the state by one that does not continue it, as an edge does when the cluster
+    /// has lost changes. Revisions only grow within a generation, and mean nothing in another. A store that wraps
+    /// another must pass this on.
+    fn generation(&self) -> u64 {
+        0
+    }
+
     /// When a revision was applied on this node. `None` if that was long ago or the store does not record it.
     fn applied_at(&self, _revision: Revision) -> Option<Instant> {
         None

@@ -2,7 +2,7 @@
 //! once and in commit order, and a slow one does not delay writers or others.
 //!
 //! When the history was compacted beyond the position, [`Subscription::next`] fails and the subscriber must
-//! read the current state.
+//! read the current state. So it does when the state was replaced; the position is zero then.
 
 use crate::{
     revision::Revision,
@@ -18,6 +18,7 @@ pub struct Subscription {
     store: Arc<dyn Store>,
     applied: watch::Receiver<Revision>,
     after: Revision,
+    generation: u64,
 }
 
 impl Subscription {
@@ -25,10 +26,24 @@ impl Subscription {
     pub fn new(store: Arc<dyn Store>, after: Revision) -> Self {
         let applied = store.applied();
         Subscription {
+            generation: store.generation(),
             store,
             applied,
             after,
         }
+    }
+
+    /// For a revision that was read while the node started, and so perhaps from a state that was replaced since.
+    pub fn since_start(store: Arc<dyn Store>, after: Revision) -> Self {
+        Subscription {
+            generation: 0,
+            ..Subscription::new(store, after)
+        }
+    }
+
+    /// The [`Store::generation`] of the position.
+    pub fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// The revision up to which events were returned.
@@ -41,13 +56,27 @@ impl Subscription {
         self.after = self.after.max(revision);
     }
 
+    /// Waits until [`Subscription::next`] has a result. False when the store has stopped.
+    pub async fn wait(&mut self) -> bool {
+        let is_due = |now: &Revision| *now > self.after || self.store.generation() != self.generation;
+        self.applied.wait_for(is_due).await.is_ok()
+    }
+
     /// The next page of events, as soon as there is one; `None` when the store has stopped.
     pub async fn next(&mut self) -> Result<Option<EventPage>, EventsError> {
-        let after = self.after;
-        if self.applied.wait_for(|now| *now > after).await.is_err() {
+        if !self.wait().await {
             return Ok(None);
         }
-        let page = self.store.events(self.after, PAGE_EVENTS)?;
+        let page = self.store.events(self.after, PAGE_EVENTS);
+        // After the read, which may have been of the next state.
+        let generation = self.store.generation();
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            return Err(EventsError::Compacted {
+                after: std::mem::take(&mut self.after),
+                floor: *self.applied.borrow(),
+            });
+        }
+        let page = page?;
         self.after = page.upto;
         Ok(Some(page))
     }

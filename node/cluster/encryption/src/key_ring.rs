@@ -38,6 +38,8 @@ pub(crate) struct KeyRing {
     /// Of the row; none without one.
     pub revision: Option<Revision>,
     keys: BTreeMap<u32, DataKey>,
+    /// A replaced state can have another row at the same revision.
+    row: Option<Row>,
 }
 
 /// Why a node cannot read the configuration.
@@ -180,7 +182,7 @@ impl Keys {
     pub(crate) fn ring(&self, view: &dyn ReadView) -> Result<Arc<KeyRing>, ViewError> {
         let row = view.get(&ring_key())?;
         let last = self.last.load();
-        if last.revision == row.as_ref().map(|row| row.modified) {
+        if last.row == row {
             return Ok(Arc::clone(&last));
         }
         let ring = row.map_or_else(
@@ -225,6 +227,7 @@ impl KeyRing {
         Ok(KeyRing {
             keys,
             revision: Some(row.modified),
+            row: Some(row.clone()),
             stored,
         })
     }

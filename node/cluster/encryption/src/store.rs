@@ -65,6 +65,10 @@ impl Store for EncryptedStore {
         self.store.summary()
     }
 
+    fn generation(&self) -> u64 {
+        self.store.generation()
+    }
+
     fn applied(&self) -> watch::Receiver<Revision> {
         self.store.applied()
     }

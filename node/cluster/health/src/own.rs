@@ -173,7 +173,7 @@ fn other_claims(own: &OwnState) -> Vec<Reason> {
         reasons.push(reason(
             Code::EdgeDiverged,
             "this edge serves changes that the cluster has lost",
-            "It saves them in a file, and restarts itself to get the cluster's configuration",
+            "It saves them in a file, and then takes the cluster's configuration",
         ));
     }
     reasons

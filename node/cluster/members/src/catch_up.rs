@@ -34,7 +34,8 @@ impl Cluster {
                 return Err(ReadError::Stopped(reason));
             }
             let first_index = self.edges.first_index();
-            let is_like_source = first_index.is_some_and(|index| status.applied_index >= index);
+            let is_like_source =
+                first_index.is_some_and(|index| status.applied_index >= index) || self.store.generation() > 0;
             // The id is the revision that admitted this node. The source may be behind it.
             let is_admitted = self.store.applied().borrow().get() >= self.node_id();
             // A cluster that has lost changes may have lost that one.

@@ -107,11 +107,14 @@ pub struct Cluster {
     /// Why the last read of the admitted nodes failed.
     pub(crate) records_error: watch::Sender<Option<String>>,
     foreign_connection: Mutex<Option<Instant>>,
+    pub(crate) save_state: OnceLock<SaveState>,
     served: OnceLock<watch::Receiver<Revision>>,
     encryption_keys: OnceLock<Vec<String>>,
     query_handler: OnceLock<Arc<dyn QueryHandler>>,
     departure: watch::Sender<Option<Departure>>,
 }
+
+type SaveState = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 impl Cluster {
     /// Connections are driven on `runtime`. The data plane may start later and is set with
@@ -153,6 +156,7 @@ impl Cluster {
             exclusion: watch::Sender::new(None),
             records_error: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
+            save_state: OnceLock::new(),
             served: OnceLock::new(),
             encryption_keys: OnceLock::new(),
             query_handler: OnceLock::new(),

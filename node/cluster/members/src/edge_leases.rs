@@ -259,8 +259,9 @@ impl Edges {
         *locked(&self.confirmed_index)
     }
 
-    pub(crate) fn set_diverged(&self) {
-        *locked(&self.diverged) = true;
+    /// Returns whether it was before.
+    pub(crate) fn set_diverged(&self, is_diverged: bool) -> bool {
+        std::mem::replace(&mut *locked(&self.diverged), is_diverged)
     }
 
     pub(crate) fn is_diverged(&self) -> bool {

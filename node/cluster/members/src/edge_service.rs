@@ -6,17 +6,18 @@
 
 use crate::{cluster::Cluster, edges::RELAYS_MAX};
 use futures_util::{
-    StreamExt,
+    Stream, StreamExt,
     stream::{self, BoxStream},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{Interval, MissedTickBehavior, interval, timeout},
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use troop_proto::peer::{self as wire, edges_server, follow_reply, follow_request};
 use troop_raft_store::{ClusterCheck, FeedError, Follower, network::admission, options::MESSAGE_MAX_BYTES};
+use troop_store::Store;
 use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 
 /// How often an edge learns whether there is a quorum: several times within the time that a leader is trusted
@@ -75,6 +76,11 @@ impl EdgeService {
         supplied
     }
 
+    fn snapshot_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let permit = Arc::clone(&self.snapshots).try_acquire_owned();
+        permit.map_err(|_| Status::resource_exhausted("other edges get a snapshot now"))
+    }
+
     /// Refuses an edge that this node cannot supply.
     fn check_path(&self, caller: u64) -> Result<(), Status> {
         let path = self.cluster.source_path();
@@ -94,6 +100,18 @@ impl EdgeService {
 }
 
 type Replies = BoxStream<'static, Result<wire::FollowReply, Status>>;
+type Parts = BoxStream<'static, Result<wire::SnapshotPart, Status>>;
+
+fn sending(
+    parts: impl Stream<Item = wire::SnapshotPart> + Send + 'static,
+    permit: OwnedSemaphorePermit,
+) -> Response<Parts> {
+    let parts = parts.map(move |part| {
+        let _held_until_the_end = &permit;
+        Ok(part)
+    });
+    Response::new(parts.boxed())
+}
 
 fn reply(part: follow_reply::Part) -> wire::FollowReply {
     wire::FollowReply { part: Some(part) }
@@ -102,7 +120,8 @@ fn reply(part: follow_reply::Part) -> wire::FollowReply {
 #[tonic::async_trait]
 impl edges_server::Edges for EdgeService {
     type FollowStream = Replies;
-    type FetchStream = BoxStream<'static, Result<wire::SnapshotPart, Status>>;
+    type FetchStream = Parts;
+    type FetchCurrentStream = Parts;
 
     async fn follow(
         &self,
@@ -116,6 +135,7 @@ impl edges_server::Edges for EdgeService {
         let Some(follow_request::Part::Start(start)) = first.and_then(|first| first.part) else {
             return Err(Status::invalid_argument("the first message has no start"));
         };
+        let generation = self.cluster.store.generation();
         let follower = match self.supply(caller, &start).await {
             Ok(follower) => follower,
             Err(FeedError::Purged(_)) => {
@@ -142,9 +162,13 @@ impl edges_server::Edges for EdgeService {
             awaited,
             status_due,
         };
-        let replies = stream::unfold(Some(following), |following| async move {
+        let replies = stream::unfold(Some(following), move |following| async move {
             let mut following = following?;
-            match following.next_part().await {
+            let next = following.next_part().await;
+            if following.lease.cluster.store.generation() != generation {
+                return Some((Err(Status::unavailable("this edge has replaced its state")), None));
+            }
+            match next {
                 Ok(Some(part)) => Some((Ok(reply(part)), Some(following))),
                 Ok(None) => None,
                 Err(status) => Some((Err(status), None)),
@@ -155,14 +179,18 @@ impl edges_server::Edges for EdgeService {
 
     async fn fetch(&self, request: Request<wire::Empty>) -> Result<Response<Self::FetchStream>, Status> {
         let caller = self.admit(&request)?;
-        let permit = Arc::clone(&self.snapshots).try_acquire_owned();
-        let permit = permit.map_err(|_| Status::resource_exhausted("other edges get a snapshot now"))?;
-        let parts = self.cluster.store.snapshot_parts(caller).await?;
-        let parts = parts.map(move |part| {
-            let _held_until_the_end = &permit;
-            Ok(part)
-        });
-        Ok(Response::new(parts.boxed()))
+        let permit = self.snapshot_permit()?;
+        Ok(sending(self.cluster.store.snapshot_parts(caller).await?, permit))
+    }
+
+    async fn fetch_current(&self, request: Request<wire::Empty>) -> Result<Response<Parts>, Status> {
+        let caller = self.admit(&request)?;
+        self.check_path(caller)?;
+        let permit = self.snapshot_permit()?;
+        if !self.cluster.becomes_current().await {
+            return Err(Status::unavailable("the source has no quorum"));
+        }
+        Ok(sending(self.cluster.store.current_parts(caller).await?, permit))
     }
 
     async fn wait_edges(

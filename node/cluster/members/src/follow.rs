@@ -12,10 +12,9 @@ use crate::{
     edges::{EdgesPeer, RELAYS_MAX},
     source::{News, Source},
     start_anew,
-    start_files::SEEDS_FILE,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::{convert::Infallible, io, path::PathBuf, pin::pin, time::Duration};
+use std::{convert::Infallible, pin::pin, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
@@ -28,6 +27,7 @@ use troop_raft_store::{
     options::{MESSAGE_MAX_BYTES, SNAPSHOT_TIMEOUT},
 };
 use troop_stdx::Backoff;
+use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 
 /// For a connection, and for the reply to the first message. An edge may be far from the members.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,8 +50,6 @@ const PATHLESS_MAX: Duration = Duration::from_secs(5);
 /// A source may be without a quorum for this long before others are asked, as during an election. It takes 1.4 s to
 /// notice, and [`crate::edge_service::STATUS_INTERVAL`] to tell.
 const QUORUMLESS_MAX: Duration = Duration::from_millis(500);
-/// Edges find a difference at the same time. They restart at random within this span, not all at once.
-const RESTART_SPREAD: Duration = Duration::from_secs(3);
 
 /// The nodes that answered at the addresses in `join`.
 #[derive(Default)]
@@ -68,12 +66,23 @@ enum Lost {
     Replaced,
     /// It has no quorum, and this node has.
     Outdated(Seed),
+    /// The cluster has lost changes that this node has.
+    Diverged,
     Failed(String),
 }
 
 impl From<String> for Lost {
     fn from(reason: String) -> Self {
         Lost::Failed(reason)
+    }
+}
+
+impl From<EdgeError> for Lost {
+    fn from(error: EdgeError) -> Self {
+        match error {
+            EdgeError::Diverged => Lost::Diverged,
+            other => Lost::Failed(other.to_string()),
+        }
     }
 }
 
@@ -100,6 +109,10 @@ impl Cluster {
                 match lost {
                     // Another one may have purged the log after its snapshot.
                     Lost::Replaced => same_again = Some(source),
+                    Lost::Diverged => {
+                        was_steady = self.take_state_of(&source).await;
+                        same_again = was_steady.then_some(source);
+                    }
                     Lost::Outdated(better) => {
                         tracing::info!(
                             left = source.id,
@@ -277,8 +290,7 @@ impl Cluster {
                     let news = news.map_err(|_| format!("silent for {SILENCE_MAX:?}"))?;
                     match news.map_err(|status| self.lost_by(&status))? {
                         News::Entries(entries) => {
-                            let appended = self.store.append_committed(entries).await;
-                            appended.map_err(|error| self.lost_by_error(&error))?;
+                            self.store.append_committed(entries).await?;
                         }
                         News::Status(status) => {
                             has_quorum.send_replace(status.has_quorum);
@@ -385,10 +397,10 @@ impl Cluster {
             let parts = client.fetch(wire::Empty {}).await;
             let parts = parts.map_err(|status| self.lost_by(&status))?.into_inner();
             let installed = self.store.install_newer(parts).await;
-            installed.map_err(|error| self.lost_by_error(&error))
+            installed.map_err(Lost::from)
         };
         match tokio::time::timeout(SNAPSHOT_TIMEOUT, installing).await {
-            Ok(installed) => Ok(installed?),
+            Ok(installed) => installed,
             Err(_) => Err(Lost::Failed(format!("no snapshot within {SNAPSHOT_TIMEOUT:?}"))),
         }
     }
@@ -405,6 +417,8 @@ impl Cluster {
         }
         self.endpoints.set_expected(status.has_endpoints);
         if status.has_quorum {
+            // It has accepted this node's state.
+            self.end_divergence();
             self.store.record_leader_contact();
             self.edges.confirm_index(status.applied_index);
         }
@@ -441,66 +455,60 @@ impl Cluster {
     }
 
     /// Handles a refusal: this node may have been removed, or the cluster has lost its changes.
-    fn lost_by(&self, status: &Status) -> String {
-        if status.code() == Code::DataLoss {
-            self.report_diverged();
+    fn lost_by(&self, status: &Status) -> Lost {
+        match status.code() {
+            Code::DataLoss => Lost::Diverged,
+            _ => Lost::Failed(self.check_refusal(status)),
         }
-        self.check_refusal(status)
     }
 
-    fn lost_by_error(&self, error: &EdgeError) -> String {
-        if matches!(error, EdgeError::Diverged) {
-            self.report_diverged();
+    /// Returns whether the state was replaced.
+    async fn take_state_of(&self, source: &Seed) -> bool {
+        if !self.edges.set_diverged(true) {
+            tracing::error!(
+                "this edge has changes that the cluster has lost, by `troop recover` or with restored disks"
+            );
         }
-        error.to_string()
+        let Ok((_, client, _)) = self.open(&source.address).await else {
+            return false;
+        };
+        let Err(status) = self.replace_state(client).await else {
+            self.end_divergence();
+            return true;
+        };
+        let reason = match status.code() {
+            Code::Unimplemented => self.start_anew_later(),
+            _ => self.check_refusal(&status),
+        };
+        incident::report(EdgeDiverged, "own", || {
+            format!("this edge cannot replace its state: {reason}")
+        });
+        false
     }
 
-    fn report_diverged(&self) {
-        if self.edges.is_diverged() {
-            return;
+    fn end_divergence(&self) {
+        if self.edges.set_diverged(false) {
+            incident::resolve(EdgeDiverged, "own");
+            start_anew::cancel(&self.dir);
         }
-        // A node that still waits for its first configuration has served nothing that is worth saving.
-        if self.dir.path().join(SEEDS_FILE).exists()
-            && let Err(error) = self.drop_state_at_next_start()
-        {
-            tracing::error!(%error, "cannot mark the data directory; remove this edge and join it again");
-        }
-        self.edges.set_diverged();
-        tracing::error!(
-            "this edge has changes that the cluster has lost, by `troop recover` or with restored disks"
-        );
     }
 
-    /// Completes when this is an edge that should replace its state now.
-    pub async fn until_diverged(&self) {
-        while !self.edges.is_diverged() {
-            sleep(REPORT_INTERVAL).await;
-        }
-        sleep(RESTART_SPREAD.mul_f64(rand::random())).await;
-    }
-
-    /// Whether this edge would get a state after a restart.
-    pub async fn finds_quorum(&self) -> bool {
-        start_anew::finds_quorum(&self.identity.load(), &self.runtime, &self.all_sources()).await
-    }
-
-    pub fn drop_state_at_next_start(&self) -> io::Result<()> {
-        start_anew::request(&self.dir, &self.all_sources()).map_err(io::Error::other)
-    }
-
-    /// Has the states that this edge has given up, as snapshot files.
-    pub fn saved_states_dir(&self) -> PathBuf {
-        self.dir.path().join("diverged")
-    }
-
-    fn all_sources(&self) -> Vec<Seed> {
+    /// Returns what an operator has to do.
+    fn start_anew_later(&self) -> String {
         // Any node may answer at the addresses in `join`. Behind a load balancer there are no others.
         let at_join = self.join.iter().filter(|address| **address != self.advertise);
         let at_join = at_join.map(|address| Seed {
             id: announce::ANY_NODE,
             address: address.clone(),
         });
-        let members = self.sources(&AtJoin::default(), &[]);
-        members.into_iter().chain(at_join).collect()
+        let sources: Vec<Seed> = self
+            .sources(&AtJoin::default(), &[])
+            .into_iter()
+            .chain(at_join)
+            .collect();
+        match start_anew::request(&self.dir, &sources) {
+            Ok(()) => "its source runs an earlier release; restart this edge".to_owned(),
+            Err(error) => format!("{error}; remove this edge and join it again"),
+        }
     }
 }

@@ -30,7 +30,9 @@ impl Cluster {
         let served = self.served().map(|served| *served.borrow());
         let needed = self.freshness.caught_up.get();
         troop_health::Freshness {
-            is_catching_up: needed.is_none_or(|needed| served < Some(*needed)),
+            is_catching_up: needed.is_none_or(|(generation, needed)| {
+                served < Some(*needed) && *generation == self.store.generation()
+            }),
             staleness_max: self.freshness.staleness_max.get().copied().flatten(),
             confirmed_ago: self.freshness.confirmed_at().map(|at| at.elapsed()),
         }
@@ -47,9 +49,11 @@ impl Cluster {
         while staleness_max.is_some()
             && let Some(at) = self.apply_latest().await
         {
-            let revision = *self.store.applied().borrow();
+            let mut revision = *self.store.applied().borrow();
             while !self.serves(revision, CONFIRM_INTERVAL).await {
                 sleep(LOOK_PAUSE).await;
+                // The state may have been replaced.
+                revision = revision.min(*self.store.applied().borrow());
             }
             *self.freshness.confirmed_at() = Some(at);
             sleep(CONFIRM_INTERVAL).await;
@@ -83,7 +87,7 @@ impl Cluster {
     pub(crate) fn set_caught_up(&self) {
         self.freshness
             .caught_up
-            .get_or_init(|| *self.store.applied().borrow());
+            .get_or_init(|| (self.store.generation(), *self.store.applied().borrow()));
     }
 
     /// Whether this node has, after a short wait, all that the cluster had at the call.
@@ -94,9 +98,10 @@ impl Cluster {
     /// Waits until this node has applied all that the cluster had at some recent time, and returns that time. None if
     /// the store has stopped.
     async fn apply_latest(&self) -> Option<Instant> {
-        let mut latest = None;
+        let (mut latest, mut generation) = (None, 0);
         loop {
-            if latest.is_none() {
+            if latest.is_none() || generation != self.store.generation() {
+                generation = self.store.generation();
                 latest = self.latest_index().await;
             }
             let status = self.store.status();

@@ -14,8 +14,8 @@ type SourceClient = ClusterClient<InterceptedService<Channel, CallMetadata>>;
 
 #[derive(Default)]
 pub(crate) struct Freshness {
-    /// The revision with which this node had caught up after its start, or gave up.
-    pub(crate) caught_up: OnceLock<Revision>,
+    /// The generation and revision with which this node had caught up after its start, or gave up.
+    pub(crate) caught_up: OnceLock<(u64, Revision)>,
     /// `ready_max_staleness`
     pub(crate) staleness_max: OnceLock<Option<Duration>>,
     /// This node serves all that the cluster had at this time. Only with a limit.

@@ -12,7 +12,7 @@
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
-//! | [`edges`], `duplicate_edges`, `edge_leases`, `edge_service`, `follow`, `source`, `start_anew` | nodes that follow the log without being members |
+//! | [`edges`], `duplicate_edges`, `edge_leases`, `edge_service`, `follow`, `source`, `replace_state`, `start_anew` | nodes that follow the log without being members |
 //! | `endpoint_feed`, `endpoint_relay`, [`endpoint_file`] | endpoints, which are not in the log, on their way to other nodes and to the disk |
 //! | [`backup_duty`], [`flavor_check`] | settings that nodes ask each other for |
 //! | [`advertise`], [`port`], [`listen`], [`service`], [`connect`], `peer_names`, `probes`, [`query`], [`writer`] | calls between nodes, and writes |
@@ -74,6 +74,7 @@ pub mod query;
 pub mod recover;
 mod refusals;
 mod register;
+mod replace_state;
 mod reports;
 pub mod require_member;
 mod restored_twice;

@@ -80,6 +80,10 @@ impl Sightings {
         seen.completed_revision = seen.completed_revision.max(revision);
     }
 
+    pub(crate) fn forget_completed(&self) {
+        self.seen().completed_revision = 0;
+    }
+
     pub(crate) fn completed_revision(&self) -> u64 {
         self.seen().completed_revision
     }

@@ -1,5 +1,5 @@
-//! An edge whose last changes the cluster has lost cannot continue its log. At its next start it removes log and
-//! state and gets those of the cluster, unless the cluster cannot be reached: then it goes on serving what it has.
+//! A source of an earlier release cannot send its current state to an edge whose last changes the cluster has lost. That
+//! edge removes log and state at its next start, unless the cluster cannot be reached: then it serves what it has.
 
 use crate::{
     announce::{self, Found},
@@ -20,6 +20,12 @@ pub(crate) fn request(dir: &DataDir, sources: &[Seed]) -> Result<(), FileError> 
     start_files::save_seeds(dir, MARK_FILE, sources)
 }
 
+pub(crate) fn cancel(dir: &DataDir) {
+    if let Err(error) = start_files::delete(dir, MARK_FILE) {
+        tracing::warn!(%error, "this edge will load the state of the cluster again at its next start");
+    }
+}
+
 /// Removes the store of a marked directory, if a node with a quorum answers.
 pub(crate) async fn perform(
     dir: &DataDir,
@@ -30,18 +36,14 @@ pub(crate) async fn perform(
     if sources.is_empty() {
         return Ok(());
     }
-    if !finds_quorum(identity, runtime, &sources).await {
+    let addresses: Vec<String> = sources.iter().map(|source| source.address.clone()).collect();
+    let found = announce::find_quorum(identity, runtime, "", &addresses).await;
+    if !matches!(found, Some(Found::Quorum(_))) {
         tracing::warn!("the cluster cannot be reached; this edge serves changes that the cluster has lost");
         return Ok(());
     }
     tracing::warn!("removing the state of this edge, because the cluster has lost a part of it");
     drop_state(dir, &sources)
-}
-
-pub(crate) async fn finds_quorum(identity: &NodeIdentity, runtime: &Handle, sources: &[Seed]) -> bool {
-    let addresses: Vec<String> = sources.iter().map(|source| source.address.clone()).collect();
-    let found = announce::find_quorum(identity, runtime, "", &addresses).await;
-    matches!(found, Some(Found::Quorum(_)))
 }
 
 /// Removes log and state. The node then waits for those of the `sources`, like a new one.

@@ -201,6 +201,10 @@ impl Store for LevelledStore {
         self.store.summary()
     }
 
+    fn generation(&self) -> u64 {
+        self.store.generation()
+    }
+
     fn applied(&self) -> watch::Receiver<Revision> {
         self.store.applied()
     }

@@ -30,6 +30,7 @@ pub(crate) struct Inventory {
 }
 
 struct Whole {
+    generation: u64,
     revision: Revision,
     counts: Counts,
     global: BTreeSet<Uuid>,
@@ -109,8 +110,10 @@ impl Inventory {
 
 impl Whole {
     fn read(store: &dyn Store, registry: &Registry) -> Result<Self, ApiError> {
+        let generation = store.generation();
         read(store, |view| {
             let mut whole = Whole {
+                generation,
                 revision: view.revision(),
                 counts: count(view, registry)?,
                 global: BTreeSet::new(),
@@ -128,6 +131,7 @@ impl Whole {
     fn updated(mut self, store: &dyn Store, registry: &Registry) -> Result<Self, ApiError> {
         loop {
             let page = match store.events(self.revision, EVENTS_PER_READ) {
+                _ if store.generation() != self.generation => return Whole::read(store, registry),
                 Err(EventsError::Compacted { .. }) => return Whole::read(store, registry),
                 page => page?,
             };

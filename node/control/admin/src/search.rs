@@ -48,6 +48,7 @@ pub(crate) struct SearchQuery<'a> {
 pub(crate) struct SearchIndex(Mutex<Option<Index>>);
 
 struct Index {
+    generation: u64,
     revision: Revision,
     lines: Vec<Line>,
     positions: HashMap<(&'static str, Uuid), usize>,
@@ -121,8 +122,10 @@ impl SearchIndex {
 
 impl Index {
     fn read(store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Result<Self, ApiError> {
+        let generation = store.generation();
         read(store, |view| {
             let mut index = Index {
+                generation,
                 revision: view.revision(),
                 lines: Vec::new(),
                 positions: HashMap::new(),
@@ -144,6 +147,7 @@ impl Index {
     fn updated(mut self, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Result<Self, ApiError> {
         loop {
             let page = match store.events(self.revision, EVENTS_PER_READ) {
+                _ if store.generation() != self.generation => return Index::read(store, catalog, now_ms),
                 Err(EventsError::Compacted { .. }) => return Index::read(store, catalog, now_ms),
                 page => page?,
             };

@@ -290,6 +290,10 @@ impl Store for VisibleStore {
         self.store.summary()
     }
 
+    fn generation(&self) -> u64 {
+        self.store.generation()
+    }
+
     fn applied(&self) -> watch::Receiver<Revision> {
         self.store.applied()
     }

@@ -193,6 +193,22 @@ impl Plugins {
         Ok(())
     }
 
+    /// Has the next load compile all code: a replaced state can have other code at the same revision.
+    pub(crate) fn forget_revisions(&self) {
+        let (current, unknown) = (self.current.load_full(), Revision::new(u64::MAX));
+        let stored = current.stored.iter().map(|(id, known)| {
+            let known = StoredPlugin {
+                revision: Revision::ZERO,
+                name: known.name.clone(),
+                plugin: known.plugin.clone(),
+                error: known.error.clone(),
+            };
+            (*id, Arc::new(known))
+        });
+        let set = self.set(stored.collect(), unknown, Vec::new());
+        self.current.store(set);
+    }
+
     /// The plugins of a state.
     pub(crate) fn load(&self, view: &dyn ReadView) -> Result<Arc<PluginSet>, ViewError> {
         let current = self.current.load_full();

@@ -194,12 +194,13 @@ impl ConfigWatcher {
     }
 
     async fn follow_events(self: &Arc<Self>, from: Revision) {
-        let mut subscription = Subscription::new(Arc::clone(&self.store), from);
+        let mut subscription = Subscription::since_start(Arc::clone(&self.store), from);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut secrets = self.secrets().map(|secrets| secrets.changes());
         // Some may have arrived since the start.
         secrets.iter_mut().for_each(watch::Receiver::mark_changed);
         loop {
+            let generation = subscription.generation();
             let next = async {
                 tokio::select! {
                     next = subscription.next() => Some(next),
@@ -214,6 +215,10 @@ impl ConfigWatcher {
                     self.take_events(page).await
                 }
                 Some(Ok(None)) => return,
+                Some(Err(_)) if subscription.generation() != generation => {
+                    self.forget_revisions();
+                    Step::Reload
+                }
                 Some(Err(EventsError::Compacted { after, floor })) => {
                     tracing::warn!(%after, %floor, "events compacted; rebuilding the configuration");
                     Step::Reload
@@ -227,6 +232,14 @@ impl ConfigWatcher {
                 subscription.skip_to(self.reload(&mut backoff).await);
             }
         }
+    }
+
+    /// The state was replaced. Requests use the former configuration, which has no revision, until the new one is loaded.
+    fn forget_revisions(&self) {
+        self.served.send_replace(Revision::ZERO);
+        self.plugins.forget_revisions();
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        problems.clear();
     }
 
     async fn take_events(&self, page: EventPage) -> Step {

@@ -41,14 +41,12 @@ pub fn forget_cached(key: Option<&str>) {
 impl Database {
     /// Runs until the store stops.
     pub async fn invalidate_caches(&self) {
-        let mut subscription = Subscription::new(self.records.store.clone(), *self.known.borrow());
-        let mut applied = self.records.store.applied();
-        loop {
-            let after = subscription.position();
-            let Ok(now) = applied.wait_for(|now| *now > after).await.map(|now| *now) else {
-                return;
-            };
-            if !self.has_caches.load(SeqCst) {
+        let store = &self.records.store;
+        let mut subscription = Subscription::since_start(store.clone(), *self.known.borrow());
+        let applied = store.applied();
+        while subscription.wait().await {
+            let now = *applied.borrow();
+            if !self.has_caches.load(SeqCst) && subscription.generation() == store.generation() {
                 // Whoever begins to cache now reads at least this revision.
                 subscription.skip_to(now);
                 self.known.send_replace(now);
@@ -74,6 +72,7 @@ impl Database {
                 }
                 Ok(None) => return,
                 Err(EventsError::Compacted { .. }) => {
+                    let now = *applied.borrow();
                     subscription.skip_to(now);
                     self.entities.forget_all();
                     forget_cached(None);

@@ -140,7 +140,7 @@ impl Feed {
         loop {
             while self.listeners().is_empty() {
                 self.added.notified().await;
-                subscription.skip_to(*store.applied().borrow());
+                subscription = Subscription::new(Arc::clone(store), *store.applied().borrow());
             }
             let page = tokio::select! {
                 page = subscription.next() => page,

@@ -1,0 +1,42 @@
+//! The state machine of an edge after its state was replaced. Readers get the new state, its revision and the next
+//! generation at one moment: whoever has seen one of them sees the others.
+
+use super::{Progress, StateMachine};
+use crate::disk::{DiskError, StateDb, state::OpenState};
+use std::sync::{Arc, OnceLock, PoisonError};
+
+impl StateMachine {
+    /// The former state machine of `progress` must have ended.
+    pub(crate) fn succeed(
+        state: &StateDb,
+        received: OpenState,
+        progress: &Progress,
+        failure: Arc<OnceLock<String>>,
+    ) -> Result<Self, DiskError> {
+        state.pin_readers()?;
+        // So that it is not closed while the locks are held.
+        let _former = state.for_readers();
+        state.switch_to(received)?;
+        let mut next = StateMachine::open(state.clone())?;
+        let found = std::mem::replace(&mut next.progress, progress.clone());
+        next._running = progress.state_machines.subscribe();
+        next.failure = failure;
+        progress.apply_times.clear();
+        progress.content_marks.clear();
+        progress.revision.send_modify(|revision| {
+            let mut generation = progress.generation.lock().unwrap_or_else(PoisonError::into_inner);
+            *generation += 1;
+            state.unpin_readers();
+            *revision = *found.revision.borrow();
+        });
+        progress.applied.send_replace(*found.applied.borrow());
+        next.announce()?;
+        Ok(next)
+    }
+}
+
+impl Progress {
+    pub(crate) fn generation(&self) -> u64 {
+        *self.generation.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

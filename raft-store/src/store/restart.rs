@@ -1,0 +1,58 @@
+//! Continues the store of an edge with a state that does not follow its log. openraft lets neither log ids nor votes go
+//! back, so another instance takes over. Reads go on meanwhile.
+//!
+//! The log is emptied while the old state has all of it, and an empty log fits any state. So after a crash the edge
+//! starts with one of the two states, whole. After an error the store has stopped, as after any error of the disk.
+
+use super::{Raft, RaftStore, config};
+use crate::{disk::state::OpenState, options::INSTALL_WAIT, state_machine::StateMachine};
+use futures_util::future::BoxFuture;
+use std::{
+    error::Error,
+    sync::{Arc, PoisonError},
+};
+use tokio::{task::block_in_place, time::timeout};
+
+impl RaftStore {
+    /// The whole log must be applied. To be called on the runtime of Raft.
+    // Not an `async fn`, for the same reason as `open`.
+    #[inline(never)]
+    pub(crate) fn restart_with(&self, state: OpenState) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let mut successor = self.successor.lock().await;
+            // A store that has stopped stays so.
+            self.vote_now().await?;
+            let raft = self.start_successor(state).await.map_err(|error| {
+                let reason = || format!("the state was not replaced: {error}");
+                self.own_reason.get_or_init(reason).clone()
+            })?;
+            *self.raft.write().unwrap_or_else(PoisonError::into_inner) = raft.clone();
+            *successor = Some(raft);
+            Ok(())
+        })
+    }
+
+    async fn start_successor(&self, state: OpenState) -> Result<Raft, Box<dyn Error + Send + Sync>> {
+        self.raft().shutdown().await?;
+        // It may still take a snapshot. Only a hanging disk delays that, which the watchdog reports.
+        self.progress.state_machines.closed().await;
+        let log = self.log.store();
+        let state_machine = block_in_place(|| {
+            log.clear()?;
+            self.feed.forget_entries();
+            let failure = Arc::clone(&self.own_reason);
+            let next = StateMachine::succeed(&self.state, state, &self.progress, failure)?;
+            log.resume_if_empty(next.applied()?).map(|()| next)
+        })?;
+        let state_machine = state_machine
+            .holding(Arc::clone(&self.holds))
+            .of_log(log.reader());
+        let config = Arc::new(config(&self.options, &self.cluster).validate()?);
+        let raft = Raft::new(self.node_id(), config, self.network.clone(), log, state_machine).await?;
+        // Its first metrics have no members.
+        let waiting = raft.wait(None);
+        let reported = waiting.metrics(|now| now.last_applied.is_some(), "started");
+        let _ = timeout(INSTALL_WAIT, reported).await;
+        Ok(raft)
+    }
+}
