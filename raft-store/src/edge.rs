@@ -96,11 +96,11 @@ impl RaftStore {
             Err(FeedError::Diverged(_)) => true,
             // An edge that is current has all revisions, but may lack later entries that change nothing.
             Err(FeedError::Behind(_)) => {
-                !self.is_edge()
-                    || last.index <= own.applied_index
-                    || start
-                        .content
-                        .is_some_and(|mark| mark.revision > own.applied_index)
+                let marks = start.content.zip(self.content_marks().latest());
+                let differs = marks.is_some_and(|(its, here)| {
+                    its.index >= here.index && (its.revision, its.hash) != (here.revision, here.hash)
+                });
+                !self.is_edge() || last.index <= own.applied_index || differs
             }
             other => return other,
         };
