@@ -87,12 +87,15 @@ pub(crate) fn is_foreign(error: &(dyn Error + 'static)) -> bool {
     tls_cause(error) == Some(&alert)
 }
 
-/// Whether one side did not accept the other. What port scanners and health checks send is no refusal.
+/// Whether one side does not trust the other's certificate. Not so for a port scanner, or for another node of this cluster
+/// at the address: that is usual while a node is replaced.
 pub(crate) fn is_refusal(error: &(dyn Error + 'static)) -> bool {
-    matches!(
-        tls_cause(error),
-        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
-    )
+    use AlertDescription::{CertificateExpired, DecryptError, UnknownCA};
+    match tls_cause(error) {
+        Some(rustls::Error::InvalidCertificate(wrong)) => !matches!(wrong, CertificateError::Other(_)),
+        Some(rustls::Error::AlertReceived(UnknownCA | DecryptError | CertificateExpired)) => true,
+        _ => false,
+    }
 }
 
 /// Explains to an operator why a connection between nodes failed, if TLS was the reason. Searches the source
