@@ -320,6 +320,13 @@ impl RaftStore {
         }
     }
 
+    /// For a process that exits with a store that is stopped but not dropped. `exit` destroys RocksDB's static objects,
+    /// and a timer or a compaction that uses them afterwards crashes the process. Waits for the disk.
+    pub fn end_background_work(&self) {
+        self.log.end_background_work();
+        self.state.end_background_work();
+    }
+
     /// Stops Raft because this node must not take part any more. The status has the reason.
     pub async fn stop_because(&self, reason: String) {
         // The first reason is kept.

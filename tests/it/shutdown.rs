@@ -11,7 +11,8 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
-    ports, program,
+    permits::ProcessPermits,
+    ports, preload, program,
     wire::{Connection, Request},
 };
 
@@ -83,6 +84,19 @@ fn a_single_node_serves_new_clients_until_its_old_ones_are_gone() {
     origin.release();
     request.receive("GET").expect("a response").expecting(200);
     assert_eq!(node.wait_exit(), Some(0));
+}
+
+/// RocksDB first writes its statistics some seconds after the start, with static objects that `exit` destroys.
+#[test]
+fn a_process_that_stalls_while_it_exits_does_not_crash() {
+    const STALL: &str =
+        "#include <unistd.h>\n__attribute__((destructor)) static void stall(void) { sleep(6); }";
+    let _permits = ProcessPermits::take(1);
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut node = Node::new("alone", &[]);
+    node.start_with_env(&[("LD_PRELOAD", &preload::compile(STALL, directory.path()))]);
+    node.wait_answering();
+    assert_eq!(node.stop(), Some(0));
 }
 
 #[test]

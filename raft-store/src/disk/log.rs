@@ -416,6 +416,10 @@ pub struct LogReader {
 }
 
 impl LogReader {
+    pub(crate) fn end_background_work(&self) {
+        self.log.db.cancel_all_background_work(true);
+    }
+
     pub(crate) fn store(&self) -> LogStore {
         self.log.clone()
     }

@@ -115,6 +115,10 @@ impl StateDb {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    pub(crate) fn end_background_work(&self) {
+        self.current().db.cancel_all_background_work(true);
+    }
+
     /// Syncs everything applied so far.
     pub fn sync(&self) -> Result<(), DiskError> {
         let now = self.current();
