@@ -45,15 +45,18 @@ fn text(path: &Path) -> &str {
 fn configure(node: &Node, origin: &Origin, files: &TlsFiles) -> String {
     let admin = node.admin();
     admin.publish("shop", origin.address(), "/shop");
-    let post = |path: &str, body: Value| admin.post(path, &body).expecting(201);
+    let post = |path: &str, body: Value| admin.create(path, &body);
     post("/consumers", json!({"username": "sesame-username"}));
     let anna = "/consumers/sesame-username";
     post(&format!("{anna}/key-auth"), json!({"key": "sesame-key-auth"}));
     let retried = Request::new("POST", &format!("{anna}/key-auth"))
         .header("Idempotency-Key", "1")
         .json(&json!({"key": "sesame-idempotent"}));
-    let first = admin.send(&retried).expecting(201);
-    assert_eq!(admin.send(&retried).expecting(201).json(), first.json());
+    let first = admin.send_idempotent(&retried).expecting(201);
+    assert_eq!(
+        admin.send_idempotent(&retried).expecting(201).json(),
+        first.json()
+    );
     post(
         &format!("{anna}/basic-auth"),
         json!({"username": "anna", "password": "open"}),
@@ -96,15 +99,18 @@ fn configure(node: &Node, origin: &Origin, files: &TlsFiles) -> String {
     key.lines().nth(1).expect("a line of a key").to_owned()
 }
 
+/// With `anna:open`. The origin returns what it gets, also from the last plugin that [`configure`] adds.
+fn basic_request() -> Request {
+    Request::get("/basic").header("authorization", "Basic YW5uYTpvcGVu")
+}
+
 /// Credentials of every kind are accepted, and unique values stay unique.
 #[track_caller]
 fn check_served(node: &Node) {
     let with_key = |key: &str| node.proxy(&Request::get("/shop").header("apikey", key)).status;
     let statuses = ["sesame-key-auth", "sesame-idempotent", "wrong"].map(with_key);
     assert_eq!(statuses, [200, 200, 401], "{}", node.name());
-    // `anna:open`. The origin returns what it gets, also from the other plugin.
-    let basic = Request::get("/basic").header("authorization", "Basic YW5uYTpvcGVu");
-    let echoed = node.proxy(&basic).expecting(200).text();
+    let echoed = node.proxy(&basic_request()).expecting(200).text();
     assert!(echoed.contains("sesame-backend"), "{echoed}");
     let taken = json!({"key": "sesame-key-auth"});
     let refused = node
@@ -186,6 +192,11 @@ fn no_secret_lies_on_a_disk_in_a_backup_or_at_an_edge() {
         let line = configure(cluster.node(2), &origin, &files);
         let secrets = [&SECRETS[..], &[line.as_str()]].concat();
         for n in cluster.numbers() {
+            // `wait=all` leaves out a node that has stalled until it lost its connection.
+            eventually(DEADLINE, "the last plugin is served", || {
+                let echoed = cluster.node(n).proxy(&basic_request()).text();
+                echoed.contains("sesame-backend").then_some(()).ok_or(echoed)
+            });
             check_served(cluster.node(n));
         }
         let snapshot = save(cluster.node(3), &directory);

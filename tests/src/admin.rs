@@ -6,10 +6,25 @@ use crate::{
     wire::{self, Request},
 };
 use serde_json::{Value, json};
-use std::{io, net::SocketAddr, thread, time::Instant};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::atomic::{AtomicU64, Ordering},
+    thread,
+    time::Instant,
+};
 
-/// How the messages begin by which a node says that nothing happened, because it found no leader for some seconds.
-const NO_QUORUM: [&str; 2] = ["the change was not made: no quorum", "this read needs a quorum"];
+/// How the messages begin by which a node says that nothing happened, because it found no leader or did not catch up
+/// with it for some seconds.
+const NOT_DONE: [&str; 3] = [
+    "the change was not made: no quorum",
+    "the change was not made: revision ",
+    "this read needs a quorum",
+];
+/// The same, unless the request itself names the revision.
+const BEHIND: &str = "this node did not reach revision ";
+/// The leader, or the majority, stalled while it had the write.
+const UNKNOWN: &str = "the change was sent to the cluster and its outcome is unknown";
 /// Parts of the messages by which a node refuses to begin a change, because a member that it needs took more than half
 /// a second to respond.
 const LATE_MEMBER: [&str; 8] = [
@@ -52,7 +67,7 @@ impl Admin {
         }
     }
 
-    /// Sends a request again while there is no quorum. On a busy machine, a leader may be elected at any time.
+    /// Sends a request again while the cluster stalls, if that does no harm. On a busy machine it may at any time.
     ///
     /// A test that wants to see the refusal uses [`Admin::send`].
     #[track_caller]
@@ -62,13 +77,47 @@ impl Admin {
             Some(body) => request.json(body),
             None => request,
         };
-        let mut response = self.send(&request);
+        self.send_while(&request, |response| may_repeat(method, path, response))
+    }
+
+    #[track_caller]
+    fn send_while(&self, request: &Request, repeats: impl Fn(&Response) -> bool) -> Response {
+        let mut response = self.send(request);
         let until = Instant::now() + DEADLINE;
-        while lacks_quorum(&response) && Instant::now() < until {
+        while repeats(&response) && Instant::now() < until {
             thread::sleep(LOOK_INTERVAL);
-            response = self.send(&request);
+            response = self.send(request);
         }
         response
+    }
+
+    /// Sends a write that has an `Idempotency-Key` until its outcome is known.
+    #[track_caller]
+    pub fn send_idempotent(&self, request: &Request) -> Response {
+        self.send_while(request, |response| {
+            says(response, &NOT_DONE) || says(response, &[UNKNOWN])
+        })
+    }
+
+    /// Creates an entity once, also if the cluster stalls meanwhile. [`Admin::post`] returns a 504 then.
+    #[track_caller]
+    pub fn create(&self, path: &str, entity: &Value) -> Response {
+        static KEYS: AtomicU64 = AtomicU64::new(0);
+        let key = format!("create-{}", KEYS.fetch_add(1, Ordering::Relaxed));
+        let request = Request::new("POST", &with_timeout(path)).header("Idempotency-Key", &key);
+        self.send_idempotent(&request.json(entity)).expecting(201)
+    }
+
+    /// The same for an entity with a name. It stores no key, which tests of the stored rows would see.
+    #[track_caller]
+    fn create_named(&self, collection: &str, query: &str, entity: &Value) -> Response {
+        let response = self.post(&format!("{collection}{query}"), entity);
+        if !says(&response, &[UNKNOWN]) {
+            return response.expecting(201);
+        }
+        let name = entity["name"].as_str().expect("a name");
+        self.put(&format!("{collection}/{name}{query}"), entity)
+            .expecting(200)
     }
 
     #[track_caller]
@@ -101,11 +150,9 @@ impl Admin {
     #[track_caller]
     pub fn publish(&self, name: &str, address: SocketAddr, path: &str) -> u64 {
         let service = json!({"name": name, "url": format!("http://{address}")});
-        self.post("/services", &service).expecting(201);
+        self.create_named("/services", "", &service);
         let route = json!({"name": name, "paths": [path]});
-        let response = self
-            .post(&format!("/services/{name}/routes?wait=all"), &route)
-            .expecting(201);
+        let response = self.create_named(&format!("/services/{name}/routes"), "?wait=all", &route);
         assert_eq!(response.header("X-Troop-Wait"), Some("complete"), "{response:?}");
         response.revision()
     }
@@ -145,13 +192,19 @@ pub(crate) fn names_a_late_member(error: &str) -> bool {
     LATE_MEMBER.iter().any(|words| error.contains(words))
 }
 
-fn lacks_quorum(response: &Response) -> bool {
+fn may_repeat(method: &str, path: &str, response: &Response) -> bool {
+    says(response, &NOT_DONE)
+        || method == "GET" && !path.contains("revision=") && says(response, &[BEHIND])
+        || matches!(method, "PUT" | "PATCH" | "DELETE") && says(response, &[UNKNOWN])
+}
+
+fn says(response: &Response, starts: &[&str]) -> bool {
     let document: Value = match response.status {
-        503 => serde_json::from_slice(&response.body).unwrap_or_default(),
+        503 | 504 => serde_json::from_slice(&response.body).unwrap_or_default(),
         _ => return false,
     };
     let message = document["message"].as_str().unwrap_or_default();
-    NO_QUORUM.iter().any(|start| message.starts_with(start))
+    starts.iter().any(|start| message.starts_with(start))
 }
 
 /// The path, with a timeout if the request waits for other nodes and does not say how long.
@@ -179,24 +232,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_repeated_only_if_nothing_happened() {
-        let check = |status, message: &str, expected| {
+    fn a_request_is_repeated_only_if_that_does_no_harm() {
+        for (method, path, status, message, expected) in [
+            ("POST", "/a", 503, "the change was not made: no quorum: x", true),
+            ("GET", "/a", 503, "this read needs a quorum: x", true),
+            ("GET", "/a", 503, "this node is draining", false),
+            ("GET", "/a", 504, BEHIND, true),
+            ("GET", "/a?min_revision=9", 504, BEHIND, false),
+            ("PUT", "/a", 504, UNKNOWN, true),
+            ("POST", "/a", 504, UNKNOWN, false),
+        ] {
             let response = Response {
                 trailers: Vec::new(),
                 status,
                 headers: Vec::new(),
                 body: json!({ "message": message }).to_string().into_bytes(),
             };
-            assert_eq!(lacks_quorum(&response), expected, "{status} {message}");
-        };
-        check(
-            503,
-            "the change was not made: no quorum: no leader is known",
-            true,
-        );
-        check(503, "this read needs a quorum: no leader is known", true);
-        check(503, "this node is draining", false);
-        check(504, "the change was not made: no quorum", false);
+            assert_eq!(
+                may_repeat(method, path, &response),
+                expected,
+                "{method} {message}"
+            );
+        }
     }
 
     #[test]

@@ -342,7 +342,14 @@ fn numbered_node(n: usize, settings: &[(String, String)]) -> Node {
 /// Creates a join token through the Admin API. Options: `role`, `ttl_seconds`, `uses`.
 #[track_caller]
 pub fn token(host: &Node, options: &Value) -> String {
-    let document = host.admin().post("/troop/tokens", options).expecting(201).json();
+    // A token whose outcome is unknown does no harm: nobody has its secret.
+    let response = eventually(DEADLINE, "a token is created", || {
+        match host.admin().post("/troop/tokens", options) {
+            response if matches!(response.status, 503 | 504) => Err(response.text()),
+            response => Ok(response),
+        }
+    });
+    let document = response.expecting(201).json();
     document["token"]
         .as_str()
         .expect("a token is a string")
