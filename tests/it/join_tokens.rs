@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use troop_tests::{
-    cluster::token,
+    cluster::{token, with_cluster},
     deadline::{DEADLINE, eventually},
     node::{Node, inventory},
     ports,
@@ -188,4 +188,27 @@ fn invalid_token_options_are_refused() {
         let refused = node.admin().post("/troop/tokens", &options).expecting(400);
         assert!(refused.text().contains(word), "{options}: {}", refused.text());
     }
+}
+
+#[test]
+fn a_node_that_joins_while_there_is_no_quorum_waits_for_one() {
+    with_cluster(2, |cluster| {
+        // The first node is the only voter.
+        let mut learner = Node::new("learner", &[]);
+        let host = cluster.node(2);
+        learner.set_join(
+            &host.addresses().peer.to_string(),
+            &token(host, &json!({"role": "learner"})),
+        );
+        cluster.node_mut(1).kill();
+        learner.start();
+        eventually(DEADLINE, "the join is repeated", || {
+            let log = learner.log();
+            log.contains("no member admits this node yet")
+                .then_some(())
+                .ok_or(log)
+        });
+        cluster.start_stopped();
+        learner.wait_healthy();
+    });
 }

@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response, Status};
 use troop_proto::peer::{self as wire, admit_server, join_reply, probe_reply};
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, Revision, Store, read};
+use troop_store::{Guard, Op, Outcome, ProposeError, ReadError, Revision, Store, read};
 
 /// The clock of a joining node may differ by this much: certificates and expiry dates must mean the same
 /// everywhere.
@@ -105,10 +105,7 @@ impl Cluster {
     ) -> Result<wire::Admission, Refusal> {
         let token = self.check(&request)?;
         let wanted = wanted_role(&request)?;
-        self.store
-            .linearize(WRITE_DEADLINE)
-            .await
-            .map_err(|e| e.to_string())?;
+        self.store.linearize(WRITE_DEADLINE).await.map_err(not_read)?;
         let nodes = read(&*self.store, |view| member_records::nodes(view)).map_err(|e| e.to_string())?;
         if nodes.len() >= MEMBER_RECORDS_MAX {
             return Err(format!(
@@ -225,17 +222,13 @@ impl Cluster {
                 key: member_records::node_key(&rand::random()),
                 value: node.to_bytes().map_err(|e| e.to_string())?,
             });
-            match self.writer.write(guards, ops).await.map_err(|e| e.to_string())? {
+            match self.writer.write(guards, ops).await.map_err(not_written)? {
                 Outcome::Applied(revision) => {
                     // The token is used, so the node must get its certificate, also if this one is behind.
                     let _ = self.wait_until_applied(revision).await;
                     return Ok((revision.get(), role));
                 }
-                Outcome::Refused { .. } => self
-                    .store
-                    .linearize(WRITE_DEADLINE)
-                    .await
-                    .map_err(|e| e.to_string())?,
+                Outcome::Refused { .. } => self.store.linearize(WRITE_DEADLINE).await.map_err(not_read)?,
             };
         }
         Err("too many nodes are joining at once: try again".to_owned().into())
@@ -286,6 +279,21 @@ impl Cluster {
             address: member.address,
         });
         std::iter::once(me.clone()).chain(others).collect()
+    }
+}
+
+fn not_read(error: ReadError) -> Refusal {
+    match error {
+        ReadError::Stopped(_) => Refusal::Final(error.to_string()),
+        ReadError::Unavailable(_) | ReadError::Behind { .. } => Refusal::NotYet(error.to_string()),
+    }
+}
+
+/// After an unknown outcome the token may be used, and a second attempt could list the node twice.
+fn not_written(error: ProposeError) -> Refusal {
+    match error {
+        ProposeError::Unavailable(_) => Refusal::NotYet(error.to_string()),
+        _ => Refusal::Final(error.to_string()),
     }
 }
 

@@ -39,7 +39,7 @@ use uuid::Uuid;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a join with a token is repeated while no address accepts connections: members restart in seconds.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(15);
-/// How long it is repeated while the members are busy with joins of others, such as hundreds of edges.
+/// How long it is repeated while the members have no quorum or are busy with joins of others, such as hundreds of edges.
 const BUSY_MAX: Duration = Duration::from_secs(300);
 /// Pauses between attempts to find a cluster or to join it. The longest is what a start may take longer than
 /// needed.
