@@ -22,7 +22,7 @@ use thiserror::Error;
 /// | 2 | edges, a new certificate authority for the nodes |
 /// | 3 | [`Op::Rewrite`], encrypted values |
 /// | 4 | roles that own hosts, paths or upstreams; uploaded plugins with entities or endpoints; newer entities, plugins and fields |
-/// | 5 | fields that protect backends |
+/// | 5 | roll-outs; fields that protect backends |
 pub const KNOWN_LEVEL: u32 = 5;
 /// A cluster rises to this level by itself.
 pub const AUTOMATIC_LEVEL: u32 = 3;

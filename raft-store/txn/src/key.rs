@@ -17,6 +17,8 @@ pub const TOGETHER_INDEX: &str = "together";
 /// The system table with the responses to writes that clients may repeat. They have the records that were written, so
 /// the values are encrypted if the cluster is.
 pub const RESPONSES_TABLE: &str = "idempotency";
+/// The system table with the change of a roll-out. It has records too.
+pub const ROLLOUT_TABLE: &str = "rollout";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Space {
@@ -84,6 +86,10 @@ impl Key {
 
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    pub fn is_system(&self) -> bool {
+        self.0.first() == Some(&Space::System.byte())
     }
 
     /// Schema and id, if this is the key of an entity.

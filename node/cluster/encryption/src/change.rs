@@ -6,7 +6,7 @@ use crate::{
     cipher::Secret,
     conversion::Conversion,
     key_ring::{KeyRing, Keys, StoredKeyRing, ring_key},
-    stored_row::SECRET_TABLE,
+    stored_row::secret_tables,
     view::DecryptedView,
 };
 use thiserror::Error;
@@ -155,9 +155,11 @@ fn forget_others(ring: &mut StoredKeyRing) {
 /// Whether a cluster was never configured.
 fn is_unused(view: &dyn ReadView) -> Result<bool, ViewError> {
     let is_empty = |prefix: Key| Ok::<_, ViewError>(view.scan(&prefix, None, 1)?.is_empty());
+    let [responses, rollout] = secret_tables();
     Ok(view.history().is_empty()?
         && is_empty(Key::space(Space::Record))?
-        && is_empty(Key::system(SECRET_TABLE, &[]))?)
+        && is_empty(responses)?
+        && is_empty(rollout)?)
 }
 
 fn random() -> Secret {

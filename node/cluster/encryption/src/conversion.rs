@@ -4,7 +4,7 @@
 use crate::{
     data_key::number_in,
     key_ring::KeyRing,
-    stored_row::{SECRET_TABLE, has_secret_value, values_at},
+    stored_row::{has_secret_value, secret_tables, values_at},
     view::DecryptedView,
 };
 use troop_store::{Key, Op, ReadView, Revision, Row, Space, ViewError, codec};
@@ -33,11 +33,13 @@ struct Position {
 }
 
 /// Prefixes of all rows that may have secrets.
-fn ranges() -> [Key; 3] {
+fn ranges() -> [Key; 4] {
+    let [responses, rollout] = secret_tables();
     [
         Key::space(Space::Record),
         Key::space(Space::Index),
-        Key::system(SECRET_TABLE, &[]),
+        responses,
+        rollout,
     ]
 }
 

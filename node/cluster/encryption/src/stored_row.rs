@@ -6,15 +6,18 @@ use crate::data_key::DataKey;
 use bytes::Bytes;
 use troop_store::{
     Key,
-    key::{RESPONSES_TABLE, TOGETHER_INDEX, UNIQUE_INDEX},
+    key::{RESPONSES_TABLE, ROLLOUT_TABLE, TOGETHER_INDEX, UNIQUE_INDEX},
 };
 
-/// The only system table whose values may be secrets. Others are stored as they are.
-pub(crate) const SECRET_TABLE: &str = RESPONSES_TABLE;
+/// The prefixes of the system tables whose values may be secrets. Others are stored as they are.
+pub(crate) fn secret_tables() -> [Key; 2] {
+    [RESPONSES_TABLE, ROLLOUT_TABLE].map(|table| Key::system(table, &[]))
+}
 
 /// Whether the value of a row may be a secret.
 pub(crate) fn has_secret_value(key: &Key) -> bool {
-    key.as_record().is_some() || key.strip_prefix(&Key::system(SECRET_TABLE, &[])).is_some()
+    let is_in = |table: &Key| key.strip_prefix(table).is_some();
+    key.as_record().is_some() || (key.is_system() && secret_tables().iter().any(is_in))
 }
 
 /// The end of a key and the value of its row as one value.

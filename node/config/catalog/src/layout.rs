@@ -66,7 +66,8 @@ pub(crate) fn all_children(entity: &str, field: &str) -> Key {
     Key::index(entity, &format!("by:{field}"), &[])
 }
 
-pub(crate) fn children(entity: &str, field: &str, parent: Uuid) -> Key {
+/// The prefix of the index rows of the records whose `field` refers to `parent`.
+pub fn children(entity: &str, field: &str, parent: Uuid) -> Key {
     child(entity, field, parent, &[])
 }
 

@@ -32,6 +32,11 @@ pub fn delete(kind: &str, id: Uuid) -> Op {
     }
 }
 
+/// The second mark of something that needs level 5.
+pub fn key_of_level_5(kind: &str, id: Uuid) -> Key {
+    key(&PREFIX_5, kind, id)
+}
+
 /// What a write of a record does to its marks.
 pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Vec<Op> {
     let (name, plugins) = (entity.name(), entity.descriptors());

@@ -74,7 +74,8 @@ fn key(name: &str) -> Key {
     layout::record(PLUGIN_CODE, PluginCode::id(name))
 }
 
-fn unchanged_since(revision: Revision) -> Guard {
+/// Holds while [`PluginCode::changed_at`] is this revision.
+pub fn unchanged_since(revision: Revision) -> Guard {
     match revision {
         // The first code may come before this write, and its schema may refuse the instance.
         Revision::ZERO => Guard::Absent(last_change()),

@@ -1,8 +1,9 @@
 //! Who makes a change, and why. The history keeps both with the change. A comment is one line of text.
 
 use crate::{error::ChangeError, guards::GuardRequest};
+use std::collections::BTreeSet;
 use troop_schema::Registry;
-use troop_store::{Op, ReadView};
+use troop_store::{Guard, Op, ReadView};
 
 /// Each change has one, and it must fit into a log entry beside the change.
 const COMMENT_MAX_BYTES: usize = 1_000;
@@ -16,17 +17,27 @@ pub struct Author {
 }
 
 impl Author {
-    /// The ops that make a change of these entities a guarded one, if the author asks for that.
-    pub(crate) fn begin_guard<'a>(
+    /// [`GuardRequest::begin`], if the author asks for that.
+    pub(crate) fn begin_guard(
         &self,
         view: &dyn ReadView,
         registry: &Registry,
-        entities: impl Iterator<Item = &'a str>,
-    ) -> Result<Vec<Op>, ChangeError> {
+        entities: &BTreeSet<String>,
+        ops: &mut Vec<Op>,
+    ) -> Result<Option<Guard>, ChangeError> {
         let Some(guard) = &self.guard else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        guard.begin(view, registry, entities, (&self.actor, self.comment.as_deref()))
+        guard.begin(
+            (view, registry),
+            entities,
+            (&self.actor, self.comment.as_deref()),
+            ops,
+        )
+    }
+
+    pub(crate) fn rolls_out(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.rollout.is_some())
     }
 
     /// A comment without the spaces around it; an empty one is none. Control characters are refused, because

@@ -32,10 +32,7 @@ impl Batch {
         prepare: impl FnOnce(&dyn ReadView) -> Result<Option<PreparedWrite>, E>,
     ) -> Result<Option<PreparedWrite>, E> {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let prepared = prepare(&OverlayView {
-            view,
-            pending: &pending,
-        })?;
+        let prepared = prepare(&pending.over(view))?;
         if let Some(prepared) = &prepared {
             pending.add(prepared, view.revision());
         }
@@ -48,6 +45,27 @@ impl Batch {
 }
 
 impl PendingWrites {
+    /// Their rows get this revision.
+    pub(crate) fn of(ops: Vec<Op>, revision: Revision) -> Self {
+        let mut pending = PendingWrites::default();
+        for op in &ops {
+            pending.apply(op, revision);
+        }
+        PendingWrites { ops, ..pending }
+    }
+
+    pub(crate) fn ops(&self) -> &[Op] {
+        &self.ops
+    }
+
+    pub(crate) fn rows(&self) -> &BTreeMap<Key, Option<Row>> {
+        &self.rows
+    }
+
+    pub(crate) fn over<'a>(&'a self, view: &'a dyn ReadView) -> impl ReadView + 'a {
+        OverlayView { view, pending: self }
+    }
+
     pub fn into_parts(self) -> (Vec<Guard>, Vec<Op>, Vec<Ensure>) {
         (self.guards, self.ops, self.ensures)
     }

@@ -93,6 +93,12 @@ pub fn applied_at(view: &dyn ReadView, change_set: &str) -> Result<Option<Revisi
     Ok(view.get(&row_of(key))?.map(|row| row.modified))
 }
 
+/// Whether the op writes one of the rows by which a repetition is recognized.
+pub(crate) fn stores_response(op: &Op) -> bool {
+    let is_in = |key: &Key, table: &str| key.strip_prefix(&Key::system(table, &[])).is_some();
+    matches!(op, Op::Put { key, .. } if is_in(key, RESPONSES_TABLE) || is_in(key, AGES_TABLE))
+}
+
 fn row_of(key: Uuid) -> Key {
     Key::system(RESPONSES_TABLE, key.as_bytes())
 }

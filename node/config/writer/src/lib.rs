@@ -16,6 +16,7 @@ pub mod managed;
 mod request_ids;
 pub mod retention;
 pub mod roles;
+mod rollout_commit;
 mod staging;
 mod write_order;
 mod write_queues;

@@ -11,6 +11,7 @@ use crate::{
     error::ChangeError,
     feature_level::{highest_mark, raise_before_chunks},
     growth::Growth,
+    guards::PENDING_MAX_BYTES,
     request_ids::RequestIds,
     roles::Role,
 };
@@ -66,6 +67,8 @@ pub struct Staging {
     level: Option<u32>,
     /// Conditions of the entry that applies it, whatever its size.
     required: Vec<Guard>,
+    /// It stores the change of a roll-out, and so changes no record.
+    is_pending: bool,
     /// `None` if every write of the Kubernetes controller counts.
     controller: Option<ControllerWrites>,
 }
@@ -86,6 +89,7 @@ impl Staging {
             is_limited: false,
             level: None,
             required: Vec::new(),
+            is_pending: false,
             controller: None,
             stage: StageId::new(now_ms(), rand::random()),
             chunks: 0,
@@ -118,13 +122,22 @@ impl Staging {
 
     /// Adds the guard that the author has asked for, after all changes. If that fails, the chunks are deleted.
     async fn add_guard(&mut self) -> Result<(), ChangeError> {
+        let mut ops: Vec<Op> = Vec::new();
+        if self.author.rolls_out() {
+            ops.extend(std::mem::take(&mut self.ops));
+            self.bytes = 0;
+        }
         let begun = read(&*self.store, |view| {
-            let entities = self.written.iter().map(String::as_str);
-            self.author.begin_guard(view, &self.registry, entities)
+            self.author
+                .begin_guard(view, &self.registry, &self.written, &mut ops)
         });
         self.author.guard = None;
         let added = match begun {
-            Ok(ops) => self.add(ops).await,
+            Ok(condition) => {
+                self.is_pending |= condition.is_some();
+                self.required.extend(condition);
+                self.add(ops).await
+            }
             Err(error) => Err(error),
         };
         if added.is_err() {
@@ -144,6 +157,16 @@ impl Staging {
         }
         self.level = self.level.max(highest_mark(&ops).map(|(level, ..)| level));
         self.ops.extend(ops);
+        if self.author.rolls_out() {
+            // Nothing is written until the change is complete.
+            return match self.bytes {
+                ..=PENDING_MAX_BYTES => Ok(()),
+                _ => Err(ChangeError::Invalid(format!(
+                    "a roll-out may change up to {} MiB: divide the change, or apply it with a guard",
+                    PENDING_MAX_BYTES >> 20
+                ))),
+            };
+        }
         // One chunk more than fits one entry: from then on it is certain that several are needed.
         while self.bytes > ENTRY_MAX_BYTES + CHUNK_BYTES || (self.chunks > 0 && self.bytes >= CHUNK_BYTES) {
             self.write_chunk().await?;
@@ -331,7 +354,14 @@ impl Staging {
         conditions: Conditions,
     ) -> Result<Option<Revision>, ChangeError> {
         self.add_guard().await?;
-        let Conditions { mut guards, ensures } = conditions;
+        let Conditions {
+            mut guards,
+            mut ensures,
+        } = conditions;
+        if self.is_pending {
+            // They are about the state after the ops. The pending change has its own.
+            ensures.clear();
+        }
         guards.extend(self.required.iter().cloned());
         let conditions = codec::packed_len(&guards) + codec::packed_len(&ensures);
         let bytes = self.bytes + self.store.log_len(conditions, guards.len() + ensures.len());
@@ -416,7 +446,10 @@ impl Staging {
             stamped_at_ms: now_ms(),
             actor: self.author.actor.clone(),
         };
-        txn.with_note(self.author.comment.as_deref())
+        match self.is_pending {
+            true => txn,
+            false => txn.with_note(self.author.comment.as_deref()),
+        }
     }
 }
 

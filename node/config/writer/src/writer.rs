@@ -7,8 +7,8 @@ use crate::{
     roles::Role,
     staging::{ENVELOPE_BYTES, Staging},
 };
-use std::{sync::Arc, time::Duration};
-use troop_catalog::{Catalog, PreparedWrite};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use troop_catalog::{Catalog, Conditions, PreparedWrite};
 use troop_stdx::clock::now_ms;
 use troop_store::{Op, Outcome, ReadView, Revision, Store, Txn, codec, entry::ENTRY_MAX_BYTES, read};
 
@@ -47,8 +47,13 @@ impl Writer {
             Op::Put { key, .. } | Op::Delete { key } => key.as_record().map(|(entity, _)| entity),
             _ => None,
         });
-        let ops = author.begin_guard(view, self.catalog.registry(), entities)?;
-        prepared.ops.extend(ops);
+        let entities: BTreeSet<String> = entities.map(str::to_owned).collect();
+        let condition = author.begin_guard(view, self.catalog.registry(), &entities, &mut prepared.ops)?;
+        if let Some(condition) = condition {
+            prepared.guards.push(condition);
+            // They are about the state after the ops. The pending change has its own.
+            prepared.ensures.clear();
+        }
         Ok(())
     }
 
@@ -61,6 +66,16 @@ impl Writer {
         since: Revision,
         within: Duration,
     ) -> Result<Option<Revision>, ChangeError> {
+        if author.rolls_out() {
+            let PreparedWrite {
+                guards, ops, ensures, ..
+            } = prepared;
+            let mut staging = self.staging(author);
+            staging.add(ops).await?;
+            return staging
+                .commit_guarded(since, Conditions { guards, ensures })
+                .await;
+        }
         read(&*self.store, |view| self.add_guard(&mut prepared, &author, view))?;
         let txn = self.txn(prepared, &author);
         let parts = txn.guards.len() + txn.ops.len() + txn.ensures.len();

@@ -1,5 +1,6 @@
 //! `/troop/guards`: changes that the cluster undoes by itself if errors rise, or if nobody confirms them.
 
+use crate::cluster::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// Pending ones first, then newest first.
@@ -34,6 +35,54 @@ pub struct GuardedChange {
     pub traffic: Option<GuardTraffic>,
     /// The revision that ended the guard. If the change was undone, this is the one that undid it.
     pub ended_revision: Option<u64>,
+    /// A roll-out is committed at `ended_revision` if it has passed or is confirmed, and never if it is undone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
+}
+
+/// The progress of a change that only some nodes serve. It is stored: members may be added, but not renamed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rollout {
+    pub stage_seconds: u64,
+    /// Those that have begun. The last is the current one.
+    pub stages: Vec<RolloutStage>,
+    /// The time of the stage is over, and it had too little traffic or the author has asked to confirm it.
+    pub needs_confirmation: bool,
+    /// What the stages do not protect from.
+    pub warning: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutStage {
+    /// Also those of earlier stages.
+    pub nodes: Vec<RolloutNode>,
+    /// Of the connections of each.
+    pub percent: u8,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutNode {
+    pub id: NodeId,
+    pub name: String,
+}
+
+/// What a node of the current stage tells the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutReport {
+    pub node: NodeId,
+    /// That which names the roll-out.
+    pub revision: u64,
+    pub state: RolloutNodeState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutNodeState {
+    Loading,
+    Serving,
+    /// It serves the committed configuration for this reason, and does not try the change again.
+    Failed(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,6 +34,25 @@ fn check_hidden(node: &Node) {
 }
 
 #[test]
+fn the_change_of_a_rollout_is_encrypted_whenever_it_was_stored() {
+    let key = |number: u8| Key::system(troop_store::key::ROLLOUT_TABLE, &[number]);
+    let put = |number| Op::Put {
+        key: key(number),
+        value: "pending-secret".into(),
+    };
+    let mut node = Node::new(&[KEY]);
+    node.propose(node.txn(vec![put(0)]));
+    node.change(Change::On);
+    node.finish();
+    node.propose(node.txn(vec![put(1)]));
+    assert!(!node.has_text("pending-secret"));
+    for number in [0, 1] {
+        let row = read(&*node.store, |view| view.get(&key(number)));
+        assert_eq!(row.unwrap().unwrap().value, "pending-secret");
+    }
+}
+
+#[test]
 fn nothing_that_is_written_with_a_key_lies_on_the_disk() {
     // The same search finds everything without a key.
     let plain = Node::new(&[]);

@@ -1,5 +1,6 @@
 //! Guards need feature level 4, because an older leader would never look at them. They have one mark, which stays until
 //! a downgrade: raising the level needs a response from every member, and a guard is most useful when one is down.
+//! Roll-outs need level 5, and their mark stays likewise.
 
 use super::stored::pending_prefix;
 use crate::error::ChangeError;
@@ -15,6 +16,11 @@ pub(super) fn mark() -> Op {
     level_marks::put(KIND, Uuid::nil())
 }
 
+pub(super) fn rollout_mark() -> Op {
+    let (key, value) = (level_marks::key_of_level_5(KIND, Uuid::nil()), Vec::new().into());
+    Op::Put { key, value }
+}
+
 /// Lets the cluster lower its level, unless a guard is pending.
 pub async fn release_level(
     store: &dyn Store,
@@ -22,10 +28,11 @@ pub async fn release_level(
     actor: &str,
     within: Duration,
 ) -> Result<(), ChangeError> {
+    let key = level_marks::key_of_level_5(KIND, Uuid::nil());
     let txn = Txn {
         request,
         guards: Vec::new(),
-        ops: vec![level_marks::delete(KIND, Uuid::nil())],
+        ops: vec![level_marks::delete(KIND, Uuid::nil()), Op::Delete { key }],
         ensures: vec![Ensure::PrefixEmpty(pending_prefix())],
         stamped_at_ms: now_ms(),
         actor: actor.to_owned(),

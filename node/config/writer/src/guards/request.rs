@@ -2,14 +2,16 @@
 
 use super::{
     level,
-    stored::{GuardRow, pending_prefix},
+    pending_change::PendingChange,
+    stored::{GuardRow, RolloutRow, part_key, pending_prefix},
 };
-use crate::error::ChangeError;
-use std::{ops::RangeInclusive, time::Duration};
-use troop_api_types::guards::GuardState;
+use crate::{error::ChangeError, idempotency::stores_response};
+use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
+use troop_api_types::guards::{GuardState, Rollout};
+use troop_catalog::PLUGIN_CODE;
 use troop_schema::Registry;
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, ReadView};
+use troop_store::{Guard, Op, ReadView};
 use uuid::Uuid;
 
 /// Counts of requests are up to two seconds late, and nodes keep them for an hour.
@@ -27,6 +29,8 @@ pub struct GuardRequest {
     /// For how long error rates are compared.
     pub watch: Option<Duration>,
     pub confirm_within: Option<Duration>,
+    /// The time of each stage, if the change is rolled out.
+    pub rollout: Option<Duration>,
 }
 
 impl GuardRequest {
@@ -37,25 +41,45 @@ impl GuardRequest {
             role: String::new(),
             watch,
             confirm_within,
+            rollout: None,
         })
     }
 
-    /// The ops for a change of records of these entities; none if it changes no record.
-    pub(crate) fn begin<'a>(
+    /// It has no role yet.
+    pub fn of_rollout(stage: Duration, confirm_within: Option<Duration>) -> Self {
+        GuardRequest {
+            id: Uuid::from_bytes(rand::random()),
+            role: String::new(),
+            watch: None,
+            confirm_within,
+            rollout: Some(stage),
+        }
+    }
+
+    /// The argument that has asked for it.
+    pub fn argument(&self) -> &'static str {
+        match (self.rollout, self.watch) {
+            (Some(_), _) => "rollout",
+            (None, Some(_)) => "guard",
+            (None, None) => "confirm_within",
+        }
+    }
+
+    /// Adds the guard to the ops of a change of these entities, unless there are none. A roll-out needs all ops of the
+    /// change: it replaces them, and returns a condition for the transaction.
+    pub(crate) fn begin(
         &self,
-        view: &dyn ReadView,
-        registry: &Registry,
-        entities: impl Iterator<Item = &'a str>,
+        (view, registry): (&dyn ReadView, &Registry),
+        entities: &BTreeSet<String>,
         (actor, comment): (&str, Option<&str>),
-    ) -> Result<Vec<Op>, ChangeError> {
-        let mut entities = entities.peekable();
-        let Some(first) = entities.peek().copied() else {
-            return Ok(Vec::new());
+        ops: &mut Vec<Op>,
+    ) -> Result<Option<Guard>, ChangeError> {
+        let Some(first) = entities.first() else {
+            return Ok(None);
         };
-        if !entities.any(|name| {
-            registry
-                .entity(name)
-                .is_some_and(|entity| !entity.is_made_at_run_time())
+        if !entities.iter().any(|name| match registry.entity(name) {
+            Some(entity) => !entity.is_made_at_run_time(),
+            None => name == PLUGIN_CODE && self.rollout.is_some(),
         }) {
             let text = format!("changes of {first} are never rolled back, so they cannot be guarded");
             return Err(ChangeError::Invalid(text));
@@ -66,8 +90,10 @@ impl GuardRequest {
         }
         let reason = match self.watch {
             Some(_) => "errors are not compared yet",
+            None if self.rollout.is_some() => "no node is chosen yet",
             None => "waits for a confirmation",
         };
+        let rollout = self.rollout.map(|stage| hold_back(view, registry, stage, ops));
         let row = GuardRow {
             version: GuardRow::VERSION,
             id: self.id,
@@ -78,12 +104,42 @@ impl GuardRequest {
             watch_ms: self.watch.map(|time| time.as_millis() as u64),
             confirm_ms: self.confirm_within.map(|time| time.as_millis() as u64),
             elapsed_ms: 0,
-            is_comparing: self.watch.is_some(),
+            is_comparing: self.watch.or(self.rollout).is_some(),
             traffic: None,
             undo_reason: None,
             state: GuardState::Pending,
             reason: reason.to_owned(),
+            rollout: rollout.transpose()?,
         };
-        Ok(vec![row.put_pending(), level::mark()])
+        ops.extend([row.put_pending(), level::mark()]);
+        Ok(self.rollout.map(|_| Guard::Absent(part_key(0))))
     }
+}
+
+/// Replaces the ops of a change by those that store it. A repetition of the request is recognized from now on.
+fn hold_back(
+    view: &dyn ReadView,
+    registry: &Registry,
+    stage: Duration,
+    ops: &mut Vec<Op>,
+) -> Result<RolloutRow, ChangeError> {
+    if let Some(other) = view.get(&part_key(0))? {
+        return Err(ChangeError::Conflict(format!(
+            "roll-out {} is pending, and there is one at a time: wait until it has ended",
+            other.created
+        )));
+    }
+    let (responses, held): (Vec<Op>, Vec<Op>) = std::mem::take(ops).into_iter().partition(stores_response);
+    *ops = PendingChange::parts(view, registry, held)?;
+    let parts = ops.len() as u32;
+    ops.extend(responses);
+    ops.push(level::rollout_mark());
+    Ok(RolloutRow {
+        parts,
+        progress: Rollout {
+            stage_seconds: stage.as_secs(),
+            ..Rollout::default()
+        },
+        ..RolloutRow::default()
+    })
 }

@@ -2,8 +2,11 @@
 //! is applied; that is the revision at which the row was created. An ended one has that revision as its key.
 
 use serde::{Deserialize, Serialize};
-use troop_api_types::guards::{GuardState, GuardTraffic};
-use troop_store::{Guard, Key, Op, ReadView, Revision, Row, ViewError, scan_all};
+use troop_api_types::guards::{GuardState, GuardTraffic, Rollout};
+use troop_store::{
+    EventBody, Guard, Key, Op, ReadView, Revision, Row, ViewError, key::ROLLOUT_TABLE, scan_all,
+    state_machine::RESTORED_CHANNEL,
+};
 use uuid::Uuid;
 
 const PENDING_TABLE: &str = "guard";
@@ -11,6 +14,8 @@ const ENDED_TABLE: &str = "guard-ended";
 /// Ended guards that are kept for clients that ask late: some hundred kilobytes. The history keeps each undo.
 const ENDED_KEPT: usize = 1_000;
 const ROWS_PER_READ: usize = 256;
+/// Each may have two values of up to a megabyte.
+const EVENTS_PER_READ: usize = 16;
 
 /// Stored as JSON: members may be added, but not renamed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +37,19 @@ pub struct GuardRow {
     pub undo_reason: Option<String>,
     pub state: GuardState,
     pub reason: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutRow>,
+}
+
+/// Its times count as [`GuardRow::elapsed_ms`] does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutRow {
+    /// How many rows the change has.
+    pub(super) parts: u32,
+    pub progress: Rollout,
+    pub stage_began_ms: u64,
+    /// `None` until all nodes of the stage serve the change.
+    pub stage_ends_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +64,11 @@ pub struct StoredGuard {
 /// The keys of all pending guards begin with it.
 pub(super) fn pending_prefix() -> Key {
     Key::system(PENDING_TABLE, &[])
+}
+
+/// A row of the change of the roll-out. There is one roll-out at a time.
+pub(super) fn part_key(number: u32) -> Key {
+    Key::system(ROLLOUT_TABLE, &number.to_be_bytes())
 }
 
 fn ended_prefix() -> Key {
@@ -97,6 +120,47 @@ impl StoredGuard {
         Ok(pending.find(|guard| guard.revision == revision))
     }
 
+    /// The roll-out that nodes may serve.
+    pub fn rollout(view: &dyn ReadView) -> Result<Option<StoredGuard>, ViewError> {
+        let mut pending = Self::pending(view)?.into_iter();
+        Ok(match pending.find(|guard| guard.row.rollout.is_some()) {
+            Some(guard) if guard.void_reason(view)?.is_none() => Some(guard),
+            _ => None,
+        })
+    }
+
+    /// Why a roll-out must be neither served nor committed: one that a backup brings back may have been aborted in the
+    /// lost cluster. Its row must not be written again then, because only later events are looked at.
+    pub fn void_reason(&self, view: &dyn ReadView) -> Result<Option<String>, ViewError> {
+        let (history, mut next) = (view.history(), (Revision::new(self.modified.get() + 1), 0));
+        if history.floor()? > next.0 {
+            return Ok(Some(
+                "the history was deleted, or the cluster was restored".to_owned(),
+            ));
+        }
+        loop {
+            let events = history.from(next.0, next.1, EVENTS_PER_READ)?;
+            let mut bodies = events.iter().map(|event| &event.body);
+            if bodies.any(
+                |body| matches!(body, EventBody::Broadcast { channel, .. } if channel == RESTORED_CHANNEL),
+            ) {
+                return Ok(Some("the cluster was restored from an earlier state".to_owned()));
+            }
+            match events.last() {
+                Some(last) if events.len() == EVENTS_PER_READ => next = (last.revision, last.ordinal + 1),
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    /// The share of the connections of a node that get the change of this roll-out.
+    pub fn percent_on(&self, node: u64) -> u8 {
+        let rollout = self.row.rollout.as_ref();
+        let stage = rollout.and_then(|rollout| rollout.progress.stages.last());
+        let own = stage.filter(|stage| stage.nodes.iter().any(|staged| staged.id == node));
+        own.map_or(0, |stage| stage.percent)
+    }
+
     pub fn is_pending(&self) -> bool {
         self.row.state == GuardState::Pending
     }
@@ -117,7 +181,7 @@ impl StoredGuard {
         state: GuardState,
         reason: String,
     ) -> Result<(Guard, Vec<Op>), ViewError> {
-        let row = GuardRow {
+        let mut row = GuardRow {
             state,
             reason,
             is_comparing: false,
@@ -127,6 +191,10 @@ impl StoredGuard {
         let ended = scan_all(view, &prefix, ROWS_PER_READ).map(|row| row.map(|(key, _)| key));
         let mut old = ended.collect::<Result<Vec<Key>, ViewError>>()?;
         old.truncate((old.len() + 1).saturating_sub(ENDED_KEPT));
+        if let Some(rollout) = &mut row.rollout {
+            rollout.progress.needs_confirmation = false;
+            old.extend((0..rollout.parts).map(part_key));
+        }
         let deleted = old.into_iter().chain([row.pending_key()]);
         let mut ops: Vec<Op> = deleted.map(|key| Op::Delete { key }).collect();
         ops.push(row.put(ended_key(self.revision)));

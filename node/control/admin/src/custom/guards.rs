@@ -220,5 +220,6 @@ fn document(api: &ApiContext, guard: StoredGuard) -> GuardedChange {
         is_comparing: row.is_comparing,
         traffic: row.traffic,
         ended_revision: (!is_pending).then_some(guard.modified.get()),
+        rollout: row.rollout.map(|rollout| rollout.progress),
     }
 }

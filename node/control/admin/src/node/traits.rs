@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use thiserror::Error;
 use tokio::sync::watch;
 use troop_api_types::cluster::{Check, Verdict};
+use troop_api_types::guards::RolloutReport;
 use troop_api_types::routing::TriedRequest;
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
 use troop_impact::{Change, ClusterSample, Routing};
@@ -112,6 +113,11 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// The traffic of every member, this node included.
     fn traffic(&self) -> BoxFuture<'_, Vec<NodeTraffic>>;
+
+    /// What the nodes of the stage of a roll-out have said of it in the last 3 seconds, edges and this node included.
+    fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {
+        Box::pin(ready(Vec::new()))
+    }
 
     /// The requests of all nodes, with all rows, without names, whatever the role. It needs no quorum.
     fn count_traffic(&self, _query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {

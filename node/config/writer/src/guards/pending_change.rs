@@ -1,0 +1,308 @@
+//! The change of a roll-out: its ops, stored in system rows and not applied, and the conditions under which they still
+//! fit the committed state. Conditions are about rows and not about the history, so every node can check them at any
+//! time. The rows are encrypted if records are.
+
+use super::stored::{StoredGuard, part_key};
+use crate::{batch::PendingWrites, error::ChangeError};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use troop_catalog::{
+    Conditions, PLUGIN_CODE, PluginCode, children_prefix, code_unchanged_since, decode, parent_id,
+};
+use troop_schema::{Entity, Record, Registry};
+use troop_store::{Ensure, Guard, Key, Op, ReadView, Revision, ViewError, codec, scan_all};
+use uuid::Uuid;
+
+/// The leader and the nodes of a stage keep the ops in memory, and read each of their rows once a second. This is
+/// about 10,000 records.
+pub(crate) const PENDING_MAX_BYTES: usize = 8 << 20;
+/// Of one row, unless a single op is larger: half a chunk of a staged change set.
+const PART_BYTES: usize = 256 << 10;
+const ROWS_PER_READ: usize = 64;
+
+/// Stored with bincode: the order of variants is the format.
+#[derive(Serialize, Deserialize)]
+enum Item {
+    Op(Op),
+    Condition(Condition),
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Condition {
+    /// The row was last written at this revision, or is absent.
+    Unchanged(Key, Option<Revision>),
+    /// A record that the change refers to exists.
+    Present(Key),
+    /// After the change no row has this prefix: nothing refers to what it deletes.
+    Empty(Key),
+    /// The code of plugins was last changed at this revision, so the records were validated by current schemas.
+    CodeOf(Revision),
+    /// No instance was written of the plugin with this id, whose schema the change replaces.
+    NoNewInstance(u128),
+    /// No record with this prefix was written: those of the entities of such a plugin.
+    NoNewRecord(Key),
+}
+
+#[derive(Debug)]
+pub struct PendingChange {
+    revision: Revision,
+    writes: PendingWrites,
+    conditions: Vec<Condition>,
+}
+
+impl PendingChange {
+    /// `view` must have the guard as a pending one.
+    pub fn read(view: &dyn ReadView, guard: &StoredGuard) -> Result<Self, ViewError> {
+        let unreadable = || ViewError::Read(format!("roll-out {} has no readable change", guard.revision));
+        let (mut ops, mut conditions) = (Vec::new(), Vec::new());
+        for number in 0..guard.row.rollout.as_ref().ok_or_else(unreadable)?.parts {
+            let row = view.get(&part_key(number))?;
+            let row = row
+                .filter(|row| row.created == guard.revision)
+                .ok_or_else(unreadable)?;
+            for item in codec::unpack::<Vec<Item>>(&row.value).map_err(|_| unreadable())? {
+                match item {
+                    Item::Op(op) => ops.push(op),
+                    Item::Condition(condition) => conditions.push(condition),
+                }
+            }
+        }
+        Ok(PendingChange {
+            revision: guard.revision,
+            writes: PendingWrites::of(ops, guard.revision),
+            conditions,
+        })
+    }
+
+    /// The ops that store a change without applying it. Their transaction needs the guards of the change itself,
+    /// which ensure that it fits `view`.
+    pub(super) fn parts(
+        view: &dyn ReadView,
+        registry: &Registry,
+        ops: Vec<Op>,
+    ) -> Result<Vec<Op>, ChangeError> {
+        let change = PendingChange {
+            revision: view.revision(),
+            writes: PendingWrites::of(ops, view.revision()),
+            conditions: Vec::new(),
+        };
+        let mut items: Vec<Item> = change.ops().iter().cloned().map(Item::Op).collect();
+        items.extend(change.relies_on(view, registry)?.into_iter().map(Item::Condition));
+        let mut parts: Vec<(usize, Vec<Item>)> = Vec::new();
+        for item in items {
+            let len = codec::packed_len(&item);
+            match parts.last_mut() {
+                Some((bytes, part)) if *bytes + len <= PART_BYTES => {
+                    *bytes += len;
+                    part.push(item);
+                }
+                _ => parts.push((len, vec![item])),
+            }
+        }
+        let mut ops = Vec::new();
+        for (number, (_, part)) in (0..).zip(parts) {
+            let value = codec::pack(&part).map_err(|error| ChangeError::Invalid(error.to_string()))?;
+            ops.push(Op::Put {
+                key: part_key(number),
+                value: value.into(),
+            });
+        }
+        Ok(ops)
+    }
+
+    pub fn ops(&self) -> &[Op] {
+        self.writes.ops()
+    }
+
+    /// Each changed record once: its entity, its id, and its JSON unless it is deleted.
+    pub fn records(&self) -> impl Iterator<Item = (&str, Uuid, Option<&[u8]>)> {
+        self.writes.rows().iter().filter_map(|(key, row)| {
+            let (entity, id) = key.as_record()?;
+            Some((
+                entity,
+                Uuid::from_slice(id).ok()?,
+                row.as_ref().map(|row| &row.value[..]),
+            ))
+        })
+    }
+
+    /// The committed state with the change. Its rows have the revision of the roll-out.
+    pub fn over<'a>(&'a self, view: &'a dyn ReadView) -> impl ReadView + 'a {
+        self.writes.over(view)
+    }
+
+    /// Why the change no longer fits the committed state.
+    pub fn conflict(&self, view: &dyn ReadView) -> Result<Option<String>, ViewError> {
+        for condition in &self.conditions {
+            if !self.holds(view, condition)? {
+                return Ok(Some(format!("another write has {}", condition.broken_by())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The conditions as those of a transaction. `None` if the state machine cannot check them.
+    pub(crate) fn conditions(&self) -> Option<Conditions> {
+        let mut all = Conditions::default();
+        for condition in &self.conditions {
+            match condition {
+                Condition::Unchanged(key, Some(revision)) => {
+                    let (key, revision) = (key.clone(), *revision);
+                    all.guards.push(Guard::RevisionIs { key, revision });
+                }
+                Condition::Unchanged(key, None) => all.guards.push(Guard::Absent(key.clone())),
+                Condition::Present(key) => all.guards.push(Guard::Present(key.clone())),
+                Condition::Empty(prefix) => all.ensures.push(Ensure::PrefixEmpty(prefix.clone())),
+                Condition::CodeOf(revision) => all.guards.push(code_unchanged_since(*revision)),
+                Condition::NoNewInstance(_) | Condition::NoNewRecord(_) => return None,
+            }
+        }
+        Some(all)
+    }
+
+    fn relies_on(
+        &self,
+        view: &dyn ReadView,
+        registry: &Registry,
+    ) -> Result<BTreeSet<Condition>, ChangeError> {
+        let rows = self.writes.rows();
+        let mut all = BTreeSet::from([Condition::CodeOf(PluginCode::changed_at(view)?)]);
+        for key in rows.keys().filter(|key| !key.is_system()) {
+            let modified = view.get(key)?.map(|row| row.modified);
+            all.insert(Condition::Unchanged(key.clone(), modified));
+        }
+        // These count only if they hold now: a list in a document may name a record that does not exist.
+        let mut optional = BTreeSet::new();
+        for (name, id, after) in self.records() {
+            if name == PLUGIN_CODE {
+                all.insert(Condition::NoNewInstance(id.as_u128()));
+                for plugin in registry
+                    .plugins()
+                    .filter(|plugin| PluginCode::id(plugin.name()) == id)
+                {
+                    for own in plugin.entities() {
+                        all.insert(Condition::NoNewRecord(Key::record(own.name(), &[])));
+                    }
+                }
+            } else if after.is_none() {
+                for child in registry.children(name) {
+                    all.insert(Condition::Empty(children_prefix(child.entity, child.field, id)));
+                }
+                for (entity, field) in registry.soft_children(name) {
+                    optional.insert(Condition::Empty(children_prefix(entity.name(), field, id)));
+                }
+            } else if let Some((entity, after)) = registry.entity(name).zip(after) {
+                let parents = parents(entity, &decode(after)?).into_iter();
+                optional.extend(
+                    parents
+                        .filter(|key| !rows.contains_key(key))
+                        .map(Condition::Present),
+                );
+            }
+        }
+        for condition in optional {
+            if self.holds(view, &condition)? {
+                all.insert(condition);
+            }
+        }
+        Ok(all)
+    }
+
+    fn holds(&self, view: &dyn ReadView, condition: &Condition) -> Result<bool, ViewError> {
+        Ok(match condition {
+            Condition::Unchanged(key, modified) => view.get(key)?.map(|row| row.modified) == *modified,
+            Condition::Present(key) => view.get(key)?.is_some(),
+            Condition::Empty(prefix) => self.over(view).scan(prefix, None, 1)?.is_empty(),
+            Condition::CodeOf(revision) => PluginCode::changed_at(view)? == *revision,
+            Condition::NoNewRecord(prefix) => !self.has_newer(view, prefix, |_| true)?,
+            Condition::NoNewInstance(id) => {
+                !self.has_newer(view, &Key::record("plugins", &[]), |record| {
+                    let name = record.get("name").and_then(Value::as_str);
+                    name.is_none_or(|name| PluginCode::id(name).as_u128() == *id)
+                })?
+            }
+        })
+    }
+
+    fn has_newer(
+        &self,
+        view: &dyn ReadView,
+        prefix: &Key,
+        counts: impl Fn(&Record) -> bool,
+    ) -> Result<bool, ViewError> {
+        for found in scan_all(view, prefix, ROWS_PER_READ) {
+            let (_, row) = found?;
+            if row.modified > self.revision && decode(&row.value).ok().is_none_or(|record| counts(&record)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Condition {
+    fn broken_by(&self) -> String {
+        match self {
+            Condition::Unchanged(key, _) if key.as_record().is_some() => format!("changed {}", named(key)),
+            Condition::Unchanged(key, _) => format!("taken a name or another unique value of {}", named(key)),
+            Condition::Present(key) => format!("deleted {}, which the change refers to", named(key)),
+            Condition::Empty(key) => format!("made {} refer to what the change deletes", named(key)),
+            Condition::CodeOf(_) => "changed the code of a plugin".to_owned(),
+            Condition::NoNewInstance(_) | Condition::NoNewRecord(_) => {
+                "configured the plugin whose code the change replaces".to_owned()
+            }
+        }
+    }
+}
+
+/// Without the values in the key of an index row, which may be credentials.
+fn named(key: &Key) -> String {
+    match key.as_record() {
+        Some((entity, id)) => format!("{entity}/{}", Uuid::from_slice(id).unwrap_or_default()),
+        None => key
+            .as_index()
+            .map_or("entities", |(entity, ..)| entity)
+            .to_owned(),
+    }
+}
+
+fn parents(entity: &Entity, record: &Record) -> Vec<Key> {
+    let mut keys = Vec::new();
+    for foreign in entity.foreigns() {
+        let id = parent_id(record, foreign.field);
+        keys.extend(id.map(|id| Key::record(foreign.reference, id.as_bytes())));
+    }
+    for (field, reference) in entity.soft_references() {
+        let listed = record.get(field).and_then(Value::as_array).into_iter().flatten();
+        let ids = listed.filter_map(|id| id.as_str()?.parse::<Uuid>().ok());
+        keys.extend(ids.map(|id| Key::record(reference, id.as_bytes())));
+    }
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_condition_stay_as_they_are() {
+        let key = || Key::from_bytes(vec![7_u8]);
+        let stored_key = [1, 0, 0, 0, 0, 0, 0, 0, 7];
+        for (condition, variant, rest) in [
+            (
+                Condition::Unchanged(key(), None),
+                0_u8,
+                [&stored_key[..], &[0]].concat(),
+            ),
+            (Condition::Present(key()), 1, stored_key.to_vec()),
+            (Condition::Empty(key()), 2, stored_key.to_vec()),
+            (Condition::CodeOf(Revision::ZERO), 3, vec![0; 8]),
+            (Condition::NoNewInstance(0), 4, vec![0; 16]),
+            (Condition::NoNewRecord(key()), 5, stored_key.to_vec()),
+        ] {
+            let expected: Vec<u8> = [vec![1, 0, 0, 0, variant, 0, 0, 0], rest].concat();
+            assert_eq!(codec::pack(&Item::Condition(condition)).unwrap(), expected);
+        }
+    }
+}
