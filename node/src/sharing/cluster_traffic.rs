@@ -49,16 +49,24 @@ fn add_up(
     if let Some(id) = own_edge.filter(|_| answers.len() > 1) {
         answers.remove(&id);
     }
-    let mut since = BTreeMap::new();
+    let (mut since, mut requests) = (BTreeMap::new(), BTreeMap::<u64, u64>::new());
     for (id, answer) in &answers {
         since.insert(*id, answer.since);
         since.extend(answer.edges.iter().copied());
+        requests.extend(answer.requests.map(|count| (*id, count)));
+        requests.extend(answer.edge_requests.iter().copied());
     }
     let answers: Vec<_> = answers.into_values().map(|node| node.answer).collect();
     let mut report = report(question, &answers);
     for MemberStatus { id, name, role, .. } in nodes {
         if let Some(&since) = since.get(&id) {
-            report.nodes.push(CountedNode { id, name, since });
+            report.nodes.push(CountedNode {
+                id,
+                name,
+                since,
+                requests: requests.get(&id).copied().unwrap_or(0),
+                lacks_signals: !requests.contains_key(&id),
+            });
             continue;
         }
         let reason = match role {

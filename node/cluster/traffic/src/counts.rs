@@ -6,7 +6,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use troop_api_types::traffic::TrafficStats;
+use troop_api_types::{signals::Signals, traffic::TrafficStats};
 
 /// Kinds of 4xx that are kept apart, and as many of 5xx. Further ones count as [`Cause::Other`].
 const KINDS_MAX: usize = 12;
@@ -17,6 +17,8 @@ pub(crate) struct Counts {
     pub requests: u64,
     pub latencies: Latencies,
     pub errors: Errors,
+    #[serde(skip_serializing_if = "Signals::is_empty")]
+    pub signals: Signals,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,7 @@ impl Counts {
         self.requests += other.requests;
         self.latencies.add(&other.latencies);
         self.errors.add_all(&other.errors);
+        self.signals.add_all(&other.signals);
     }
 
     /// Rows are listed, and kept at a limit, in ascending order of this.
@@ -36,7 +39,10 @@ impl Counts {
 
     pub fn heap_bytes(&self) -> usize {
         let texts: usize = self.errors.0.iter().map(|(kind, _)| kind.text_bytes()).sum();
-        self.latencies.heap_bytes() + self.errors.0.capacity() * size_of::<(ErrorKind, u64)>() + texts
+        self.latencies.heap_bytes()
+            + self.errors.0.capacity() * size_of::<(ErrorKind, u64)>()
+            + texts
+            + self.signals.heap_bytes()
     }
 
     pub fn shown(&self) -> TrafficStats {
@@ -50,6 +56,7 @@ impl Counts {
             p50_ms: self.latencies.quantile_ms(0.5),
             p99_ms: self.latencies.quantile_ms(0.99),
             errors,
+            signals: self.signals.clone(),
         }
     }
 }

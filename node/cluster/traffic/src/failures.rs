@@ -190,7 +190,7 @@ mod tests {
         let routing = Routing {
             route: Uuid::from_u128(1),
             service: Uuid::from_u128(2),
-            revision: 0,
+            ..Routing::default()
         };
         let kind = ErrorKind::new(502, Cause::ConnectionRefused);
         let mut backend = Tally::new(routing, Some(([10, 0, 0, 7], 80).into()));

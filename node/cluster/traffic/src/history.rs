@@ -11,8 +11,10 @@ use troop_api_types::traffic::{RESOLUTIONS_S, WINDOW_MAX_S};
 
 /// Room for about 1,500 services, routes and targets that all have traffic in every second. Others take none.
 pub(crate) const HISTORY_MAX_BYTES: usize = 64 << 20;
-/// Slices of one second for different revisions. Further revisions share the last one.
-const REVISIONS_PER_SECOND_MAX: usize = 4;
+/// Slices of one interval for different revisions. Further revisions share the last one; the sides of a roll-out never do.
+const REVISIONS_MAX: usize = 4;
+/// The same while they take fewer bytes than this: a late request counts with the revision at its start.
+const SMALL_REVISIONS_MAX: (usize, usize) = (32, 128 << 10);
 /// Slices stay as they are for this much longer than a question may need them, which may come late.
 const MARGIN_S: u64 = 5;
 
@@ -35,12 +37,14 @@ impl History {
         for tally in tallies {
             let (route, service, revision) =
                 (tally.routing.route, tally.routing.service, tally.routing.revision);
-            let slice = self.slice_for(now_s, (revision, revision));
+            let slice = self.slice_for(now_s, (revision, revision), tally.routing.rollout);
             let mut counts = tally.responses();
             if route.is_nil() {
                 slice.add(Subject::Unrouted, &counts);
             } else if counts.requests > 0 {
                 slice.add(Subject::Service(service), &counts);
+                slice.add(Subject::Route { service, route }, &counts);
+            } else if !counts.signals.is_empty() {
                 slice.add(Subject::Route { service, route }, &counts);
             }
             if let Some(address) = tally.backend {
@@ -55,7 +59,7 @@ impl History {
     /// Adds what another node has counted.
     pub fn add_slices(&mut self, slices: &[Slice], now_s: u64) {
         for slice in slices {
-            self.slice_for(slice.start.min(now_s), slice.revisions)
+            self.slice_for(slice.start.min(now_s), slice.revisions, slice.rollout)
                 .add_all(slice);
         }
         self.trim();
@@ -71,20 +75,17 @@ impl History {
 
     /// Merges slices that have become old enough, and drops those that are too old.
     pub fn age(&mut self, now_s: u64) {
-        let mut aged: Vec<Slice> = Vec::with_capacity(self.slices.len());
         for mut slice in self.take_slices() {
             // A slice from the future was counted before the clock was set back.
             if slice.start + WINDOW_MAX_S + 2 * 60 < now_s || slice.start > now_s + 60 {
                 continue;
             }
-            let merged_start = merged_start(slice.start, now_s);
-            slice.start = merged_start.unwrap_or(slice.start);
-            match aged.last_mut() {
-                Some(last) if merged_start == Some(last.start) => last.add_all(&slice),
-                _ => aged.push(slice),
+            slice.start = merged_start(slice.start, now_s).unwrap_or(slice.start);
+            match self.place(slice.start, slice.revisions, slice.rollout) {
+                Ok(at) => self.slices[at].add_all(&slice),
+                Err(at) => self.slices.insert(at, slice),
             }
         }
-        self.slices = aged;
         self.trim();
     }
 
@@ -92,19 +93,31 @@ impl History {
         &self.slices
     }
 
-    fn slice_for(&mut self, start: u64, revisions: (u64, u64)) -> &mut Slice {
-        let first = self.slices.partition_point(|slice| slice.start < start);
-        let end = self.slices.partition_point(|slice| slice.start <= start);
-        let at = match (first..end).find(|at| self.slices[*at].revisions == revisions) {
-            Some(at) => at,
-            None if end - first >= REVISIONS_PER_SECOND_MAX => end - 1,
-            None => {
-                self.slices.insert(end, Slice::new(start, revisions));
-                end
-            }
-        };
+    fn slice_for(&mut self, start: u64, revisions: (u64, u64), rollout: u64) -> &mut Slice {
+        let at = self.place(start, revisions, rollout).unwrap_or_else(|at| {
+            self.slices.insert(at, Slice::new(start, revisions, rollout));
+            at
+        });
         self.slices[at].cover(revisions);
         &mut self.slices[at]
+    }
+
+    /// The slice that takes such counts, or where a new one belongs.
+    fn place(&self, start: u64, revisions: (u64, u64), rollout: u64) -> Result<usize, usize> {
+        let first = self.slices.partition_point(|slice| slice.start < start);
+        let end = self.slices.partition_point(|slice| slice.start <= start);
+        let of_side = || (first..end).filter(|at| self.slices[*at].rollout == rollout);
+        let same = of_side().find(|at| self.slices[*at].revisions == revisions);
+        let shared = || {
+            let bytes: usize = of_side().map(|at| self.slices[at].bytes()).sum();
+            let max = if bytes < SMALL_REVISIONS_MAX.1 {
+                SMALL_REVISIONS_MAX.0
+            } else {
+                REVISIONS_MAX
+            };
+            of_side().skip(max - 1).max()
+        };
+        same.or_else(shared).ok_or(end)
     }
 
     fn bytes(&self) -> usize {

@@ -9,12 +9,15 @@ mod failures;
 mod history;
 pub mod latency;
 mod node_counts;
+mod own_routes;
 mod question;
 mod slice;
 mod tally;
+mod wait;
 
 pub use cause::{Cause, ErrorKind};
 pub use failures::{Failures, ServiceFacts};
 pub use node_counts::{Delivery, NodeAnswer, NodeCounts};
 pub use question::{Answer, Question, report};
 pub use tally::{Routing, Tally};
+pub use wait::Wait;

@@ -5,12 +5,13 @@
 
 use crate::{
     history::{HISTORY_MAX_BYTES, History},
+    own_routes::{OwnRoutes, RouteGroups, group_of},
     question::{Answer, Question},
     slice::Slice,
     tally::Tally,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use troop_api_types::cluster::NodeId;
 
 /// What waits on an edge for the next delivery. As JSON it fits in a message of 4 MiB.
@@ -19,11 +20,14 @@ const OUTBOX_MAX_BYTES: usize = 1 << 20;
 const HEARTBEAT_S: u64 = 3;
 /// An edge counts as up to date for this long after a delivery.
 const LEASE_S: u64 = 8;
+/// Edges whose routes a relay passes on, with up to 18 KiB each. The others seem to have no traffic.
+const RELAYED_ROUTES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub struct NodeCounts {
     since: u64,
     history: History,
+    own_routes: OwnRoutes,
     /// Of an edge, from its first delivery on.
     outbox: Option<History>,
     delivered_at: u64,
@@ -36,6 +40,8 @@ pub struct NodeCounts {
 struct Edge {
     since: u64,
     heard_at: u64,
+    /// `None` from a release that counts no signals.
+    routes: Option<RouteGroups>,
 }
 
 /// From an edge to the node that it follows.
@@ -45,6 +51,7 @@ pub struct Delivery {
     /// The sender and the edges below it, each with the time since which it counts.
     edges: Vec<(NodeId, u64)>,
     slices: Vec<Slice>,
+    routes: BTreeMap<NodeId, RouteGroups>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -54,6 +61,10 @@ pub struct NodeAnswer {
     /// The edges whose counts are up to date here, each with the time since which it counts.
     pub edges: Vec<(NodeId, u64)>,
     pub answer: Answer,
+    /// What the node itself has lately served of the selected routes. `None` from a release that counts no signals.
+    pub requests: Option<u64>,
+    /// The same for its edges.
+    pub edge_requests: Vec<(NodeId, u64)>,
 }
 
 impl NodeCounts {
@@ -61,6 +72,7 @@ impl NodeCounts {
         NodeCounts {
             since: now_s,
             history: History::new(HISTORY_MAX_BYTES),
+            own_routes: OwnRoutes::default(),
             outbox: None,
             delivered_at: 0,
             edges: BTreeMap::new(),
@@ -69,6 +81,7 @@ impl NodeCounts {
     }
 
     pub fn add_tallies(&mut self, tallies: &[Tally], now_s: u64) {
+        self.own_routes.add_tallies(tallies);
         self.histories()
             .for_each(|history| history.add_tallies(tallies, now_s));
     }
@@ -77,8 +90,15 @@ impl NodeCounts {
         self.histories()
             .for_each(|history| history.add_slices(&delivery.slices, now_s));
         for &(id, since) in &delivery.edges {
-            let heard_at = now_s;
-            self.edges.insert(id, Edge { since, heard_at });
+            let (heard_at, routes) = (now_s, delivery.routes.get(&id).cloned());
+            self.edges.insert(
+                id,
+                Edge {
+                    since,
+                    heard_at,
+                    routes,
+                },
+            );
         }
     }
 
@@ -88,6 +108,7 @@ impl NodeCounts {
 
     /// To be called every second.
     pub fn age(&mut self, now_s: u64) {
+        self.own_routes.age(now_s);
         self.histories().for_each(|history| history.age(now_s));
         self.edges
             .retain(|_, edge| edge.heard_at.abs_diff(now_s) <= LEASE_S);
@@ -96,7 +117,20 @@ impl NodeCounts {
     pub fn answer(&self, question: &Question) -> NodeAnswer {
         let mut answer = question.answer(&self.history);
         answer.is_trimmed |= self.lost_at.is_some_and(|at| at >= question.from);
+        let routes = question.query.routes.as_ref();
+        let selected: Option<BTreeSet<u16>> = routes.map(|routes| routes.iter().map(group_of).collect());
+        let requests = |groups: &RouteGroups| -> u64 {
+            let groups = groups
+                .iter()
+                .filter(|(group, _)| selected.as_ref().is_none_or(|set| set.contains(group)));
+            groups.map(|(_, count)| u64::from(*count)).sum()
+        };
         NodeAnswer {
+            requests: Some(requests(&self.own_routes.groups())),
+            edge_requests: self
+                .edge_routes()
+                .map(|(id, groups)| (id, requests(groups)))
+                .collect(),
             since: self.since,
             edges: self.edges().collect(),
             answer,
@@ -112,7 +146,18 @@ impl NodeCounts {
         self.delivered_at = now_s;
         let slices = outbox.take_slices();
         let edges = self.edges().chain([(me, self.since)]).collect();
-        Some(Delivery { edges, slices })
+        let mut routes = BTreeMap::from([(me, self.own_routes.groups())]);
+        for (id, groups) in self.edge_routes() {
+            let has_room = routes.len() <= RELAYED_ROUTES_MAX;
+            routes
+                .entry(id)
+                .or_insert_with(|| if has_room { groups.clone() } else { Vec::new() });
+        }
+        Some(Delivery {
+            edges,
+            slices,
+            routes,
+        })
     }
 
     /// For a delivery that has certainly not arrived.
@@ -124,6 +169,12 @@ impl NodeCounts {
 
     fn histories(&mut self) -> impl Iterator<Item = &mut History> {
         std::iter::once(&mut self.history).chain(&mut self.outbox)
+    }
+
+    fn edge_routes(&self) -> impl Iterator<Item = (NodeId, &RouteGroups)> {
+        self.edges
+            .iter()
+            .filter_map(|(id, edge)| Some((*id, edge.routes.as_ref()?)))
     }
 
     fn edges(&self) -> impl Iterator<Item = (NodeId, u64)> {
@@ -144,7 +195,9 @@ mod tests {
         assert!(edge.take_delivery(3, 101).is_none());
         let mut tally = Tally::new(Routing::default(), None);
         tally.count_response(1);
-        edge.add_tallies(&[tally], 101);
+        let mut routed = tally.clone();
+        routed.routing.route = uuid::Uuid::from_u128(1);
+        edge.add_tallies(&[tally, routed], 101);
         let refused = edge.take_delivery(3, 101).unwrap();
         edge.put_back(&refused, 101);
         for now in [102, 106] {
@@ -158,6 +211,7 @@ mod tests {
         let question = Question::new(query, 107);
         let answer = member.answer(&question);
         assert_eq!(answer.edges, [(2, 100), (3, 100)]);
+        assert_eq!(answer.edge_requests, [(2, 0), (3, 1)]);
         assert_eq!(report(&question, &[answer.answer]).unrouted.requests, 1);
         member.age(107 + LEASE_S);
         assert_eq!(member.answer(&question).edges, []);

@@ -20,7 +20,7 @@ const ANSWER_MAX_BYTES: usize = 3 << 19;
 /// The node that asks fixes the times, so that all answers are about the same ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Question {
-    query: TrafficQuery,
+    pub(crate) query: TrafficQuery,
     pub(crate) from: u64,
     /// Exclusive: the current second is not complete.
     until: u64,
@@ -41,9 +41,9 @@ impl Question {
         let window = query.window_s.min(WINDOW_MAX_S);
         let from = now_s.saturating_sub(window);
         Question {
-            query,
             from: from - from % resolution_s(window),
-            until: now_s,
+            until: now_s.saturating_sub(query.lag_s),
+            query,
         }
     }
 
@@ -86,6 +86,7 @@ impl Question {
                 point.add(&sum);
             }
         }
+        rows.retain(|_, counts| query.with_signals || counts.requests > 0);
         answer.set_rows(rows);
         answer
     }
@@ -96,6 +97,11 @@ impl Question {
         (self.from..self.until).contains(&slice.start)
             && self.query.before_revision.is_none_or(|limit| newest < limit)
             && self.query.since_revision.is_none_or(|limit| oldest >= limit)
+            && self
+                .query
+                .with_rollout
+                .is_none_or(|rollout| slice.rollout == rollout)
+            && self.query.without_rollout != Some(slice.rollout)
     }
 
     fn step_s(&self) -> Option<u64> {

@@ -56,6 +56,8 @@ pub(crate) struct Slice {
     pub start: u64,
     /// The oldest and the newest revision that its requests used.
     pub revisions: (u64, u64),
+    /// See [`crate::Routing::rollout`].
+    pub rollout: u64,
     rows: BTreeMap<Subject, Counts>,
     bytes: usize,
 }
@@ -64,14 +66,17 @@ pub(crate) struct Slice {
 struct SentSlice {
     start: u64,
     revisions: (u64, u64),
+    #[serde(default)]
+    rollout: u64,
     rows: Vec<(Subject, Counts)>,
 }
 
 impl Slice {
-    pub fn new(start: u64, revisions: (u64, u64)) -> Self {
+    pub fn new(start: u64, revisions: (u64, u64), rollout: u64) -> Self {
         Slice {
             start,
             revisions,
+            rollout,
             rows: BTreeMap::new(),
             bytes: 0,
         }
@@ -128,7 +133,7 @@ impl Slice {
 
 impl From<SentSlice> for Slice {
     fn from(sent: SentSlice) -> Self {
-        let mut slice = Slice::new(sent.start, sent.revisions);
+        let mut slice = Slice::new(sent.start, sent.revisions, sent.rollout);
         for (subject, counts) in &sent.rows {
             slice.add(*subject, counts);
         }
@@ -141,6 +146,7 @@ impl From<Slice> for SentSlice {
         SentSlice {
             start: slice.start,
             revisions: slice.revisions,
+            rollout: slice.rollout,
             rows: slice.rows.into_iter().collect(),
         }
     }

@@ -7,6 +7,7 @@ use crate::{
     latency::{CLASSES, Latencies},
 };
 use std::net::SocketAddr;
+use troop_api_types::signals::Signals;
 use uuid::Uuid;
 
 /// Where a request was routed. An id is nil if there is no such entity.
@@ -16,6 +17,8 @@ pub struct Routing {
     pub service: Uuid,
     /// Of the configuration that the request used.
     pub revision: u64,
+    /// The roll-out whose pending change that configuration has, or 0.
+    pub rollout: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -23,6 +26,7 @@ pub struct Tally {
     pub routing: Routing,
     /// `None` for requests that were sent nowhere, or whose attempts all failed.
     pub backend: Option<SocketAddr>,
+    pub signals: Signals,
     classes: [u32; CLASSES],
     pub(crate) errors: Errors,
     /// They count for the backend only. Their requests have a response from elsewhere.
@@ -34,6 +38,7 @@ impl Tally {
         Tally {
             routing,
             backend,
+            signals: Signals::default(),
             classes: [0; CLASSES],
             errors: Errors::default(),
             failed_attempts: Errors::default(),
@@ -55,12 +60,17 @@ impl Tally {
         self.failed_attempts.add(kind, 1);
     }
 
+    pub(crate) fn requests(&self) -> u32 {
+        self.classes.iter().sum()
+    }
+
     pub(crate) fn responses(&self) -> Counts {
         let latencies = Latencies::of(&self.classes);
         Counts {
             requests: latencies.responses(),
             latencies,
             errors: self.errors.clone(),
+            signals: self.signals.clone(),
         }
     }
 }

@@ -20,5 +20,6 @@ pub mod members;
 pub mod plugins;
 pub mod routing;
 pub mod search;
+pub mod signals;
 pub mod targets;
 pub mod traffic;

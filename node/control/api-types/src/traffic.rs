@@ -1,7 +1,7 @@
 //! `/troop/traffic/services`, `/routes` and `/targets`: what became of the requests of the last hour, in the whole
 //! cluster. A request counts when the head of its response is known.
 
-use crate::cluster::NodeId;
+use crate::{cluster::NodeId, signals::Signals};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -50,6 +50,14 @@ pub struct TrafficQuery {
     pub before_revision: Option<u64>,
     /// Only requests that were routed with this revision or a later one.
     pub since_revision: Option<u64>,
+    /// Only what was served with the pending change of this roll-out.
+    pub with_rollout: Option<u64>,
+    /// Only what was not.
+    pub without_rollout: Option<u64>,
+    /// Leaves out the last seconds of the window, which not all nodes have delivered yet.
+    pub lag_s: u64,
+    /// Also routes without a response: those of TCP, and those whose requests are all open.
+    pub with_signals: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -108,6 +116,9 @@ pub struct TrafficStats {
     /// The 4xx and 5xx by cause: 5xx first, then the most frequent. Empty in a series.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<TrafficError>,
+    /// Of routes, and of what has none. The Admin API does not show them.
+    #[serde(skip)]
+    pub signals: Signals,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -165,6 +176,12 @@ pub struct CountedNode {
     pub name: String,
     /// Counts are kept in memory, so those from before this time are lost.
     pub since: u64,
+    /// Roughly what this node itself has served of the selected routes in the last one or two minutes.
+    #[serde(skip)]
+    pub requests: u64,
+    /// It, or the node that it follows, runs a release that counts only statuses.
+    #[serde(skip)]
+    pub lacks_signals: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -48,12 +48,15 @@ use imbl::{HashMap, OrdMap, OrdSet};
 use std::sync::Arc;
 use troop_router::Router;
 use troop_store::Revision;
+use troop_traffic::Routing;
 use uuid::Uuid;
 
 #[derive(Clone, Default)]
 pub(crate) struct CompiledConfig {
     /// The last revision that changed any of the fields below.
     pub revision: Revision,
+    /// The roll-out whose pending change is laid over that revision.
+    pub rollout: Option<u64>,
     /// Nothing was loaded yet, so a request without a route may have one in the store.
     pub is_missing: bool,
     /// Routes without listeners whose service exists and is enabled.
@@ -93,6 +96,15 @@ pub(crate) struct CompiledConfig {
 }
 
 impl CompiledConfig {
+    /// For what is counted without a route.
+    pub fn routing(&self) -> Routing {
+        Routing {
+            revision: self.revision.get(),
+            rollout: self.rollout.unwrap_or(0),
+            ..Routing::default()
+        }
+    }
+
     pub fn service(&self, id: Uuid) -> Option<&Service> {
         self.services.get(&id).map(Arc::as_ref)
     }

@@ -286,7 +286,8 @@ impl Gateway {
         let mut waiting = Vec::new();
         let memory = MemoryWatch::start(shared.options.limits.memory_max_bytes, &self.tasks);
         let config = Arc::clone(&self.config_watcher.config);
-        let watchdog = Watchdog::start(&config, sockets.len()).map_err(StartError::Worker)?;
+        let watchdog =
+            Watchdog::start(&config, sockets.len(), &shared.tallies).map_err(StartError::Worker)?;
         let upstreams: Arc<HasUpstream> = Arc::new(move |name| config.load().upstreams.contains_key(name));
         for (worker_metrics, sockets) in self.metrics.iter().zip(sockets) {
             let parts = WorkerParts {

@@ -245,6 +245,7 @@ impl<'c> RequestState<'c> {
         self.exchange_trace = tracing.map(|tracing| ExchangeTrace::begin(tracing, &request.headers));
         let config = worker.config();
         self.routing.revision = config.revision.get();
+        self.routing.rollout = config.rollout.unwrap_or(0);
         self.chain = worker.plugin_chains.get(&config.instances, Scope::GLOBAL);
 
         let mut target = self.validate(request, &body)?;
@@ -259,6 +260,7 @@ impl<'c> RequestState<'c> {
         }
         let found = self.route(&config, request, &target, host)?;
         self.set_body_owner();
+        self.client.timer.request.begin(&self.routing);
         let routed = RoutedRequest {
             config: &config,
             request,

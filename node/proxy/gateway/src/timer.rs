@@ -12,6 +12,8 @@ use std::{
     task::{Context, Poll, Waker},
     time::{Duration, Instant},
 };
+use troop_api_types::signals::Signal;
+use troop_traffic::{Routing, Wait};
 
 /// How often timers are checked.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -31,6 +33,7 @@ pub(crate) enum ConnectionState {
 
 /// Timer of one connection.
 pub(crate) struct ConnectionTimer {
+    pub request: Wait,
     state: Cell<ConnectionState>,
     deadline: Cell<u64>,
     /// By when the client must have read some of the response, independent of the current state.
@@ -228,6 +231,7 @@ impl Timers {
     /// A timer for a new connection. It is removed at the first tick after it was dropped.
     pub fn register(&self) -> Rc<ConnectionTimer> {
         let timer = Rc::new(ConnectionTimer {
+            request: Wait::default(),
             state: Cell::new(ConnectionState::Idle),
             deadline: Cell::new(NEVER),
             write_deadline: Cell::new(NEVER),
@@ -249,6 +253,17 @@ impl Timers {
 
     pub fn tick(&self) {
         self.tick_at(u64::try_from(self.clock.started.elapsed().as_millis()).unwrap_or(NEVER));
+    }
+
+    /// Ages the requests that do not wait for their client to read, and counts those that become late.
+    pub fn tick_requests(&self, count: impl Fn(&Routing, Signal)) {
+        for timer in self.timers.borrow().iter() {
+            if timer.state() == ConnectionState::Exchange
+                && let Some(late) = timer.request.tick(TICK_MS as u32)
+            {
+                count(&timer.request.routing(), late);
+            }
+        }
     }
 
     fn tick_at(&self, now: u64) {

@@ -3,10 +3,12 @@
 //! What is shed is a [site](crate::config::sites), so a change of the plugin ends it at once. After a pause its
 //! requests are admitted on trial. The thread ends with the last worker.
 
+mod counting;
 mod progress;
 
 use crate::{
     config::{CompiledConfig, sites::Site},
+    observe::traffic::table::TallySender,
     timer::TICK,
 };
 use arc_swap::ArcSwap;
@@ -43,13 +45,19 @@ const TRIAL: Duration = Duration::from_secs(60);
 pub(crate) struct Watchdog(SyncSender<WatchedWorker>);
 
 impl Watchdog {
-    pub fn start(config: &Arc<ArcSwap<CompiledConfig>>, workers: usize) -> io::Result<Watchdog> {
+    pub fn start(
+        config: &Arc<ArcSwap<CompiledConfig>>,
+        workers: usize,
+        tallies: &TallySender,
+    ) -> io::Result<Watchdog> {
         let (sender, new_workers) = sync_channel(workers);
         let watch = Watch {
             config: Arc::downgrade(config),
             workers: Vec::new(),
             shed: Vec::new(),
             next_trial: Instant::now(),
+            next_count: Instant::now(),
+            tallies: tallies.clone(),
         };
         let thread = thread::Builder::new().name("watchdog".to_owned());
         thread.spawn(move || watch.run(&new_workers))?;
@@ -133,6 +141,8 @@ struct Watch {
     workers: Vec<WatchedWorker>,
     shed: Vec<ShedSite>,
     next_trial: Instant,
+    next_count: Instant,
+    tallies: TallySender,
 }
 
 impl Watch {
@@ -173,6 +183,7 @@ impl Watch {
             worker.activity.is_held.store(worker.progress.is_held(), Relaxed);
         }
         self.report();
+        self.count_busy(now);
     }
 
     fn shed_site(&mut self, id: u64, until: Instant) {

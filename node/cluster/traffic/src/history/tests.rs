@@ -6,7 +6,10 @@ use crate::{
     question::{Question, report},
     tally::Routing,
 };
-use troop_api_types::traffic::{TrafficGroup, TrafficQuery, TrafficReport};
+use troop_api_types::{
+    signals::Signal,
+    traffic::{TrafficGroup, TrafficQuery, TrafficReport},
+};
 use uuid::Uuid;
 
 /// A full minute.
@@ -18,6 +21,7 @@ fn tally(route: u128, revision: u64, good: usize, failed: usize) -> Tally {
         route: Uuid::from_u128(route),
         service: Uuid::from_u128(route / 10 + 1),
         revision,
+        rollout: 0,
     };
     let mut tally = Tally::new(routing, Some(([10, 0, 0, 1], 80).into()));
     (0..good).for_each(|_| tally.count_response(40));
@@ -105,9 +109,41 @@ fn requests_are_told_apart_by_the_revision_that_routed_them() {
         })
     };
     assert_eq!(sides(&history, START + 21), [(15, 0), (6, 6)]);
-    // The slices with both revisions are one now.
     history.age(START + 100);
-    assert_eq!(sides(&history, START + 100), [(10, 0), (2, 2)]);
+    assert_eq!(sides(&history, START + 100), [(15, 0), (6, 6)]);
+}
+
+#[test]
+fn the_sides_of_a_rollout_stay_apart_beside_the_slices_of_an_older_edge() {
+    let mut history = History::new(HISTORY_MAX_BYTES);
+    for revision in 1..=40 {
+        let mut changed = tally(1, revision, 0, 0);
+        changed.routing.rollout = 7;
+        changed.signals.count(Signal::Late(0));
+        history.add_tallies(&[changed, tally(1, revision, 2, 0)], START);
+    }
+    let old =
+        serde_json::json!({"start": START, "revisions": [1, 1], "rows": [["unrouted", {"requests": 5}]]});
+    history.add_slices(&[serde_json::from_value(old).unwrap()], START);
+    history.age(START + 100);
+    let side = |with_rollout, without_rollout, with_signals| {
+        let query = TrafficQuery {
+            with_rollout,
+            without_rollout,
+            with_signals,
+            ..routes(300)
+        };
+        let report = ask(&[&history], query, START + 100);
+        let late = report.total.signals.get(Signal::Late(0));
+        (
+            report.rows.len(),
+            report.total.requests + report.unrouted.requests,
+            late,
+        )
+    };
+    assert_eq!(side(Some(7), None, true), (1, 0, 40));
+    assert_eq!(side(Some(7), None, false), (0, 0, 40));
+    assert_eq!(side(None, Some(7), true), (1, 85, 0));
 }
 
 #[test]

@@ -135,6 +135,7 @@ async fn query(
         step_s,
         before_revision: number(request, "before_revision", 0..=u64::MAX)?,
         since_revision: number(request, "since_revision", 0..=u64::MAX)?,
+        ..TrafficQuery::default()
     })
 }
 

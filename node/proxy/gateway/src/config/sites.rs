@@ -25,6 +25,8 @@ pub(crate) fn site_id(route_tag: u64, handler: &Arc<dyn Handler>) -> u64 {
 pub(crate) struct Site {
     /// Such as `plugin cors of route shop`.
     pub name: String,
+    /// Nil before routing.
+    pub route: Uuid,
     /// Keeps the number from being used again, and tells whether the instance still exists.
     pub handler: Weak<dyn Handler>,
 }
@@ -34,17 +36,18 @@ impl Site {
         let instances = config.instances.all();
         // The tag that the route would have if the site were of this instance.
         let by_tag: FxHashMap<_, _> = instances.map(|one| (site_id(id, &one.handler), one)).collect();
-        let (instance, place) = match by_tag.get(&NO_ROUTE) {
-            Some(instance) => (instance, "before routing".to_owned()),
+        let (instance, route, place) = match by_tag.get(&NO_ROUTE) {
+            Some(instance) => (instance, Uuid::nil(), "before routing".to_owned()),
             None => config.routes.values().find_map(|entry| {
                 let route = entry.settings.matched();
                 let instance = by_tag.get(&route_tag(route.id))?;
                 let name = route.name.map_or_else(|| route.id.to_string(), str::to_owned);
-                Some((instance, format!("of route {name}")))
+                Some((instance, route.id, format!("of route {name}")))
             })?,
         };
         Some(Site {
             name: format!("plugin {} {place}", instance.position.plugin()),
+            route,
             handler: Arc::downgrade(&instance.handler),
         })
     }

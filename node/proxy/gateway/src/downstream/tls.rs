@@ -6,6 +6,7 @@
 //! name and the certificate it was issued for.
 
 mod bound_tickets;
+mod counting;
 pub(crate) mod default_certificate;
 mod openssl_names;
 mod parameters;

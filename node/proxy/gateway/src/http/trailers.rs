@@ -102,6 +102,10 @@ impl Trailers {
         }
     }
 
+    pub fn grpc_status(&self) -> Option<&[u8]> {
+        self.0.get("grpc-status").map(|value| value.as_bytes())
+    }
+
     pub fn to_map(&self) -> HeaderMap {
         self.0.clone()
     }

@@ -23,6 +23,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
 use troop_plugin_api::Scheme;
 use troop_router::Tls;
@@ -329,11 +330,29 @@ impl Client {
 
     /// The response was sent; over HTTP/2, part of it may still be in the codec's buffer.
     pub fn response_ended(&self) {
+        self.end_wait();
         self.share.take();
         self.timer.set_ends_with_tunnels(false);
         self.timer
             .wait(ConnectionState::Idle, self.worker.options.limits.idle_timeout);
         self.set_counted_state(CountedState::Waiting);
+    }
+
+    /// The current request cannot become late any more.
+    #[inline]
+    pub fn end_wait(&self) {
+        self.worker.traffic.end_wait(&self.timer.request);
+    }
+
+    /// Counts for the route of the current request.
+    pub fn signal(&self, signal: Signal) {
+        self.worker.traffic.signal(&self.timer.request.routing(), signal);
+    }
+
+    pub fn count_grpc_status(&self, status: Option<&[u8]>) {
+        if status.is_some_and(|status| status != b"0") {
+            self.signal(Signal::GrpcError);
+        }
     }
 
     pub fn closes_after_request(&self) -> bool {

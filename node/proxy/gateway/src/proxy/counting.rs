@@ -28,6 +28,7 @@ impl RequestState<'_> {
 
     /// For a request whose head was refused, or whose client has left.
     pub fn count_without_response(&mut self, status: StatusCode) {
+        self.client.end_wait();
         let cause = match status.as_u16() {
             499 => Cause::ClientClosed,
             408 => Cause::ClientTimeout,
@@ -45,7 +46,7 @@ impl RequestState<'_> {
         let mut routing = self.routing;
         if routing.route.is_nil() && routing.revision == 0 {
             // It was refused before it read the configuration.
-            routing.revision = worker.config().revision.get();
+            routing = worker.config().routing();
         }
         for (backend, kind) in &self.attempt_log.failures {
             let traffic = &worker.traffic;

@@ -94,6 +94,10 @@ impl RequestState<'_> {
         if framing == Framing::UntilClose {
             parts.after = AfterResponse::Close;
         }
+        if length.is_none() {
+            // It may be a stream, which is not late however long it lasts.
+            client.end_wait();
+        }
         if length.is_none() && client.worker.timers.has_drain_begun() {
             self.mark_event_stream(request, &parts);
         }
@@ -110,6 +114,7 @@ impl RequestState<'_> {
         }
         if let Some(mut tunnel) = parts.tunnel {
             tunnel.exchange_log = exchange_log.take();
+            client.end_wait();
             tunnel.share = client.share.take();
             client.tunnel.replace(Some(tunnel));
         }
@@ -217,6 +222,7 @@ impl RequestState<'_> {
         let mut tunnel = None;
         let (bytes, after) = match body {
             UpstreamBody::Http2(response_body) => {
+                self.client.count_grpc_status(head.headers.first("grpc-status"));
                 if !self.client.is_stream {
                     announce_grpc_trailers(&mut head.headers, &request.headers);
                 }

@@ -21,6 +21,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::time::Sleep;
+use troop_api_types::signals::Signal;
 
 pub(crate) enum ResponseSource {
     Memory(Bytes),
@@ -238,7 +239,9 @@ impl ResponseBody {
 
     /// To be called at the end.
     pub fn take_trailers(&mut self) -> Option<Box<Trailers>> {
-        self.source.take_trailers()
+        let trailers = self.source.take_trailers()?;
+        self.client.count_grpc_status(trailers.grpc_status());
+        Some(trailers)
     }
 
     fn poll_filtered(&mut self, cx: &mut Context<'_>) -> PollChunk {
@@ -252,6 +255,7 @@ impl ResponseBody {
     pub fn start_last_write(&self, error: &ResponseBodyError) {
         let client = &self.client;
         tracing::debug!(client = %client.address_text, %error, "response aborted");
+        client.signal(Signal::BrokenBody);
         client.timer.wait(
             ConnectionState::Response,
             client.worker.options.limits.send_timeout,
@@ -367,7 +371,7 @@ impl Body for ResponseBody {
         };
         // HTTP/2 has a frame for trailers and gRPC ends with them, so every client gets them.
         if chunk.is_none()
-            && let Some(trailers) = this.source.take_trailers()
+            && let Some(trailers) = this.take_trailers()
         {
             return Poll::Ready(Some(Ok(Frame::trailers(trailers.into_map()))));
         }

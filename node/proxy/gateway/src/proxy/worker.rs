@@ -353,6 +353,8 @@ impl Worker {
             self.http1_pool.shrink_to(self.admission.idle_sockets_max());
             self.metrics.upstream_idle.set(self.http1_pool.idle_count());
             self.access_loggers.borrow().flush();
+            self.timers
+                .tick_requests(|routing, late| self.traffic.signal(routing, late));
             self.traffic.tick();
             let command = *self.commands.borrow();
             if self.command.replace(command) == WorkerCommand::Serve && command != WorkerCommand::Serve {

@@ -28,11 +28,21 @@ use crate::{
         pool::ConnectionKey,
     },
 };
-use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    io,
+    net::SocketAddr,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use troop_api_types::signals::Signal;
 use troop_plugin_api::HandshakeOptions;
 use troop_router::Protocols;
 use troop_runtime::Socket;
 use troop_stdx::ClientAddr;
+
+/// A longer session without a byte from the service is taken for a protocol in which only the client sends.
+const UNANSWERED_MAX: Duration = Duration::from_secs(30);
 
 /// What the port of a connection determines.
 pub(crate) struct Inbound {
@@ -112,6 +122,12 @@ async fn run_session(
     }
     let mut session_end = SessionEnd::default();
     let routed = session.route(&config, protocols);
+    let mut routing = config.routing();
+    if let Ok(RoutedSession { route, .. }) = &routed {
+        routing.route = route.id;
+        routing.service = route.service.as_ref().map(|own| own.id).unwrap_or_default();
+    }
+    session.timer.request.begin(&routing);
     let outcome = match &routed {
         Ok(routed) => match session.run_preread(routed) {
             Ok(service) => relay(&session, &config, routed, &service, stream, tls, &mut session_end).await,
@@ -119,10 +135,32 @@ async fn run_session(
         },
         Err(_) => Err(StreamError::NoRoute),
     };
+    count_end(&session, &session_end, outcome.as_ref().err());
     session.log_end(routed.as_ref().ok(), &session_end, outcome.as_ref().err());
     if let Ok(Some(mut client)) = outcome {
         linger(&session.worker, &mut client).await;
     }
+}
+
+fn count(session: &StreamSession, signal: Signal) {
+    let (traffic, wait) = (&session.worker.traffic, &session.timer.request);
+    traffic.end_wait(wait);
+    traffic.signal(&wait.routing(), signal);
+}
+
+fn count_end(session: &StreamSession, end: &SessionEnd, error: Option<&StreamError>) {
+    if end.connected_at.is_none() {
+        count(session, Signal::Session);
+    }
+    let signal = match error {
+        None if end.bytes.sent == 0 && session.started.elapsed() < UNANSWERED_MAX => {
+            Signal::SessionUnanswered
+        }
+        None | Some(StreamError::Handshake(_)) => return,
+        Some(StreamError::Rejected(_) | StreamError::PluginFailed(_)) => Signal::SessionRefused,
+        Some(_) => Signal::SessionFailed,
+    };
+    count(session, signal);
 }
 
 /// The address of the connection, or the one from its PROXY header if the sender is trusted. Kong: this does not
@@ -169,6 +207,7 @@ async fn relay(
         .await?;
     session.worker.metrics.upstream_connects.increment();
     share.answered();
+    count(session, Signal::Session);
     session_end.connected_at = Some(Instant::now());
     let read_bytes = TunnelBytes::default();
     let still_sending = tunnel::copy_both_ways(
@@ -198,7 +237,9 @@ async fn handshake(
             return Err(io::Error::from(io::ErrorKind::TimedOut));
         }
         tls_acceptor
-            .accept(stream, |_| Some((HandshakeOptions::default(), Vec::new())))
+            .accept_counted(&session.worker, stream, |_| {
+                Some((HandshakeOptions::default(), Vec::new()))
+            })
             .await
     };
     let accepted = tokio::time::timeout(time, accepting).await;

@@ -232,7 +232,7 @@ pub(super) async fn accept_tls(
             // A ClientHello with post-quantum keys takes several packets, and the server name may be in a later one.
             is_name_hidden = ClientHello::read(&stream, time).await.sni.is_none();
         }
-        let accepted = tls.accept(stream, admit).await?;
+        let accepted = tls.accept_counted(worker, stream, admit).await?;
         // One that is spread over several TLS records is known only now, after plugins have decided without it.
         if is_name_hidden && accepted.1.sni.is_some() {
             return Err(io::Error::other("plugins could not see the server name"));

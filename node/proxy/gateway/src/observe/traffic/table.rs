@@ -10,7 +10,8 @@ use std::{
     },
 };
 use tokio::sync::mpsc;
-use troop_traffic::{Routing, Tally};
+use troop_api_types::signals::Signal;
+use troop_traffic::{Routing, Tally, Wait};
 
 const SLOT_BITS: u32 = 11;
 const SLOTS: usize = 1 << SLOT_BITS;
@@ -61,6 +62,19 @@ impl TrafficTable {
             slot = (slot + 1) % SLOTS;
         }
         count(table.insert(slot, routing, backend));
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub fn signal(&self, routing: &Routing, signal: Signal) {
+        self.count(routing, &None, |tally| tally.signals.count(signal));
+    }
+
+    #[inline]
+    pub fn end_wait(&self, wait: &Wait) {
+        if wait.end() {
+            self.signal(&wait.routing(), Signal::LateEnded);
+        }
     }
 
     pub fn tick(&self) {

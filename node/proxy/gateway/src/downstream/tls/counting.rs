@@ -1,0 +1,42 @@
+//! Counts handshakes by their server name, so that a wrong certificate shows also beside a busier name.
+
+use super::TlsAcceptor;
+use crate::proxy::{client_tls::TlsInfo, worker::Worker};
+use rustls::DistinguishedName;
+use std::io;
+use tokio_rustls::server::TlsStream;
+use troop_api_types::signals::{NAME_GROUPS, Signal};
+use troop_plugin_api::HandshakeOptions;
+use troop_runtime::Socket;
+
+impl TlsAcceptor {
+    /// See [`accept`](Self::accept).
+    pub async fn accept_counted(
+        &self,
+        worker: &Worker,
+        stream: Socket,
+        admit: impl FnOnce(Option<&str>) -> Option<(HandshakeOptions, Vec<DistinguishedName>)>,
+    ) -> io::Result<(TlsStream<Socket>, TlsInfo)> {
+        let (routing, mut group) = (worker.config().routing(), 0);
+        let admit = |name: Option<&str>| {
+            group = name.map_or(0, group_of);
+            admit(name)
+        };
+        let accepted = self.accept(stream, admit).await;
+        if let Err(error) = &accepted {
+            // Load balancers connect and leave.
+            if group == 0 && error.kind() != io::ErrorKind::InvalidData {
+                return accepted;
+            }
+            worker.traffic.signal(&routing, Signal::HandshakeFailed(group));
+        }
+        worker.traffic.signal(&routing, Signal::Handshake(group));
+        accepted
+    }
+}
+
+/// The same on all nodes and in all releases.
+fn group_of(name: &str) -> u8 {
+    let next = |hash: u32, byte: u8| (hash * 31 + u32::from(byte)) % u32::from(NAME_GROUPS - 1);
+    1 + name.bytes().fold(0, next) as u8
+}
