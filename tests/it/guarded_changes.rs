@@ -210,56 +210,6 @@ fn a_harmless_change_stays_100_times_of_100_under_a_steady_error_rate() {
 }
 
 #[test]
-fn changes_that_turn_requests_into_404_401_or_502_are_undone() {
-    let origin = Origin::start("origin");
-    with_cluster(3, |cluster| {
-        let admin = cluster.node(1).admin();
-        let names = ["moved", "locked", "keyed", "balanced"];
-        for name in names {
-            admin.publish(name, origin.address(), &format!("/{name}"));
-        }
-        let target = json!({"target": origin.address().to_string()});
-        for (path, body) in [
-            ("/upstreams", json!({"name": "pool"})),
-            ("/upstreams/pool/targets", target),
-            ("/consumers", json!({"username": "app"})),
-            ("/consumers/app/key-auth", json!({"key": "secret"})),
-            ("/routes/keyed/plugins", json!({"name": "key-auth"})),
-        ] {
-            admin.post(path, &body).expecting(201);
-        }
-        let balanced = json!({"host": "pool", "retries": 0});
-        admin
-            .patch("/services/balanced?wait=all", &balanced)
-            .expecting(200);
-        under_traffic(cluster, &names.map(|name| format!("/{name}")), |cluster| {
-            let node = cluster.node(2);
-            let is_undone = |made: Response, reason| check(&ended(node, &guard_of(&made)), "undone", reason);
-            is_undone(
-                admin.delete("/consumers/app/key-auth/secret?guard=2m"),
-                "route keyed rose",
-            );
-            let moved = json!({"paths": ["/elsewhere"]});
-            is_undone(admin.patch("/routes/moved?guard=2m", &moved), "matched no route");
-            let plugin = json!({"name": "basic-auth"});
-            is_undone(admin.post("/routes/locked/plugins?guard=2m", &plugin), "(401: ");
-            let dead = json!({"target": ports::free().to_string(), "weight": 1_000});
-            is_undone(
-                admin.post("/upstreams/pool/targets?guard=2m", &dead),
-                "route balanced rose",
-            );
-            for name in names {
-                let request = Request::get(&format!("/{name}")).header("apikey", "secret");
-                eventually(DEADLINE, name, || match node.proxy(&request).status {
-                    200 => Ok(()),
-                    status => Err(status),
-                });
-            }
-        });
-    });
-}
-
-#[test]
 fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_one_stays() {
     with_cluster(3, |cluster| {
         raise_feature_level(cluster);

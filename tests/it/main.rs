@@ -64,6 +64,7 @@ mod import;
 mod import_from_postgres;
 mod import_order;
 mod join_tokens;
+mod judged_changes;
 mod kong_command;
 mod kong_protections;
 mod kong_settings;

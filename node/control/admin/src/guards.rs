@@ -5,8 +5,11 @@ mod comparison;
 mod confidence;
 mod ending;
 mod judge;
+mod measures;
 mod observation;
 mod touched_routes;
+mod ways;
+mod wording;
 
 pub(crate) use ending::{Undo, keep, undo};
 pub(crate) use judge::Judge;

@@ -1,9 +1,13 @@
-//! Whether errors have risen with a change: a pure function of the counts before and after it. A rate has risen if
-//! the least that it can be now exceeds the most that it can have been, by a margin. The bounds are wide enough to be
-//! looked at every second and for many routes. Few requests give wide bounds, and so no undo.
+//! Whether a change harms clients: a pure function of the counts without it ("before") and with it ("after"), for guards
+//! and roll-outs alike. A rate has risen if the least that it can be now exceeds the most that it can have been, by a
+//! margin. The bounds are wide enough to be looked at every second and for many routes. What looks like harm and is not
+//! proven is a doubt: it undoes nothing, and lets nothing pass.
 
-use super::confidence::{count_bounds, share_bounds};
-use troop_api_types::guards::Responses;
+use super::{
+    confidence::{count_bounds, divergence, share_bounds},
+    measures::{Measure, Side},
+};
+use troop_api_types::signals::LATE_MS;
 use uuid::Uuid;
 
 /// One bound fails with a probability of `exp(-12)`, or 6 in a million. The logarithm of the number of comparisons
@@ -19,288 +23,361 @@ const NEW_ROUTE_5XX_MAX: f64 = 0.5;
 /// Requests without a route are counted per second, and the seconds are known only roughly: nodes restart, and old
 /// counts are merged. Only what exceeds this multiple of the earlier rate is put down to the change.
 const UNROUTED_FACTOR: f64 = 2.0;
+/// So many failures prove harm if they are most of a rare route's requests, and many others had none.
+const FAILURES_MIN: u64 = 4;
+/// A service that stalls looks like one that hangs, until it goes on. Slowness is harm only after this time.
+const PATIENCE_MS: u32 = 8_000;
+/// And only if it concerns this share of the requests, or they have waited for all that time.
+const SLOW_SHARE: f64 = 0.25;
+/// A route has lost requests if it gets less than this share of what it did.
+const KEPT_SHARE: f64 = 0.8;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RouteCounts {
     pub(super) id: Uuid,
+    pub(super) is_touched: bool,
     /// The change has created it.
     pub(super) is_new: bool,
     /// The change has deleted it, or it matches less than before.
     pub(super) is_narrowed: bool,
-    pub(super) before: Responses,
-    pub(super) after: Responses,
+    /// It may match what it did not before.
+    pub(super) is_widened: bool,
+    pub(super) before: Side,
+    pub(super) after: Side,
+    /// Before and after, with only those failures that the change can cause.
+    pub(super) caused: [Side; 2],
+    /// In a roll-out: the last seconds without the change.
+    pub(super) recent: Side,
 }
 
-/// Requests of the whole cluster that matched no route, each count with its seconds.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Unrouted {
-    pub(super) before: (u64, f64),
-    pub(super) after: (u64, f64),
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    pub(super) routes: Vec<RouteCounts>,
+    /// Of the whole cluster.
+    pub(super) unrouted: RouteCounts,
+    /// Among all requests, if the change affects what runs before a request has a route.
+    pub(super) before_routing: Option<RouteCounts>,
+    /// For each group of server names, if the change can affect them.
+    pub(super) handshakes: Vec<RouteCounts>,
+    pub(super) needs_handshakes: bool,
+    /// `None` in a roll-out, whose sides are of the same time.
+    pub(super) before_s: Option<u64>,
+    pub(super) age_s: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Finding {
-    /// `route` is `None` if it shows only in all routes together. `before` is `None` for a new route.
-    Errors {
-        route: Option<Uuid>,
-        counted: Counted,
-        before: Option<f64>,
-        after: f64,
-        requests: u64,
-    },
+    Rise(Rise),
+    /// Nil if no route is to blame.
+    BusyWorkers(Uuid),
     Unrouted,
     Steady,
+    /// Or a doubt.
     TooLittleTraffic,
 }
 
-/// 4xx are not compared alone: a change that repairs a service turns 502 into some 404, too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Counted {
-    ServerErrors,
-    AllErrors,
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Rise {
+    pub(super) subject: Subject,
+    pub(super) measure: Measure,
+    /// `None` without requests.
+    pub(super) before: Option<f64>,
+    pub(super) after: f64,
+    pub(super) requests: u64,
 }
 
-impl Counted {
-    const BOTH: [Counted; 2] = [Counted::ServerErrors, Counted::AllErrors];
-
-    fn of(self, responses: Responses) -> u64 {
-        match self {
-            Counted::ServerErrors => responses.status_5xx,
-            Counted::AllErrors => responses.status_4xx + responses.status_5xx,
-        }
-    }
-
-    fn share(self, responses: Responses) -> f64 {
-        (self.of(responses) as f64 / responses.requests.max(1) as f64).min(1.0)
-    }
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Subject {
+    Route(Uuid),
+    Together,
+    /// This route together with those whose requests it has taken.
+    MovedTo(Uuid),
+    ServerName,
+    BeforeRouting,
 }
 
-pub(super) fn compare(routes: &[RouteCounts], unrouted: Unrouted) -> Finding {
-    let used: Vec<RouteCounts> = routes
-        .iter()
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Doubt {
+    /// With why it is not put down to the change.
+    Rise(Rise, &'static str),
+    /// No route that the change has written took them.
+    LostRequests(Uuid),
+    AllFail,
+    FewHandshakes,
+}
+
+/// With the first doubt, if that is why nothing was found.
+pub(super) fn compare(evidence: &Evidence) -> (Finding, Option<Doubt>) {
+    let touched = || evidence.routes.iter().filter(|route| route.is_touched);
+    let is_busy =
+        |route: &&RouteCounts| route.caused[1].busy > 0 && route.before.busy + route.recent.busy == 0;
+    if let Some(route) = touched().chain(&evidence.before_routing).find(is_busy) {
+        return (Finding::BusyWorkers(route.id), None);
+    }
+    let used: Vec<RouteCounts> = touched()
         .filter(|route| route.after.requests > 0)
         .copied()
         .collect();
-    let level = LEVEL + ((Counted::BOTH.len() * (used.len() + 1)) as f64).ln();
-    let (comparable, others): (Vec<RouteCounts>, Vec<RouteCounts>) =
-        used.iter().partition(|route| route.before.requests > 0);
+    let comparable: Vec<RouteCounts> = used
+        .iter()
+        .filter(|route| route.before.requests > 0)
+        .copied()
+        .collect();
+    let (moved, lost) = evidence.moves();
     // Each route alone, so that a small one is not hidden by a large one; then all, for those with few requests.
-    let groups = comparable
+    let mut groups: Vec<_> = used
         .chunks(1)
-        .chain((comparable.len() > 1).then_some(&comparable[..]));
-    let rises = groups.flat_map(|group| Counted::BOTH.map(|counted| rise(group, counted, level)));
-    let failures = others.iter().map(|route| failure_of_new(route, level));
-    if let Some(finding) = rises.chain(failures).flatten().next() {
-        return finding;
+        .map(|one| (Subject::Route(one[0].id), one))
+        .collect();
+    groups.extend((comparable.len() > 1).then_some((Subject::Together, &comparable[..])));
+    groups.extend(moved.chunks(1).map(|one| (Subject::MovedTo(one[0].id), one)));
+    groups.extend(
+        evidence
+            .handshakes
+            .chunks(1)
+            .map(|one| (Subject::ServerName, one)),
+    );
+    groups.push((Subject::BeforeRouting, evidence.before_routing.as_slice()));
+    let level = LEVEL + ((2 * groups.len()) as f64).ln();
+    let mut doubt: Option<Doubt> = None;
+    for (subject, group) in groups {
+        let all = sum(group.iter());
+        for measure in Measure::compared().filter(|measure| all.after[*measure] > 0) {
+            match evidence.rise((subject, group, &all), measure, level) {
+                Some((rise, None)) => return (Finding::Rise(rise), None),
+                Some((rise, Some(why))) => doubt = doubt.or(Some(Doubt::Rise(rise, why))),
+                None => {}
+            }
+        }
     }
-    if have_lost_requests(routes, unrouted) {
-        return Finding::Unrouted;
+    if evidence.has_more_unrouted() {
+        return (Finding::Unrouted, None);
     }
-    if is_enough(&comparable, &others) {
-        Finding::Steady
-    } else {
-        Finding::TooLittleTraffic
+    let all = sum(used.iter()).after;
+    let do_all_fail = all.requests > 0 && all[Measure::ServerErrors] >= all.requests;
+    let handshakes = sum(evidence.handshakes.iter()).after.requests;
+    let doubt = doubt
+        .or(lost.map(Doubt::LostRequests))
+        .or(do_all_fail.then_some(Doubt::AllFail))
+        .or((evidence.needs_handshakes && handshakes < REQUESTS_MIN).then_some(Doubt::FewHandshakes));
+    match doubt.is_none() && is_enough(&used, &sum(comparable.iter())) {
+        true => (Finding::Steady, None),
+        false => (Finding::TooLittleTraffic, doubt),
     }
 }
 
-/// The earlier rates are weighted by today's requests. Otherwise the rate of all routes would rise whenever one with
-/// many errors gets more traffic.
-fn rise(routes: &[RouteCounts], counted: Counted, level: f64) -> Option<Finding> {
-    let requests: u64 = routes.iter().map(|route| route.after.requests).sum();
-    let (mut before, mut after, mut variance) = (0.0, 0.0, 0.0);
-    for route in routes {
-        let weight = route.after.requests as f64 / requests as f64;
-        before += weight * counted.share(route.before);
-        after += weight * counted.share(route.after);
-        variance += weight * weight / route.before.requests as f64;
+impl Evidence {
+    /// With the reason if it is only a doubt. `all` is the sum of the group.
+    fn rise(
+        &self,
+        (subject, group, all): (Subject, &[RouteCounts], &RouteCounts),
+        measure: Measure,
+        level: f64,
+    ) -> Option<(Rise, Option<&'static str>)> {
+        let rates = Rates::of(group.iter().map(|route| [&route.before, &route.after]), measure);
+        let is_new = all.before.requests == 0 && group.iter().all(|route| route.is_new);
+        let fails_alone = is_new
+            && matches!(measure, Measure::ServerErrors | Measure::BrokenBodies)
+            && share_bounds(rates.after, rates.requests, level).0 > NEW_ROUTE_5XX_MAX;
+        let caused = || Rates::of(group.iter().map(|route| route.caused.each_ref()), measure);
+        let doubt = if fails_alone {
+            None
+        } else if !rates.has_risen(level) {
+            Some(
+                rates
+                    .is_suspect(all.after.open)
+                    .then_some("there are too few requests to compare")?,
+            )
+        } else if !caused().has_risen(level) {
+            Some("nothing in the change explains it")
+        } else if self.before_s.is_none() && rates.is_shared(&all.recent) {
+            Some("this also happens without the change")
+        } else {
+            let lasts = self.age_s * 1_000 >= u64::from(PATIENCE_MS)
+                && rates.after >= rates.before + SLOW_SHARE
+                && (all.after.open > 0 || measure == Measure::Abandoned);
+            (may_be_stall(measure) && !lasts).then_some("this may be a passing stall")
+        };
+        let rise = Rise {
+            subject,
+            measure,
+            before: (all.before.requests > 0).then_some(rates.before),
+            after: rates.after,
+            requests: all.after.requests,
+        };
+        Some((rise, doubt))
     }
-    let (before, after) = (f64::min(before, 1.0), f64::min(after, 1.0));
-    let margin = (before * MARGIN.0).clamp(MARGIN.1, MARGIN.2);
-    let has_risen = after > before + margin
-        && share_bounds(after, requests as f64, level).0
-            > share_bounds(before, 1.0 / variance, level).1 + margin;
-    has_risen.then(|| Finding::Errors {
-        route: Some(routes[0].id).filter(|_| routes.len() == 1),
-        counted,
-        before: Some(before),
-        after,
-        requests,
+
+    /// Each route that has gained requests, added to those from which the change can have moved them. And a narrowed
+    /// route whose requests no widened one has taken.
+    fn moves(&self) -> (Vec<RouteCounts>, Option<Uuid>) {
+        let all = || self.routes.iter().chain([&self.unrouted]);
+        let RouteCounts { before, after, .. } = sum(all());
+        let shares = |route: &RouteCounts| {
+            (
+                before.share(route.before.requests),
+                after.share(route.after.requests),
+            )
+        };
+        let is_clear = |(old, new): (f64, f64)| {
+            divergence((old, before.requests as f64), (new, after.requests as f64)) > LEVEL
+        };
+        let has_lost = |route: &&RouteCounts| {
+            let (old, new) = shares(route);
+            // Its share also falls when others get more. The counts of the last seconds are still under way.
+            let usual = |before_s: u64| {
+                (route.before.requests * self.age_s.saturating_sub(3)) as f64 / before_s.max(1) as f64
+            };
+            new < KEPT_SHARE * old
+                && is_clear((old, new))
+                && self
+                    .before_s
+                    .is_none_or(|seconds| (route.after.requests as f64) < KEPT_SHARE * usual(seconds))
+        };
+        let losers: Vec<&RouteCounts> = all().filter(has_lost).collect();
+        let narrowed = || losers.iter().copied().filter(|route| route.is_narrowed);
+        let (of_any, of_narrowed) = (sum(losers.iter().copied()), sum(narrowed()));
+        let (mut moved, mut lost) = (Vec::new(), narrowed().next().map(|route| route.id));
+        for route in &self.routes {
+            let ((old, new), from) = (
+                shares(route),
+                if route.is_widened { &of_any } else { &of_narrowed },
+            );
+            if from.before.requests > 0 && new > old && is_clear((old, new)) {
+                let both = sum([route, from].into_iter());
+                // What fails on the routes that have lost is not for this one to answer for.
+                let own = route.after.plus(Side::with(from.after.requests, &[]));
+                moved.push(RouteCounts {
+                    id: route.id,
+                    caused: [both.before, own],
+                    ..both
+                });
+                lost = lost.filter(|_| !route.is_widened);
+            }
+        }
+        (moved, lost)
+    }
+
+    /// Whether requests of narrowed routes now match no route.
+    fn has_more_unrouted(&self) -> bool {
+        let narrowed = sum(self.routes.iter().filter(|route| route.is_narrowed));
+        if narrowed.before.requests < REQUESTS_MIN {
+            return false;
+        }
+        let all = sum(self.routes.iter().chain([&self.unrouted]));
+        let (before, after) = self
+            .before_s
+            .map_or((all.before.requests, all.after.requests), |seconds| {
+                (seconds, self.age_s)
+            });
+        let usual =
+            count_bounds(self.unrouted.before.requests as f64, LEVEL).1 * after as f64 / before.max(1) as f64;
+        let lost = count_bounds(self.unrouted.after.requests as f64, LEVEL).0 - UNROUTED_FACTOR * usual;
+        lost >= 1.0 && lost > MARGIN.1 * (lost + narrowed.after.requests as f64)
+    }
+}
+
+struct Rates {
+    measure: Measure,
+    before: f64,
+    /// As many requests of one route would make `before` as certain.
+    requests_before: f64,
+    after: f64,
+    requests: f64,
+    failures: u64,
+}
+
+impl Rates {
+    /// The earlier rates are weighted by today's requests. Otherwise the rate of all routes would rise whenever one with
+    /// many errors gets more traffic.
+    fn of<'s>(sides: impl Iterator<Item = [&'s Side; 2]>, measure: Measure) -> Rates {
+        let (mut requests, mut usual, mut variance, mut failures) = (0.0_f64, 0.0_f64, 0.0_f64, 0_u64);
+        for [before, after] in sides {
+            let weight = after.requests.max(1) as f64;
+            requests += weight;
+            usual += weight * before.baseline(measure);
+            variance += weight * weight / before.requests as f64;
+            failures += after[measure];
+        }
+        Rates {
+            measure,
+            before: f64::min(usual / requests, 1.0),
+            requests_before: requests * requests / variance,
+            after: f64::min(failures as f64 / requests, 1.0),
+            requests,
+            failures,
+        }
+    }
+
+    fn margin(&self) -> f64 {
+        (self.before * MARGIN.0).clamp(MARGIN.1, MARGIN.2)
+    }
+
+    /// So large that few failures count. Clients that hang send no more, so theirs stay few.
+    fn is_stark(&self) -> bool {
+        let least = match self.measure {
+            _ if may_be_stall(self.measure) => SLOW_SHARE,
+            Measure::Late(_) => self.margin(),
+            _ => 0.5,
+        };
+        self.after >= self.before + least
+    }
+
+    fn has_risen(&self, level: f64) -> bool {
+        let by_bounds = self.after > self.before + self.margin()
+            && share_bounds(self.after, self.requests, level).0
+                > share_bounds(self.before, self.requests_before, level).1 + self.margin();
+        let evidence = divergence((self.before, self.requests_before), (self.after, self.requests));
+        by_bounds || (self.is_stark() && self.failures >= FAILURES_MIN && evidence > level)
+    }
+
+    fn is_suspect(&self, open: u64) -> bool {
+        match self.measure {
+            Measure::Late(_) => {
+                self.is_stark() || (open >= FAILURES_MIN && self.after > self.before + self.margin())
+            }
+            Measure::ServerErrors | Measure::BrokenBodies => self.is_stark(),
+            // Any client can cause the others.
+            _ => self.is_stark() && self.failures >= FAILURES_MIN,
+        }
+    }
+
+    /// The unchanged side was counted also while the other loaded the change, so an incident is a smaller part of it.
+    fn is_shared(&self, recent: &Side) -> bool {
+        let do_all_wait =
+            recent.requests == 0 && self.before > 0.0 && matches!(self.measure, Measure::Late(_));
+        do_all_wait || 2.0 * recent.baseline(self.measure).max(self.before) > self.after
+    }
+}
+
+fn may_be_stall(measure: Measure) -> bool {
+    measure == Measure::Abandoned || matches!(measure, Measure::Late(step) if LATE_MS[step] < PATIENCE_MS)
+}
+
+pub(super) fn sum<'r>(routes: impl Iterator<Item = &'r RouteCounts>) -> RouteCounts {
+    routes.fold(RouteCounts::default(), |sum, route| RouteCounts {
+        before: sum.before.plus(route.before),
+        after: sum.after.plus(route.after),
+        recent: sum.recent.plus(route.recent),
+        ..sum
     })
-}
-
-fn failure_of_new(route: &RouteCounts, level: f64) -> Option<Finding> {
-    let (counted, requests) = (Counted::ServerErrors, route.after.requests);
-    let after = counted.share(route.after);
-    let fails = route.is_new && share_bounds(after, requests as f64, level).0 > NEW_ROUTE_5XX_MAX;
-    fails.then_some(Finding::Errors {
-        route: Some(route.id),
-        counted,
-        before: None,
-        after,
-        requests,
-    })
-}
-
-/// Whether requests of narrowed routes now match no route.
-fn have_lost_requests(routes: &[RouteCounts], Unrouted { before, after }: Unrouted) -> bool {
-    let narrowed = || routes.iter().filter(|route| route.is_narrowed);
-    if narrowed().map(|route| route.before.requests).sum::<u64>() < REQUESTS_MIN {
-        return false;
-    }
-    let usual = count_bounds(before.0 as f64, LEVEL).1 * after.1 / before.1.max(1.0);
-    let lost = count_bounds(after.0 as f64, LEVEL).0 - UNROUTED_FACTOR * usual;
-    let routed: u64 = narrowed().map(|route| route.after.requests).sum();
-    lost >= 1.0 && lost > MARGIN.1 * (lost + routed as f64)
 }
 
 /// Whether a failure would have been noticed, and no route has many errors that nothing can be said about.
-fn is_enough(comparable: &[RouteCounts], others: &[RouteCounts]) -> bool {
-    let before: u64 = comparable.iter().map(|route| route.before.requests).sum();
-    let after: u64 = comparable.iter().map(|route| route.after.requests).sum();
-    let is_judged_alone = |route: &RouteCounts| route.is_new && route.after.requests >= REQUESTS_MIN;
-    let unexplained = comparable
-        .iter()
-        .chain(others)
-        .filter(|route| !route.is_new && route.before.requests < REQUESTS_MIN)
-        .map(|route| Counted::AllErrors.of(route.after));
-    (before.min(after) >= REQUESTS_MIN || others.iter().any(is_judged_alone))
-        && unexplained.max().is_none_or(|errors| errors < REQUESTS_MIN)
+fn is_enough(used: &[RouteCounts], comparable: &RouteCounts) -> bool {
+    let is_unexplained = |route: &RouteCounts| {
+        !route.is_new
+            && route.before.requests < REQUESTS_MIN
+            && route.after[Measure::AllErrors] >= REQUESTS_MIN
+    };
+    used.iter().chain([comparable]).any(RouteCounts::has_enough) && !used.iter().any(is_unexplained)
+}
+
+impl RouteCounts {
+    pub(super) fn has_enough(&self) -> bool {
+        self.after.requests >= REQUESTS_MIN && (self.is_new || self.before.requests >= REQUESTS_MIN)
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-
-    /// Requests, 4xx and 5xx.
-    fn route(before: [u64; 3], after: [u64; 3]) -> RouteCounts {
-        let responses = |[requests, status_4xx, status_5xx]: [u64; 3]| Responses {
-            requests,
-            status_4xx,
-            status_5xx,
-        };
-        RouteCounts {
-            before: responses(before),
-            after: responses(after),
-            ..RouteCounts::default()
-        }
-    }
-
-    fn word(routes: &[RouteCounts], unrouted: Unrouted) -> &'static str {
-        match compare(routes, unrouted) {
-            Finding::Errors { route: None, .. } => "together",
-            Finding::Errors {
-                counted: Counted::ServerErrors,
-                ..
-            } => "5xx",
-            Finding::Errors { .. } => "errors",
-            Finding::Unrouted => "unrouted",
-            Finding::Steady => "steady",
-            Finding::TooLittleTraffic => "too little",
-        }
-    }
-
-    #[track_caller]
-    fn check(routes: &[RouteCounts], expected: &str) {
-        assert_eq!(word(routes, Unrouted::default()), expected);
-    }
-
-    #[test]
-    fn a_clear_rise_is_found_and_a_small_or_uncertain_one_is_not() {
-        check(&[route([3_000, 0, 0], [10, 0, 10])], "5xx");
-        check(
-            &[route([REQUESTS_MIN, 0, 0], [REQUESTS_MIN, 0, REQUESTS_MIN])],
-            "5xx",
-        );
-        check(&[route([3_000, 30, 0], [50, 50, 0])], "errors");
-        check(&[route([30_000, 0, 0], [5_000, 0, 250])], "5xx");
-        check(&[route([30_000, 30_000, 0], [100, 0, 100])], "5xx");
-        check(&[route([3_000, 0, 0], [40, 0, 3])], "steady");
-        check(&[route([9_000_000, 0, 0], [9_000_000, 0, 90_000])], "steady");
-        check(&[route([3_000, 0, 3_000], [3_000, 900, 0])], "steady");
-    }
-
-    #[test]
-    fn too_little_traffic_is_said() {
-        check(&[], "too little");
-        check(&[route([3_000, 0, 0], [2, 0, 2])], "too little");
-        check(&[route([3, 0, 0], [3_000, 0, 0])], "too little");
-        let without_past = route([0, 0, 0], [500, 0, 500]);
-        check(&[without_past], "too little");
-        check(&[route([3_000, 0, 0], [3_000, 0, 0]), without_past], "too little");
-    }
-
-    #[test]
-    fn routes_are_compared_alone_and_together() {
-        let large = route([900_000, 0, 0], [900_000, 0, 0]);
-        check(&[large, route([300, 0, 0], [20, 0, 20])], "5xx");
-        check(&[route([5, 0, 0], [2, 0, 2]); 50], "together");
-        let shifted = [
-            route([90_000, 0, 0], [100, 0, 0]),
-            route([1_000, 500, 0], [9_000, 4_500, 0]),
-        ];
-        check(&shifted, "steady");
-    }
-
-    #[test]
-    fn a_new_route_does_harm_if_most_of_its_responses_are_5xx() {
-        let new = |after| RouteCounts {
-            is_new: true,
-            ..route([0, 0, 0], after)
-        };
-        check(&[new([30, 0, 30])], "5xx");
-        check(&[new([300, 250, 30])], "steady");
-        check(&[new([5, 0, 5])], "too little");
-    }
-
-    #[test]
-    fn requests_without_a_route_count_only_against_a_change_that_can_cause_them() {
-        let unrouted = |before, after| Unrouted {
-            before: (before, 300.0),
-            after: (after, 10.0),
-        };
-        let narrowed = |before, after| RouteCounts {
-            is_narrowed: true,
-            ..route([before, 0, 0], [after, 0, 0])
-        };
-        assert_eq!(word(&[narrowed(3_000, 0)], unrouted(0, 100)), "unrouted");
-        assert_eq!(word(&[narrowed(30_000, 880)], unrouted(300, 130)), "unrouted");
-        assert_eq!(word(&[narrowed(3_000, 100)], unrouted(30_000, 1_100)), "steady");
-        assert_eq!(word(&[narrowed(0, 0)], unrouted(0, 1_000)), "too little");
-        let widened = route([3_000, 0, 0], [100, 0, 0]);
-        assert_eq!(word(&[widened], unrouted(0, 1_000)), "steady");
-    }
-
-    /// Whether a guard of two minutes, which looks once a second, undoes a change of three routes.
-    fn is_undone(random: &mut StdRng, per_second: u64, before: f64, after: f64) -> bool {
-        let mut add = |responses: &mut Responses, requests: u64, rate: f64| {
-            responses.requests += requests;
-            responses.status_5xx += (0..requests).filter(|_| random.random_bool(rate)).count() as u64;
-        };
-        let mut routes = [RouteCounts::default(); 3];
-        for route in &mut routes {
-            add(&mut route.before, 60 * per_second, before);
-        }
-        (0..120).any(|_| {
-            for route in &mut routes {
-                add(&mut route.after, per_second, after);
-            }
-            matches!(compare(&routes, Unrouted::default()), Finding::Errors { .. })
-        })
-    }
-
-    #[test]
-    fn a_harmless_change_stays_at_any_steady_rate_and_a_harmful_one_never() {
-        let mut random = StdRng::seed_from_u64(1);
-        for rate in [0.001, 0.01, 0.05, 0.2, 0.5, 0.9] {
-            for per_second in [1, 10] {
-                let undone = (0..100).filter(|_| is_undone(&mut random, per_second, rate, rate));
-                assert_eq!(undone.count(), 0, "{rate} {per_second}");
-            }
-        }
-        for (before, after) in [(0.0, 0.1), (0.05, 0.25), (0.5, 1.0)] {
-            let undone = (0..100).filter(|_| is_undone(&mut random, 10, before, after));
-            assert_eq!(undone.count(), 100, "{before} {after}");
-        }
-    }
-}
+mod tests;

@@ -17,6 +17,17 @@ pub(super) fn count_bounds(count: f64, level: f64) -> (f64, f64) {
     (last(count, 0.0, is_possible), last(count, beyond, is_possible))
 }
 
+/// How strongly two shares, each with its trials, speak against one probability for both: the logarithm of the
+/// likelihood ratio. It exceeds a level by chance about as seldom as a bound fails.
+pub(super) fn divergence(one: (f64, f64), other: (f64, f64)) -> f64 {
+    if one.1 <= 0.0 || other.1 <= 0.0 {
+        return 0.0;
+    }
+    let both = (one.0 * one.1 + other.0 * other.1) / (one.1 + other.1);
+    let part = |(share, trials): (f64, f64)| trials * (term(share, both) + term(1.0 - share, 1.0 - both));
+    part(one) + part(other)
+}
+
 /// One term of the Kullback-Leibler divergence.
 fn term(seen: f64, assumed: f64) -> f64 {
     if seen > 0.0 {

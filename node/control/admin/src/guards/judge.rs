@@ -110,11 +110,13 @@ impl Judge {
             let seen = observe(api, guard, &touched, elapsed).await;
             guard.row.traffic = Some(seen.traffic);
             let state = match seen.finding {
-                Finding::Errors { .. } | Finding::Unrouted => return Ok(Decision::Undo(seen.text)),
                 Finding::Steady => GuardState::Passed,
                 Finding::TooLittleTraffic => GuardState::Inconclusive,
+                _ if touched.revokes => GuardState::UndoFailed,
+                _ => return Ok(Decision::Undo(seen.text)),
             };
-            guard.row.is_comparing = guard.row.watch_ms.is_some_and(|time| elapsed_ms < time);
+            guard.row.is_comparing =
+                state != GuardState::UndoFailed && guard.row.watch_ms.is_some_and(|time| elapsed_ms < time);
             guard.row.reason = match (guard.row.is_comparing, guard.row.confirm_ms) {
                 (true, _) => seen.text,
                 (false, Some(_)) => format!("waits for a confirmation; {}", seen.text),

@@ -1,19 +1,22 @@
-//! Asks all nodes for the traffic of the touched routes before and after a change, and puts the finding into words.
-//! Nodes count each request with the revision that routed it, which says on which side it is. A change of consumers
-//! makes no such revision, so there the time decides.
+//! Asks all nodes for the traffic without and with a change, and has it compared. Nodes count each request with the
+//! revision and the roll-out that routed it, which say on which side it is. A guarded change of consumers makes no such
+//! revision, so there the time decides.
 
 use super::{
-    comparison::{Counted, Finding, REQUESTS_MIN, RouteCounts, Unrouted, compare},
+    comparison::{Evidence, Finding, RouteCounts, compare, sum},
+    measures::Side,
     touched_routes::TouchedRoutes,
+    ways::Ways,
+    wording::Wording,
 };
 use crate::context::ApiContext;
 use std::{collections::BTreeMap, time::Duration};
 use troop_api_types::{
-    guards::{GuardTraffic, Responses},
+    guards::GuardTraffic,
+    signals::NAME_GROUPS,
     traffic::{TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S},
 };
 use troop_stdx::clock::now_ms;
-use troop_store::read;
 use troop_writer::guards::StoredGuard;
 use uuid::Uuid;
 
@@ -23,6 +26,8 @@ const BASELINE_S: u64 = 300;
 const SLACK_S: u64 = 60;
 /// With more routes than this, a query asks for all, so that it stays small.
 const LISTED_ROUTES_MAX: usize = 1_000;
+/// The counts of edges come so much later. Before that, an incident would show on one side of a roll-out only.
+const LAG_S: u64 = 2;
 
 pub(super) struct Observation {
     pub(super) finding: Finding,
@@ -30,6 +35,7 @@ pub(super) struct Observation {
     pub(super) text: String,
 }
 
+/// Before the change against after it.
 pub(super) async fn observe(
     api: &ApiContext,
     guard: &StoredGuard,
@@ -39,25 +45,19 @@ pub(super) async fn observe(
     // After a restart the timer is behind. Within limits, the wall clock may tell by how much.
     let by_clock = now_ms().saturating_sub(guard.row.at_ms).div_ceil(1_000);
     let age_s = by_clock.clamp(elapsed.as_secs() + 1, elapsed.as_secs() + SLACK_S);
-    let is_listed = !touched.is_all && touched.routes.len() <= LISTED_ROUTES_MAX;
-    let query = |window_s: u64| TrafficQuery {
-        group: TrafficGroup::Routes,
-        routes: is_listed.then(|| touched.routes.iter().copied().collect()),
-        window_s: window_s.min(WINDOW_MAX_S),
-        ..TrafficQuery::default()
+    let revision = touched.is_compiled.then_some(guard.revision.get());
+    let after_s = if touched.is_compiled {
+        age_s + SLACK_S
+    } else {
+        elapsed.as_secs().max(1)
     };
-    let (before, after) = match touched.is_compiled {
-        true => (
-            TrafficQuery {
-                before_revision: Some(guard.revision.get()),
-                ..query(age_s + BASELINE_S)
-            },
-            TrafficQuery {
-                since_revision: Some(guard.revision.get()),
-                ..query(age_s + SLACK_S)
-            },
-        ),
-        false => (query(age_s + BASELINE_S), query(elapsed.as_secs().max(1))),
+    let before = TrafficQuery {
+        before_revision: revision,
+        ..query(touched, age_s + BASELINE_S)
+    };
+    let after = TrafficQuery {
+        since_revision: revision,
+        ..query(touched, after_s)
     };
     let (before, after) = tokio::join!(
         api.cluster.count_traffic(before),
@@ -70,26 +70,78 @@ pub(super) async fn observe(
         .min()
         .unwrap_or_default();
     let before_s = before.until.saturating_sub(counted_since).saturating_sub(age_s);
-    let unrouted = Unrouted {
-        before: (without_route(&before), before_s.min(BASELINE_S) as f64),
-        after: (without_route(&after), age_s as f64),
+    let reports = [before, after, TrafficReport::default()];
+    judge(api, touched, &reports, Some(before_s.min(BASELINE_S)), age_s)
+}
+
+/// What was served without the pending change against what was served with it, in the last `window`.
+pub(super) async fn observe_rollout(
+    api: &ApiContext,
+    guard: &StoredGuard,
+    touched: &TouchedRoutes,
+    window: Duration,
+) -> Observation {
+    let (rollout, age_s) = (Some(guard.revision.get()), window.as_secs());
+    let count = |with_rollout, without_rollout, window_s, lag_s| {
+        api.cluster.count_traffic(TrafficQuery {
+            with_rollout,
+            without_rollout,
+            lag_s,
+            ..query(touched, window_s)
+        })
     };
-    let routes = counts(touched, &before, &after);
-    let finding = compare(&routes, unrouted);
-    let traffic = GuardTraffic {
-        before: sum(routes.iter().map(|route| route.before)),
-        after: sum(routes.iter().map(|route| route.after)),
-    };
-    let mut text = describe(api, finding, traffic, unrouted, &after);
-    if !after.missing.is_empty() {
-        let nodes = after.nodes.len() + after.missing.len();
-        text += &format!(
-            "; the counts of {} of {nodes} nodes are missing",
-            after.missing.len()
-        );
+    let (unchanged, changed, recent) = tokio::join!(
+        count(None, rollout, age_s, LAG_S),
+        count(rollout, None, age_s, LAG_S),
+        count(None, rollout, LAG_S + 1, 0)
+    );
+    judge(api, touched, &[unchanged, changed, recent], None, age_s)
+}
+
+fn query(touched: &TouchedRoutes, window_s: u64) -> TrafficQuery {
+    let is_listed = !touched.is_all && !touched.moves_requests() && touched.routes.len() <= LISTED_ROUTES_MAX;
+    TrafficQuery {
+        group: TrafficGroup::Routes,
+        routes: is_listed.then(|| touched.routes.iter().copied().collect()),
+        window_s: window_s.min(WINDOW_MAX_S),
+        with_signals: true,
+        ..TrafficQuery::default()
     }
-    if before.is_trimmed || after.is_trimmed {
-        text += "; nodes have dropped counts of routes with few requests";
+}
+
+/// The reports are for `before`, `after` and `recent` of [`RouteCounts`].
+fn judge(
+    api: &ApiContext,
+    touched: &TouchedRoutes,
+    reports: &[TrafficReport; 3],
+    before_s: Option<u64>,
+    age_s: u64,
+) -> Observation {
+    let evidence = evidence(touched, reports, before_s, age_s);
+    let (mut finding, doubt) = compare(&evidence);
+    let all = sum(evidence.routes.iter().filter(|route| route.is_touched));
+    let traffic = GuardTraffic {
+        before: all.before.responses(),
+        after: all.after.responses(),
+    };
+    let wording = Wording {
+        api,
+        touched,
+        evidence: &evidence,
+        reports,
+        traffic,
+    };
+    let mut text = wording.result(finding, doubt);
+    if touched.revokes && !matches!(finding, Finding::Steady | Finding::TooLittleTraffic) {
+        text += if touched.goes_beyond_callers && before_s.is_none() {
+            "; the credentials that it was to revoke are still valid"
+        } else {
+            ", but errors never bring a revoked credential back"
+        };
+        // To refuse requests is all that such a change is for.
+        if !touched.goes_beyond_callers {
+            finding = Finding::TooLittleTraffic;
+        }
     }
     Observation {
         finding,
@@ -98,144 +150,66 @@ pub(super) async fn observe(
     }
 }
 
-fn counts(touched: &TouchedRoutes, before: &TrafficReport, after: &TrafficReport) -> Vec<RouteCounts> {
-    let mut routes: BTreeMap<Uuid, RouteCounts> = BTreeMap::new();
-    for (report, is_after) in [(before, false), (after, true)] {
-        for row in &report.rows {
-            let Some(id) = row
-                .route
-                .as_ref()
-                .map(|route| route.id)
-                .filter(|id| touched.contains(*id))
-            else {
-                continue;
-            };
-            let route = routes.entry(id).or_insert_with(|| RouteCounts {
-                id,
-                is_new: touched.created.contains(&id),
-                is_narrowed: touched.narrowed.contains(&id),
-                ..RouteCounts::default()
-            });
-            let side = if is_after {
-                &mut route.after
-            } else {
-                &mut route.before
-            };
-            *side = sum([*side, responses(&row.stats)].into_iter());
-        }
-    }
-    if !touched.is_compiled {
-        // The first report has both sides.
-        for RouteCounts { before, after, .. } in routes.values_mut() {
-            before.requests = before.requests.saturating_sub(after.requests);
-            before.status_4xx = before.status_4xx.saturating_sub(after.status_4xx);
-            before.status_5xx = before.status_5xx.saturating_sub(after.status_5xx);
-        }
-    }
-    routes.into_values().collect()
-}
-
-/// Malformed requests have no route either, but no change is to blame for them.
-fn without_route(report: &TrafficReport) -> u64 {
-    let errors = report.unrouted.errors.iter();
-    errors
-        .filter(|error| error.cause == "no_route")
-        .map(|error| error.count)
-        .sum()
-}
-
-fn responses(stats: &TrafficStats) -> Responses {
-    Responses {
-        requests: stats.requests,
-        status_4xx: stats.status_4xx,
-        status_5xx: stats.status_5xx,
-    }
-}
-
-fn sum(all: impl Iterator<Item = Responses>) -> Responses {
-    all.fold(Responses::default(), |sum, more| Responses {
-        requests: sum.requests + more.requests,
-        status_4xx: sum.status_4xx + more.status_4xx,
-        status_5xx: sum.status_5xx + more.status_5xx,
-    })
-}
-
-fn describe(
-    api: &ApiContext,
-    finding: Finding,
-    traffic: GuardTraffic,
-    unrouted: Unrouted,
-    report: &TrafficReport,
-) -> String {
-    let errors = |side: Responses| {
-        let share = (side.status_4xx + side.status_5xx) as f64 / side.requests.max(1) as f64;
-        format!("{} of {} requests", percent(share), side.requests)
-    };
-    match finding {
-        Finding::Errors {
-            route,
-            counted,
+fn evidence(
+    touched: &TouchedRoutes,
+    reports: &[TrafficReport; 3],
+    before_s: Option<u64>,
+    age_s: u64,
+) -> Evidence {
+    // Where the time decides, the first report has both sides.
+    let overlaps = before_s.is_some() && !touched.is_compiled;
+    let apart = |[before, after, _]: [Side; 3]| [if overlaps { before.minus(after) } else { before }, after];
+    let counts = |all: [Side; 3], caused: [Side; 3]| {
+        let [before, after] = apart(all);
+        RouteCounts {
             before,
             after,
-            requests,
-        } => {
-            let subject = route.map_or_else(
-                || "the routes that it touches".to_owned(),
-                |id| route_name(api, id),
-            );
-            let statuses = match counted {
-                Counted::ServerErrors => "5xx",
-                Counted::AllErrors => "4xx and 5xx",
-            };
-            let rise = match before {
-                Some(before) => format!("{statuses} of {subject} rose from {} to", percent(before)),
-                None => format!("{statuses} of the new {subject} are"),
-            };
-            let cause = route.and_then(|id| cause(report, id, counted));
-            format!(
-                "{rise} {} of {requests} requests{}",
-                percent(after),
-                cause.unwrap_or_default()
-            )
+            caused: apart(caused),
+            recent: all[2],
+            ..RouteCounts::default()
         }
-        Finding::Unrouted => format!(
-            "{} requests matched no route and got 404 in the {} s since the change, and {} in the {} s before it",
-            unrouted.after.0, unrouted.after.1, unrouted.before.0, unrouted.before.1
-        ),
-        Finding::Steady => format!(
-            "no rise of errors: {} before the change, {} since",
-            errors(traffic.before),
-            errors(traffic.after)
-        ),
-        Finding::TooLittleTraffic => format!(
-            "too little traffic to compare: the routes that it touches had {} requests before the change and {} since; a route needs {REQUESTS_MIN} of each",
-            traffic.before.requests, traffic.after.requests
-        ),
+    };
+    let none = TrafficStats::default();
+    let mut rows: BTreeMap<Uuid, [&TrafficStats; 3]> = BTreeMap::new();
+    for (side, report) in reports.iter().enumerate() {
+        for row in &report.rows {
+            if let Some(route) = &row.route {
+                rows.entry(route.id).or_insert([&none; 3])[side] = &row.stats;
+            }
+        }
     }
-}
-
-/// The most frequent error of a route.
-fn cause(report: &TrafficReport, route: Uuid, counted: Counted) -> Option<String> {
-    let mut rows = report.rows.iter();
-    let row = rows.find(|row| row.route.as_ref().is_some_and(|own| own.id == route))?;
-    let errors = row.stats.errors.iter();
-    let errors = errors.filter(|error| counted == Counted::AllErrors || error.status >= 500);
-    let error = errors.max_by_key(|error| error.count)?;
-    Some(format!(" ({}: {})", error.status, error.message))
-}
-
-fn route_name(api: &ApiContext, id: Uuid) -> String {
-    let route = read(&*api.whole_store, |view| {
-        api.catalog.stored(view, "routes", id, now_ms())
+    let route = |(id, stats): (Uuid, [&TrafficStats; 3])| {
+        let sides = |ways| stats.map(|stats| Side::of(stats, ways));
+        RouteCounts {
+            id,
+            is_touched: touched.contains(id),
+            is_new: touched.created.contains(&id),
+            is_narrowed: touched.narrows_all || touched.narrowed.contains(&id),
+            is_widened: touched.widened.contains(&id),
+            ..counts(sides(Ways::ALL), sides(touched.ways_to(id)))
+        }
+    };
+    let routes: Vec<RouteCounts> = rows.into_iter().map(route).collect();
+    let rest = reports.each_ref().map(|report| &report.unrouted);
+    let alike = |sides: [Side; 3]| counts(sides, sides);
+    let all = sum(routes.iter());
+    let routed = [all.before, all.after, all.recent].map(|side| Side::with(side.requests, &[]));
+    let early: [Side; 3] = std::array::from_fn(|at| {
+        Side::before_routing(rest[at], touched.changes_global_plugins).plus(routed[at])
     });
-    let route = route.ok().flatten().unwrap_or_default();
-    match route.get("name").and_then(|name| name.as_str()) {
-        Some(name) => format!("route {name}"),
-        None => format!("route {id}"),
+    let groups = 0..if touched.affects_handshakes {
+        NAME_GROUPS
+    } else {
+        0
+    };
+    let handshakes = groups.map(|group| alike(rest.map(|stats| Side::of_handshakes(stats, group))));
+    Evidence {
+        routes,
+        unrouted: alike(rest.map(Side::without_route)),
+        before_routing: (touched.changes_global_plugins || touched.moves_requests()).then(|| alike(early)),
+        handshakes: handshakes.filter(|group| group.after.requests > 0).collect(),
+        needs_handshakes: touched.changes_certificates,
+        before_s,
+        age_s,
     }
-}
-
-fn percent(share: f64) -> String {
-    let decimals = usize::from(share > 0.0 && share < 0.1);
-    format!("{:.decimals$} %", share * 100.0)
 }

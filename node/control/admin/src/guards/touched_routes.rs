@@ -1,26 +1,56 @@
-//! The routes whose requests a change may affect, from the events of its revision. What belongs to no route, service
+//! The routes whose requests a change may affect, and by which ways. What belongs to no route, service
 //! or upstream, such as a global plugin or a credential, touches all routes that the role of the author sees.
 
+use super::ways::{Versions, Ways, changed_fields, is_about_callers, revokes};
 use crate::{
     error::ApiError,
     history::{ChangedRecords, RecordFilter},
 };
 use serde_json::Value;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_catalog::{Catalog, parent_id};
-use troop_schema::{Record, backend_services};
+use troop_schema::{Descriptors, Effect, Record, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision};
 use troop_writer::{
-    guards::StoredGuard,
+    guards::{PendingChange, StoredGuard},
     roles::{Role, VisibleView},
 };
 use uuid::Uuid;
 
 /// A request must match one value of each of these lists, unless the list is empty.
-const MATCHED_LISTS: [&str; 5] = ["protocols", "methods", "hosts", "paths", "snis"];
+const MATCHED_LISTS: [&str; 7] = [
+    "protocols",
+    "methods",
+    "hosts",
+    "paths",
+    "snis",
+    "sources",
+    "destinations",
+];
 /// Any change of these may make a route match less.
-const MATCHED_VALUES: [&str; 5] = ["headers", "expression", "match", "listeners", "service"];
+const MATCHED_VALUES: [&str; 7] = [
+    "headers",
+    "expression",
+    "match",
+    "listeners",
+    "service",
+    "priority",
+    "regex_priority",
+];
+/// Nodes compile a configuration when one of these changes.
+const COMPILED: [&str; 10] = [
+    "routes",
+    "services",
+    "plugins",
+    "upstreams",
+    "targets",
+    "certificates",
+    "snis",
+    "ca_certificates",
+    "listeners",
+    "vaults",
+];
 
 #[derive(Debug, Default)]
 pub(super) struct TouchedRoutes {
@@ -32,17 +62,38 @@ pub(super) struct TouchedRoutes {
     pub(super) created: HashSet<Uuid>,
     /// Those that may match less than before, or nothing.
     pub(super) narrowed: HashSet<Uuid>,
+    /// A listener is changed, so any route may lose its requests.
+    pub(super) narrows_all: bool,
+    /// Those that may take requests from others.
+    pub(super) widened: HashSet<Uuid>,
+    /// Of written routes, which the committed state may not have.
+    pub(super) names: HashMap<Uuid, String>,
+    /// Plugins whose absence no status shows.
+    pub(super) removed: BTreeSet<String>,
+    pub(super) changes_global_plugins: bool,
+    pub(super) changes_certificates: bool,
+    pub(super) affects_handshakes: bool,
+    /// It takes a credential or a right from somebody.
+    pub(super) revokes: bool,
+    /// It can also do harm by other records than consumers and their credentials.
+    pub(super) goes_beyond_callers: bool,
+    /// The author does not see all routes.
+    is_limited: bool,
+    ways: HashMap<Uuid, Ways>,
+    ways_to_all: Ways,
 }
 
 /// What the changed records name beside routes.
 #[derive(Default)]
 struct Parents {
-    services: HashSet<Uuid>,
+    services: HashMap<Uuid, Ways>,
     /// Also the former ones.
-    service_names: HashSet<String>,
-    disabled_services: HashSet<Uuid>,
-    upstreams: HashSet<Uuid>,
-    upstream_names: HashSet<String>,
+    service_names: HashMap<String, Ways>,
+    /// With whether they are enabled now.
+    switched_services: HashMap<Uuid, bool>,
+    upstreams: HashMap<Uuid, Ways>,
+    upstream_names: HashMap<String, Ways>,
+    certificates: HashSet<Uuid>,
 }
 
 impl TouchedRoutes {
@@ -54,64 +105,163 @@ impl TouchedRoutes {
         );
         let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
         for record in ChangedRecords::between(history, registry, range, &RecordFilter::default())?.records {
-            if matches!(
+            let versions = [record.before(history)?, record.after(history)?];
+            touched.add(
+                &mut parents,
+                registry.descriptors(),
                 record.entity,
-                "routes" | "services" | "plugins" | "upstreams" | "targets"
-            ) {
-                touched.is_compiled = true;
-                let versions = [record.before(history)?, record.after(history)?];
-                touched.add(&mut parents, record.entity, record.id, &versions);
+                record.id,
+                &versions,
+            );
+        }
+        touched.finish(parents, catalog, view, guard)
+    }
+
+    /// `view` is the committed state.
+    pub(super) fn of_rollout(
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        guard: &StoredGuard,
+        change: &PendingChange,
+    ) -> Result<Self, ApiError> {
+        let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
+        let changed = change.over(view);
+        for (entity, id, _) in change.records() {
+            if entity == "lua_plugins" {
+                (touched.is_all, touched.ways_to_all, touched.goes_beyond_callers) = (true, Ways::ALL, true);
+                (touched.changes_global_plugins, touched.affects_handshakes) = (true, true);
             } else {
-                touched.is_all = true;
+                let stored = |view: &dyn ReadView| catalog.stored(view, entity, id, now_ms());
+                let versions = [stored(view)?, stored(&changed)?];
+                touched.add(
+                    &mut parents,
+                    catalog.registry().descriptors(),
+                    entity,
+                    id,
+                    &versions,
+                );
             }
         }
-        // The reason of an undo names a route, and the author reads it.
-        let role = Role::find(view, &guard.row.role)?.unwrap_or_else(Role::none);
-        if let Some(rights) = role.limits().filter(|rights| !rights.all) {
-            let visible = VisibleView::with_secrets(view, registry, rights);
-            touched.add_routes_of(parents, catalog, &visible)?;
-            if std::mem::take(&mut touched.is_all) {
-                catalog.each(&visible, "routes", now_ms(), &mut |id, _| {
-                    touched.routes.insert(id);
-                    Ok(())
-                })?;
-            }
-        } else {
-            touched.add_routes_of(parents, catalog, view)?;
-        }
-        Ok(touched)
+        touched.finish(parents, catalog, &changed, guard)
     }
 
     pub(super) fn contains(&self, route: Uuid) -> bool {
         self.is_all || self.routes.contains(&route)
     }
 
-    fn add(&mut self, parents: &mut Parents, entity: &str, id: Uuid, versions: &[Option<Record>; 2]) {
+    pub(super) fn may_name(&self, route: Uuid) -> bool {
+        !self.is_limited || self.contains(route)
+    }
+
+    pub(super) fn ways_to(&self, route: Uuid) -> Ways {
+        self.ways_to_all | self.ways.get(&route).copied().unwrap_or_default()
+    }
+
+    pub(super) fn moves_requests(&self) -> bool {
+        !self.narrowed.is_empty() || !self.widened.is_empty()
+    }
+
+    fn finish(
+        mut self,
+        parents: Parents,
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        guard: &StoredGuard,
+    ) -> Result<Self, ApiError> {
+        // The reason of an undo names a route, and the author reads it.
+        let role = Role::find(view, &guard.row.role)?.unwrap_or_else(Role::none);
+        if let Some(rights) = role.limits().filter(|rights| !rights.all) {
+            let visible = VisibleView::with_secrets(view, catalog.registry(), rights);
+            self.is_limited = true;
+            self.add_routes_of(parents, catalog, &visible)?;
+            if std::mem::take(&mut self.is_all) {
+                catalog.each(&visible, "routes", now_ms(), &mut |id, _| {
+                    self.routes.insert(id);
+                    Ok(())
+                })?;
+            }
+        } else {
+            self.add_routes_of(parents, catalog, view)?;
+        }
+        self.routes.extend(self.ways.keys());
+        Ok(self)
+    }
+
+    fn add(
+        &mut self,
+        parents: &mut Parents,
+        plugins: &Descriptors,
+        entity: &str,
+        id: Uuid,
+        versions: &Versions,
+    ) {
+        let ways = Ways::of_change(plugins, entity, versions);
+        self.is_compiled |= COMPILED.contains(&entity);
         for record in versions.iter().flatten() {
             match (entity, parent_id(record, "route"), parent_id(record, "service")) {
-                ("routes", ..) => self.routes.extend([id]),
-                ("services", ..) => {
-                    parents.services.insert(id);
-                    parents.service_names.extend(text(record, "name"));
+                ("routes", ..) => {
+                    note(&mut self.ways, Some(id), ways);
+                    let name = record.get("name").and_then(Value::as_str);
+                    self.names.extend(name.map(|name| (id, name.to_owned())));
                 }
-                ("upstreams", ..) => parents.upstream_names.extend(text(record, "name")),
-                ("targets", ..) => parents.upstreams.extend(parent_id(record, "upstream")),
-                (_, Some(route), _) => self.routes.extend([route]),
-                (_, None, Some(service)) => parents.services.extend([service]),
-                (_, None, None) => self.is_all = true,
+                ("services", ..) => {
+                    note(&mut parents.services, Some(id), ways);
+                    note(&mut parents.service_names, text(record, "name"), ways);
+                }
+                ("upstreams", ..) => note(&mut parents.upstream_names, text(record, "name"), ways),
+                ("targets", ..) => note(&mut parents.upstreams, parent_id(record, "upstream"), ways),
+                ("plugins", route @ Some(_), _) => note(&mut self.ways, route, ways),
+                ("plugins", None, service @ Some(_)) => note(&mut parents.services, service, ways),
+                _ => {
+                    (self.is_all, self.ways_to_all) = (true, self.ways_to_all | ways);
+                    self.changes_global_plugins |= entity == "plugins" && ways != Ways::NONE;
+                }
             }
         }
+        if ways == Ways::NONE {
+            return;
+        }
+        self.revokes |= revokes(entity, versions);
+        self.goes_beyond_callers |= !is_about_callers(entity);
+        self.changes_certificates |= matches!(
+            (entity, versions),
+            ("snis", _) | ("certificates", [Some(_), Some(_)])
+        );
+        self.affects_handshakes |=
+            self.changes_certificates || matches!(entity, "ca_certificates" | "listeners" | "vaults");
         match (entity, versions) {
-            ("routes", [None, _]) => self.created.extend([id]),
-            ("routes", [Some(before), after])
-                if after.as_ref().is_none_or(|after| matches_less(before, after)) =>
-            {
-                self.narrowed.extend([id]);
+            ("routes", [None, _]) => {
+                self.created.insert(id);
+                self.widened.insert(id);
             }
-            ("services", [_, Some(after)]) if after.get("enabled") == Some(&Value::Bool(false)) => {
-                parents.disabled_services.extend([id]);
+            ("routes", [_, None]) => self.narrowed.extend([id]),
+            ("routes", [Some(before), Some(after)]) => {
+                self.narrowed.extend(matches_less(before, after).then_some(id));
+                // A further condition also gives a route precedence.
+                self.widened
+                    .extend((matches_less(after, before) || matches_less(before, after)).then_some(id));
             }
+            ("services", [_, Some(after)]) if changed_fields(versions).contains("enabled") => {
+                parents.switched_services.insert(id, is_enabled(after));
+            }
+            ("certificates", _) => parents.certificates.extend([id]),
+            ("listeners", [Some(_), _]) => self.narrows_all = true,
+            ("plugins", _) => self.add_plugin(plugins, versions),
             _ => {}
+        }
+    }
+
+    fn add_plugin(&mut self, plugins: &Descriptors, versions: &Versions) {
+        let is_gone = !versions[1].as_ref().is_some_and(is_enabled);
+        for plugin in versions.iter().flatten().filter(|plugin| is_enabled(plugin)) {
+            let (effect, name) = (
+                plugins.of_instance(plugin).effect,
+                text(plugin, "name").unwrap_or_default(),
+            );
+            self.affects_handshakes |= effect == Effect::Unknown || name == "acme" || name.contains("tls");
+            if is_gone && (effect.protects() || name == "cors") {
+                self.removed.insert(name);
+            }
         }
     }
 
@@ -122,41 +272,67 @@ impl TouchedRoutes {
         view: &dyn ReadView,
     ) -> Result<(), ApiError> {
         let now_ms = now_ms();
-        for id in &parents.upstreams {
+        for (id, ways) in &parents.upstreams {
             let upstream = catalog.stored(view, "upstreams", *id, now_ms)?;
-            let name = upstream.and_then(|upstream| text(&upstream, "name"));
-            parents.upstream_names.extend(name);
+            note(
+                &mut parents.upstream_names,
+                upstream.and_then(|upstream| text(&upstream, "name")),
+                *ways,
+            );
         }
-        if !parents.upstream_names.is_empty() {
+        if !parents.upstream_names.is_empty() || !parents.certificates.is_empty() {
             catalog.each(view, "services", now_ms, &mut |id, service| {
-                if text(&service, "host").is_some_and(|host| parents.upstream_names.contains(&host)) {
-                    parents.services.insert(id);
+                if let Some(ways) =
+                    text(&service, "host").and_then(|host| parents.upstream_names.get(&host).copied())
+                {
+                    note(&mut parents.services, Some(id), ways);
+                }
+                if parent_id(&service, "client_certificate")
+                    .is_some_and(|own| parents.certificates.contains(&own))
+                {
+                    note(&mut parents.services, Some(id), Ways::ALL);
                 }
                 Ok(())
             })?;
         }
-        for id in &parents.services {
+        for (id, ways) in &parents.services {
             let service = catalog.stored(view, "services", *id, now_ms)?;
-            parents
-                .service_names
-                .extend(service.and_then(|service| text(&service, "name")));
-            parents.service_names.insert(id.to_string());
+            note(
+                &mut parents.service_names,
+                service.and_then(|service| text(&service, "name")),
+                *ways,
+            );
+            note(&mut parents.service_names, Some(id.to_string()), *ways);
         }
         if !parents.services.is_empty() {
             catalog.each(view, "routes", now_ms, &mut |id, route| {
                 let service = parent_id(&route, "service").unwrap_or_default();
-                let is_touched = |name: &str| parents.service_names.contains(&name.to_ascii_lowercase());
-                if parents.services.contains(&service) || backend_services(&route).any(is_touched) {
-                    self.routes.insert(id);
+                let backends = backend_services(&route)
+                    .filter_map(|name| parents.service_names.get(&name.to_ascii_lowercase()));
+                for ways in backends.chain(parents.services.get(&service)) {
+                    note(&mut self.ways, Some(id), *ways);
                 }
-                if parents.disabled_services.contains(&service) {
-                    self.narrowed.insert(id);
+                match parents.switched_services.get(&service) {
+                    Some(true) => self.widened.extend([id]),
+                    Some(false) => self.narrowed.extend([id]),
+                    None => {}
                 }
                 Ok(())
             })?;
         }
         Ok(())
     }
+}
+
+fn note<K: Eq + std::hash::Hash>(all: &mut HashMap<K, Ways>, key: Option<K>, ways: Ways) {
+    if let Some(key) = key {
+        let known = all.entry(key).or_default();
+        *known = *known | ways;
+    }
+}
+
+fn is_enabled(record: &Record) -> bool {
+    record.get("enabled") != Some(&Value::Bool(false))
 }
 
 fn matches_less(before: &Record, after: &Record) -> bool {

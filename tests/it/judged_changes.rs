@@ -1,0 +1,268 @@
+//! One table of changes under real requests. No harmful one passes a guard or a roll-out, and no harmless one is undone
+//! because its backend fails at the same time.
+
+mod backends;
+
+use Expected::{Innocent, Revoked, Undone};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, client::Resumption,
+    crypto::aws_lc_rs::default_provider, pki_types::ServerName,
+};
+use serde_json::{Value, json};
+use std::{
+    io,
+    net::{SocketAddr, TcpStream},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    thread,
+    time::Duration,
+};
+use troop_tests::{
+    admin::Admin,
+    background::while_repeating,
+    deadline::{DEADLINE, eventually},
+    listener::Listener,
+    node::Node,
+    ports,
+    tls_files::TlsFiles,
+    wire::{self, Request},
+};
+
+#[derive(Clone, Copy)]
+enum Expected {
+    /// With a part of the reason.
+    Undone(&'static str),
+    /// Its backend fails right after it.
+    Innocent,
+    /// The errors are seen, and undo nothing.
+    Revoked,
+}
+
+/// A name, a request to the Admin API with its body, and the result. `@` stands for the name, which the row's upstream,
+/// service and route have; [`Scene::filled`] has the other variables.
+type Row = (&'static str, &'static str, &'static str, Expected);
+
+#[rustfmt::skip]
+const CHANGES: &[Row] = &[
+    ("hanging", "PATCH /services/@", r#"{"url": "http://$hanging"}"#, Undone("route hanging")),
+    ("half-hanging", "POST /upstreams/@/targets", r#"{"target": "$hanging"}"#, Undone("route half-hanging")),
+    ("unfinished", "PATCH /services/@", r#"{"path": "/unfinished"}"#, Undone("waits over")),
+    ("slow", "PATCH /services/@", r#"{"path": "/slow"}"#, Undone("waits over")),
+    ("broken", "PATCH /services/@", r#"{"path": "/broken"}"#, Undone("broken bodies")),
+    ("dead", "PATCH /services/@", r#"{"url": "http://$dead"}"#, Undone("(502: ")),
+    ("dead-target", "POST /upstreams/@/targets", r#"{"target": "$dead", "weight": 900}"#, Undone("(502: ")),
+    ("wrong-path", "PATCH /services/@", r#"{"path": "/missing"}"#, Undone("(404: ")),
+    ("locked", "POST /routes/@/plugins", r#"{"name": "basic-auth"}"#, Undone("(401: ")),
+    ("unrouted", "PATCH /routes/@", r#"{"paths": ["/b"]}"#, Undone("route")),
+    ("typo", "PATCH /routes/@", r#"{"paths": ["/b"]}"#, Undone("route")),
+    ("taken", "POST /services/missing/routes", r#"{"hosts": ["@"], "paths": ["/a/1"]}"#, Undone("requests moved")),
+    ("rare", "POST /services/@/plugins", r#"{"name": "request-termination", "config": {"trigger": "rare"}}"#, Undone("route seldom")),
+    ("certificate", "PATCH /certificates/@", r#"{"cert": $cert, "key": $key}"#, Undone("failed handshakes")),
+    ("grpc-head", "PATCH /services/@", r#"{"url": "grpc://$head"}"#, Undone("gRPC errors")),
+    ("grpc-trailers", "PATCH /services/@", r#"{"url": "grpc://$trailers"}"#, Undone("gRPC errors")),
+    ("tcp", "PATCH /services/@", r#"{"url": "tcp://$dead"}"#, Undone("failed sessions")),
+    ("revoked", "DELETE /consumers/@/key-auth/@", "{}", Revoked),
+    ("tagged", "PATCH /routes/@", r#"{"tags": ["a"]}"#, Innocent),
+    ("timeout", "PATCH /services/@", r#"{"read_timeout": 50000}"#, Innocent),
+    ("limited", "POST /routes/@/plugins", r#"{"name": "request-size-limiting"}"#, Innocent),
+    ("consumer", "POST /consumers", r#"{"username": "@"}"#, Innocent),
+];
+/// It harms all rows beside it.
+#[rustfmt::skip]
+const SPINNING: Row = ("spinning", "POST /routes/@/plugins", r#"{"name": "pre-function", "config": {"access": ["while true do end"]}}"#, Undone(""));
+
+/// Of each row. They wait for their responses, so a backend that hangs gets only so many requests.
+const CLIENTS: usize = 8;
+/// Requests of a row before a guarded change.
+const BASELINE: usize = 100;
+
+#[test]
+fn guards_undo_the_harmful_changes_and_no_others() {
+    let (_node, scene) = Scene::start(CHANGES, "guard");
+    thread::scope(|scope| {
+        for row in CHANGES {
+            let scene = &scene;
+            scope.spawn(move || scene.check(row));
+        }
+    });
+}
+
+#[test]
+fn a_guard_undoes_a_change_that_keeps_the_workers_busy() {
+    let (_node, scene) = Scene::start(&[SPINNING], "guard");
+    scene.check(&SPINNING);
+}
+
+struct Scene {
+    /// The argument of the changes: `guard` or `rollout`.
+    kind: &'static str,
+    admin: Admin,
+    /// For HTTP, HTTPS and TCP.
+    ports: [SocketAddr; 3],
+    files: TlsFiles,
+    tls: Arc<ClientConfig>,
+    backends: [(&'static str, Listener); 4],
+    dead: SocketAddr,
+}
+
+impl Scene {
+    fn start(rows: &[Row], kind: &'static str) -> (Node, Scene) {
+        let [plain, secure, tcp, dead] = [(); 4].map(|()| ports::free());
+        let (proxy, stream) = (format!("{plain}, {secure} ssl"), tcp.to_string());
+        let node = Node::single(&[("proxy_listen", &proxy), ("stream_listen", &stream)]);
+        let (files, mut roots) = (TlsFiles::make(), RootCertStore::empty());
+        files.add("right", "certificate");
+        files.add("wrong", "other");
+        roots.add(files.certificate("authorities")).expect("an authority");
+        let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        tls.resumption = Resumption::disabled();
+        let scene = Scene {
+            kind,
+            admin: node.admin(),
+            ports: [plain, secure, tcp],
+            files,
+            tls: Arc::new(tls),
+            backends: [
+                ("$good", backends::http(Arc::default())),
+                ("$hanging", backends::hanging()),
+                ("$head", backends::grpc(false)),
+                ("$trailers", backends::grpc(true)),
+            ],
+            dead,
+        };
+        let missing = json!({"name": "missing", "url": scene.filled("http://$good/missing", "")});
+        scene.admin.post("/services", &missing).expecting(201);
+        for (name, ..) in rows {
+            scene.publish(name);
+        }
+        (node, scene)
+    }
+
+    fn publish(&self, name: &str) {
+        let post =
+            |path: &str, body: Value| _ = self.admin.post(&path.replace('@', name), &body).expecting(201);
+        let (protocol, route) = match name {
+            "tcp" => (
+                "tcp",
+                json!({"protocols": ["tcp"], "destinations": [{"port": self.ports[2].port()}]}),
+            ),
+            _ => ("http", json!({"name": name, "hosts": [name], "paths": ["/a"]})),
+        };
+        post("/upstreams", json!({"name": name}));
+        post(
+            "/services",
+            json!({"name": name, "protocol": protocol, "host": name, "retries": 0}),
+        );
+        post("/services/@/routes", route);
+        match name {
+            "typo" => post(
+                "/services/missing/routes",
+                json!({"hosts": [name], "paths": ["/"]}),
+            ),
+            "rare" => post(
+                "/services/@/routes",
+                json!({"name": "seldom", "hosts": [name], "paths": ["/seldom"]}),
+            ),
+            "certificate" => {
+                let [cert, key] = ["right.pem", "right.key"].map(|file| self.files.read(file));
+                post("/certificates", json!({"cert": cert, "key": key, "snis": [name]}));
+            }
+            "revoked" => {
+                post("/consumers", json!({"username": name}));
+                post("/consumers/@/key-auth", json!({"key": name}));
+                post("/routes/@/plugins", json!({"name": "key-auth"}));
+            }
+            _ => {}
+        }
+    }
+
+    fn filled(&self, text: &str, name: &str) -> String {
+        let mut text = text.replace('@', name).replace("$dead", &self.dead.to_string());
+        for (variable, backend) in &self.backends {
+            text = text.replace(*variable, &backend.address().to_string());
+        }
+        let quoted = |file: &str| json!(self.files.read(file)).to_string();
+        text.replace("$cert", &quoted("wrong.pem"))
+            .replace("$key", &quoted("wrong.key"))
+    }
+
+    fn check(&self, &(name, request, body, expected): &Row) {
+        let incident = Arc::new(AtomicBool::new(false));
+        let backend = backends::http(Arc::clone(&incident));
+        let target = json!({"target": backend.address().to_string()});
+        self.admin
+            .post(&format!("/upstreams/{name}/targets?wait=all"), &target)
+            .expecting(201);
+        let (is_guard, sent) = (self.kind == "guard", &AtomicUsize::new(0));
+        let client = move || {
+            // What clients get is for the node to find out.
+            _ = self.send(name, sent.fetch_add(1, Relaxed));
+            // A roll-out begins with a tenth of the connections, and runs alone.
+            thread::sleep(Duration::from_millis(if is_guard { 400 } else { 80 }));
+        };
+        let guard = while_repeating([client; CLIENTS], || {
+            eventually(DEADLINE, "the route has had requests", || {
+                let count = sent.load(Relaxed);
+                (count > BASELINE).then_some(()).ok_or(count)
+            });
+            let time = if matches!(expected, Innocent) { "5s" } else { "2m" };
+            let request = self.filled(&format!("{request}?{}={time}", self.kind), name);
+            let (method, path) = request.split_once(' ').expect("a method and a path");
+            let body: Value = serde_json::from_str(&self.filled(body, name)).expect("JSON");
+            let made = self.admin.send(&Request::new(method, path).json(&body));
+            incident.store(matches!(expected, Innocent), Relaxed);
+            self.decided(name, made.required_header("X-Troop-Guard"))
+        });
+        let is_right = match expected {
+            Undone(reason) => guard["state"] == "undone" && guard["reason"].to_string().contains(reason),
+            Revoked => guard["state"] == "pending",
+            Innocent => guard["state"] != "undone" && guard["state"] != "undo_failed",
+        };
+        assert!(is_right, "{name}: {guard}");
+    }
+
+    /// The guard when it has ended, or has left the decision to its author.
+    fn decided(&self, name: &str, revision: &str) -> Value {
+        let path = format!("/troop/guards/{revision}");
+        eventually(DEADLINE, name, || {
+            thread::sleep(Duration::from_millis(500));
+            let guard = self.admin.get(&path).json();
+            let is_revoked = guard["reason"].to_string().contains("never bring a revoked");
+            if is_revoked || guard["rollout"]["needs_confirmation"] == true {
+                self.admin.post(&format!("{path}/undo"), &json!({}));
+            } else if !guard["ended_revision"].is_u64() {
+                return Err(guard);
+            }
+            Ok(guard)
+        })
+    }
+
+    fn send(&self, name: &str, number: usize) -> io::Result<()> {
+        let path = if name == "rare" && number.is_multiple_of(7) {
+            "/seldom?rare=1"
+        } else {
+            "/a/1"
+        };
+        let request = Request::get(path).header("Host", name).header("apikey", name);
+        let address = match name {
+            "certificate" => self.ports[1],
+            "tcp" => self.ports[2],
+            _ => self.ports[0],
+        };
+        let stream = TcpStream::connect(address)?;
+        // Longer than the judge waits for a request that hangs.
+        stream.set_read_timeout(Some(Duration::from_secs(12)))?;
+        if name != "certificate" {
+            return wire::send_over(stream, address, &request).map(drop);
+        }
+        let server = ServerName::try_from("certificate").map_err(io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(&self.tls), server).map_err(io::Error::other)?;
+        wire::send_over(StreamOwned::new(session, stream), address, &request).map(drop)
+    }
+}
