@@ -9,6 +9,8 @@ use troop_api_types::impact::FindingKind;
 use troop_schema::{Effect as PluginKind, Meaning};
 use uuid::Uuid;
 
+const CORS: &str = "cors";
+
 /// Equal effects on several routes become one finding.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Effect {
@@ -128,7 +130,7 @@ impl Comparison<'_> {
         match (terminating(&old), terminating(&new)) {
             (None, Some(plugin)) => vec![terminated(plugin, true)],
             (_, Some(_)) => Vec::new(),
-            (_, None) => lost_protections(&old, &new, None),
+            (_, None) => lost_protections((from, &old), (to, &new), None),
         }
     }
 
@@ -154,7 +156,7 @@ impl Comparison<'_> {
         let moved_to = (from.route != to.route).then(|| self.after.named(to.route).name_or_id());
         let mut effects = Vec::from_iter(self.other_filters(from, to));
         if terminating(&new).is_none() {
-            effects.extend(lost_protections(&old, &new, moved_to.as_deref()));
+            effects.extend(lost_protections((from, &old), (to, &new), moved_to.as_deref()));
             if !new.values().any(|plugin| plugin.kind() == PluginKind::Forwards) {
                 let was_diverted = old.values().any(|plugin| {
                     matches!(plugin.kind(), PluginKind::Forwards | PluginKind::Reroutes)
@@ -180,7 +182,8 @@ impl Comparison<'_> {
         let gone = old
             .values()
             .filter(|plugin| !new.contains_key(plugin.name.as_str()));
-        let gone = gone.filter(|plugin| !plugin.kind().protects());
+        let gone =
+            gone.filter(|plugin| !plugin.kind().protects() && (plugin.name != CORS || has_cors(to, &new)));
         effects.extend(gone.map(|plugin| passes("would no longer pass", plugin)));
         effects
     }
@@ -364,7 +367,11 @@ fn terminated(plugin: &Plugin, is_about_route: bool) -> Effect {
 }
 
 /// `moved_to` is the name of the new route, if it is another one.
-fn lost_protections(old: &Plugins<'_>, new: &Plugins<'_>, moved_to: Option<&str>) -> Vec<Effect> {
+fn lost_protections(
+    (from, old): (&Share<'_>, &Plugins<'_>),
+    (to, new): (&Share<'_>, &Plugins<'_>),
+    moved_to: Option<&str>,
+) -> Vec<Effect> {
     let protecting = old.values().filter(|plugin| plugin.kind().protects());
     let lost = protecting.filter_map(|plugin| {
         let name = plugin.name.as_str();
@@ -379,5 +386,20 @@ fn lost_protections(old: &Plugins<'_>, new: &Plugins<'_>, moved_to: Option<&str>
         let effect = Effect::harm(FindingKind::LosesProtection, predicate);
         Some(effect.by(plugin).about_route(moved_to.is_none()))
     });
-    lost.collect()
+    // No status shows this harm, so no guard would.
+    let cors = (has_cors(from, old) && !has_cors(to, new)).then(|| {
+        let way = moved_to
+            .map(|route| format!(" by going to route {route}"))
+            .unwrap_or_default();
+        let predicate = format!("would lose cors{way}, which pages of other origins need");
+        Effect {
+            plugin: old.get(CORS).map(|plugin| plugin.name.clone()),
+            ..Effect::harm(FindingKind::LosesProtection, predicate).about_route(moved_to.is_none())
+        }
+    });
+    lost.chain(cors).collect()
+}
+
+fn has_cors(share: &Share<'_>, plugins: &Plugins<'_>) -> bool {
+    plugins.contains_key(CORS) || share.filter("/cors").is_some()
 }

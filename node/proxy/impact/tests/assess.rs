@@ -176,14 +176,18 @@ fn store(writes: &[Write]) -> MemoryStore {
 
 /// A role sees the records with these numbers, and no secrets.
 fn impact_for(role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) -> Impact {
+    impact_on(&shop(), role, writes, sample)
+}
+
+fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) -> Impact {
     let change = |(entity, number, record): &Write| Change {
         entity: (*entity).to_owned(),
         id: Uuid::from_u128(*number),
         after: (!record.is_null()).then(|| record.to_string().into()),
     };
-    let mut seen = shop();
+    let mut seen = stored.to_vec();
     seen.retain(|(_, number, _)| role.is_none_or(|numbers| numbers.contains(number)));
-    let assessed = read(&store(&shop()), |view| {
+    let assessed = read(&store(stored), |view| {
         read(&store(&seen), |visible| {
             let proposed = ProposedChange {
                 view,
@@ -191,8 +195,8 @@ fn impact_for(role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) ->
                 descriptors: &descriptors(),
                 sees_secrets: role.is_none(),
                 changes: &writes.iter().map(change).collect::<Vec<_>>(),
-                before: &TestRouting::of(&shop()),
-                after: &TestRouting::of(&[&shop()[..], writes].concat()),
+                before: &TestRouting::of(stored),
+                after: &TestRouting::of(&[stored, writes].concat()),
             };
             assess(&proposed, sample)
         })
@@ -261,6 +265,20 @@ fn a_plugin_that_moves_to_the_routes_changes_nothing() {
     let mut writes = vec![deleted("plugins", 21)];
     writes.extend([12, 13, 14].map(|route| plugin(100 + route, "key-auth", json!({"route": id(route)}))));
     check(&writes, Verdict::Harmless, &[]);
+}
+
+#[test]
+fn the_loss_of_cors_is_named_also_without_requests_unless_a_filter_takes_its_place() {
+    let stored = [shop(), vec![plugin(22, "cors", json!({"route": id(13)}))]].concat();
+    let impact = impact_on(&stored, None, &[deleted("plugins", 22)], traffic());
+    let lost = "route idle would lose cors, which pages of other origins need (no requests in the sample)";
+    assert_eq!(
+        (impact.verdict, messages(&impact)),
+        (Verdict::Harmful, vec![lost])
+    );
+    let filtered = with(route(13, "idle", "/idle", 2), json!({"filters": {"cors": {}}}));
+    let impact = impact_on(&stored, None, &[deleted("plugins", 22), filtered], traffic());
+    assert_eq!(impact.verdict, Verdict::Harmless);
 }
 
 #[test]
