@@ -13,11 +13,13 @@ pub(crate) mod listeners;
 pub(crate) mod load_guard;
 pub(crate) mod metrics;
 mod ordering;
+mod overlay;
 pub(crate) mod plugin_set;
 pub(crate) mod plugins;
 mod precedence;
 mod preview;
 pub(crate) mod recorder;
+pub(crate) mod rollout;
 mod route_backends;
 pub(crate) mod sites;
 pub(crate) mod size;
@@ -41,6 +43,7 @@ use crate::{
         unusable::UnusableRecords,
         vaults::Vaults,
     },
+    lookup::ConsumerLookup,
     policy::ServiceKey,
     records::{KeyRecord, PluginRecord, ServiceRecord, UpstreamRecord},
 };
@@ -72,6 +75,10 @@ pub(crate) struct CompiledConfig {
     /// Routes for TCP, TLS passthrough and UDP.
     pub streams: StreamRoutes,
     pub unusable: UnusableRecords,
+    /// For consumers and credentials as the change of a roll-out leaves them.
+    pub lookup: Option<ConsumerLookup>,
+    /// The percentage of connections that get the change of a roll-out, and their configuration.
+    pub share: Option<(u8, Arc<CompiledConfig>)>,
     services: HashMap<Uuid, Arc<Service>>,
     service_keys: ServiceKeys,
     /// All routes, including those that cannot be matched now.
@@ -107,6 +114,21 @@ impl CompiledConfig {
 
     pub fn service(&self, id: Uuid) -> Option<&Service> {
         self.services.get(&id).map(Arc::as_ref)
+    }
+
+    /// The configuration with the change of a roll-out, if any connection gets one.
+    pub fn pending(&self) -> Option<&CompiledConfig> {
+        let of_share = self.share.as_ref().map(|(_, config)| &**config);
+        of_share.or(self.rollout.map(|_| self))
+    }
+
+    /// What the connection with this number gets instead. It stays in a share that grows.
+    #[inline]
+    pub fn share_of(&self, connection: u64) -> Option<&Arc<CompiledConfig>> {
+        /// The golden ratio spreads any run of numbers evenly, also that of one client among several.
+        const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+        let (percent, config) = self.share.as_ref()?;
+        (connection.wrapping_mul(SPREAD) / (u64::MAX / 100) < u64::from(*percent)).then_some(config)
     }
 
     pub fn service_of(&self, key: &ServiceKey) -> Option<&Arc<Service>> {

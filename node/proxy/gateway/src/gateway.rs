@@ -16,6 +16,7 @@ use crate::{
         metrics::ConfigMetrics,
         plugin_set::Plugins,
         plugins::PluginRegistry,
+        rollout::{RolloutContext, RolloutOptions, RolloutStatus},
         watcher::{Broadcast, ConfigWatcher},
     },
     downstream::{
@@ -141,7 +142,7 @@ impl GatewayStatus {
     /// # Errors
     /// [`ExplainError`] when the input is not a valid request.
     pub fn explain(&self, request: &ExplainRequest) -> Result<Vec<ExplainResult>, ExplainError> {
-        explain(&self.config_watcher.config.load(), request)
+        explain(&self.config_watcher.committed.load(), request)
     }
 
     /// The router as it is, and as it would be after changes. It takes long if they are many.
@@ -166,13 +167,13 @@ impl GatewayStatus {
 
     /// Health and addresses of an upstream's targets, as this node sees them.
     pub fn upstream_status(&self, upstream: Uuid) -> Option<UpstreamStatus> {
-        let config = self.config_watcher.config.load();
+        let config = self.config_watcher.committed.load();
         config.upstream(upstream).map(|upstream| upstream.status())
     }
 
     /// The same for all upstreams.
     pub fn upstreams(&self) -> Vec<UpstreamStatus> {
-        let config = self.config_watcher.config.load();
+        let config = self.config_watcher.committed.load();
         let all = config.upstreams.values().map(|upstream| upstream.status());
         all.collect()
     }
@@ -180,6 +181,7 @@ impl GatewayStatus {
 
 pub struct Gateway {
     config_watcher: Arc<ConfigWatcher>,
+    lookup: ConsumerLookup,
     bound: BoundAddresses,
     metrics: Vec<Arc<WorkerMetrics>>,
     commands: watch::Sender<WorkerCommand>,
@@ -254,6 +256,7 @@ impl Gateway {
         let mut gateway = Gateway {
             body_budget: crate::proxy::body_budget::new(&shared.options.limits, &config_watcher.config),
             config_watcher,
+            lookup,
             bound: addresses,
             metrics,
             commands: shared.commands.clone(),
@@ -267,7 +270,7 @@ impl Gateway {
             own_certificates: own_certificates.chain(client_certificate).collect(),
             recent_requests: samples_requests.then(|| Arc::new(RecentRequests::new(Instant::now()))),
         };
-        gateway.start_workers(&shared, &lookup, sockets).await?;
+        gateway.start_workers(&shared, sockets).await?;
         gateway.config_watcher.follow_endpoints();
         let config_watcher = Arc::clone(&gateway.config_watcher);
         gateway.tasks.spawn(
@@ -280,7 +283,6 @@ impl Gateway {
     async fn start_workers(
         &mut self,
         shared: &SharedParts,
-        lookup: &ConsumerLookup,
         sockets: Vec<WorkerSockets>,
     ) -> Result<(), StartError> {
         let mut waiting = Vec::new();
@@ -294,7 +296,7 @@ impl Gateway {
                 options: CurrentOptions::new(self.control.options()),
                 config: Arc::clone(&self.config_watcher.config),
                 resolver: Arc::clone(&self.config_watcher.resolver),
-                lookup: lookup.clone().with_upstreams(Arc::clone(&upstreams)),
+                lookup: self.lookup.clone().with_upstreams(Arc::clone(&upstreams)),
                 default_tls: Arc::clone(&shared.default_tls),
                 metrics: Arc::clone(worker_metrics),
                 tallies: Some(shared.tallies.clone()),
@@ -327,6 +329,18 @@ impl Gateway {
     /// The revision that every new request is served with; it never decreases.
     pub fn served(&self) -> watch::Receiver<Revision> {
         self.config_watcher.served.subscribe()
+    }
+
+    /// Takes part in roll-outs from the next entry of the log on. The options of the first call stay.
+    pub fn follow_rollouts(&self, options: RolloutOptions) -> watch::Receiver<RolloutStatus> {
+        let open_ports = Arc::clone(&self.open_ports);
+        let context = self.config_watcher.rollouts.get_or_init(|| RolloutContext {
+            options,
+            lookup: self.lookup.clone(),
+            closed_ports: Box::new(move || open_ports.warnings(Revision::ZERO)),
+            status: watch::Sender::new(None),
+        });
+        context.status.subscribe()
     }
 
     /// Broadcasts of the Raft log from now on.

@@ -62,7 +62,13 @@ mod worker;
 pub use crate::{
     balancing::upstream::{AddressStatus, TargetStatus, UpstreamStatus},
     certificate_expiry::CertificateExpiry,
-    config::{metrics::ConfigMetrics, plugin_set::Plugins, size::config_budget, watcher::Broadcast},
+    config::{
+        metrics::ConfigMetrics,
+        plugin_set::Plugins,
+        rollout::{RolloutOptions, RolloutSource, RolloutStage, RolloutStatus},
+        size::config_budget,
+        watcher::Broadcast,
+    },
     downstream::{
         listener::{BoundAddress, ListenError},
         tls::{
@@ -81,6 +87,7 @@ pub use crate::{
         real_ip::{RealIp, RealIpSource},
     },
     limits::Limits,
+    lookup::pending::PendingRecords,
     observe::{
         access_log::{Reopen, loggers::AccessLogError},
         metrics::CounterSnapshot,

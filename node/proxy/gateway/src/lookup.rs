@@ -5,22 +5,27 @@
 
 pub(crate) mod background_tasks;
 pub(crate) mod cache;
+pub(crate) mod pending;
 pub(crate) mod record_writer;
 
-use crate::lookup::cache::{
-    CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey,
+use crate::{
+    lookup::{
+        cache::{CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey},
+        pending::PendingRecords,
+    },
+    records::CONFIG_ENTITIES,
 };
 use http::HeaderValue;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
-use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector};
+use troop_catalog::{Catalog, CatalogError, PLUGIN_CODE, PageQuery, Parent, Selector};
 use troop_plugin_api::{
     Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups, Lookup, LookupError, LookupFuture,
 };
 use troop_runtime::DiskReads;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Key, Store, read};
+use troop_store::{Event, Key, ReadView, Store, read};
 use uuid::Uuid;
 
 /// A read of the local store takes micro- to milliseconds; longer than this the disk hangs.
@@ -36,11 +41,15 @@ pub(crate) type HasUpstream = dyn Fn(&str) -> bool + Send + Sync;
 #[derive(Clone)]
 pub(crate) struct ConsumerLookup {
     cache: Arc<LookupCache>,
+    /// For [`CACHED_RECORDS`]. The same as `cache`, except under a roll-out.
+    record_cache: Arc<LookupCache>,
     store_reader: Arc<StoreReader>,
     upstreams: Option<Arc<HasUpstream>>,
 }
 
+#[derive(Clone)]
 struct StoreReader {
+    pending: Option<Arc<dyn PendingRecords>>,
     store: Arc<dyn Store>,
     catalog: Catalog,
     reads: DiskReads,
@@ -49,13 +58,38 @@ struct StoreReader {
 impl ConsumerLookup {
     pub fn new(cache: Arc<LookupCache>, store: Arc<dyn Store>, catalog: Catalog, reads: DiskReads) -> Self {
         ConsumerLookup {
+            record_cache: Arc::clone(&cache),
             cache,
             store_reader: Arc::new(StoreReader {
+                pending: None,
                 store,
                 catalog,
                 reads,
             }),
             upstreams: None,
+        }
+    }
+
+    /// Finds what a pending change leaves. Most changes have no consumers, and keep the filled cache of those.
+    pub fn over(&self, change: &Arc<dyn PendingRecords>) -> Self {
+        let mut entities = change.records().into_iter().map(|(entity, ..)| entity);
+        let is_config = entities.all(|entity| CONFIG_ENTITIES.contains(&entity) || entity == PLUGIN_CODE);
+        let own = Arc::new(self.cache.another());
+        ConsumerLookup {
+            cache: Arc::clone(if is_config { &self.cache } else { &own }),
+            record_cache: own,
+            store_reader: Arc::new(StoreReader {
+                pending: Some(Arc::clone(change)),
+                ..StoreReader::clone(&self.store_reader)
+            }),
+            upstreams: None,
+        }
+    }
+
+    /// Keeps the cache current that [`ConsumerLookup::over`] has made.
+    pub fn invalidate_after(&self, events: &[Event]) {
+        for event in events {
+            self.record_cache.invalidate_after(&event.body);
         }
     }
 
@@ -95,13 +129,17 @@ impl ConsumerLookup {
     where
         F: FnOnce(&StoreReader) -> Result<CachedEntity, String> + Send + 'static,
     {
-        let cache_key = self.cache.cache_key(key);
-        let epoch = match self.cache.get(cache_key) {
+        let cache = match key {
+            LookupKey::Record(..) => &self.record_cache,
+            _ => &self.cache,
+        };
+        let cache_key = cache.cache_key(key);
+        let epoch = match cache.get(cache_key) {
             Ok(cached) => return LookupFuture::now(Ok(pick(cached))),
             Err(epoch) => epoch,
         };
         let fetch = fetch();
-        let (cache, store_reader) = (Arc::clone(&self.cache), Arc::clone(&self.store_reader));
+        let (cache, store_reader) = (Arc::clone(cache), Arc::clone(&self.store_reader));
         LookupFuture::Later(Box::pin(async move {
             let cached = StoreReader::run(store_reader, fetch)
                 .await
@@ -126,10 +164,19 @@ impl StoreReader {
         StoreReader::run(self, move |reader| reader.find(entity, &Selector::Id(id))).await
     }
 
+    fn read<T>(&self, mut find: impl FnMut(&dyn ReadView) -> T) -> T {
+        read(&*self.store, |view| {
+            let Some(pending) = &self.pending else {
+                return find(view);
+            };
+            let mut found = None;
+            pending.read_over(view, &mut |view| found = Some(find(view)));
+            found.expect("invariant: a pending change calls its reader")
+        })
+    }
+
     fn find(&self, entity: &str, selector: &Selector) -> Result<Option<Record>, String> {
-        let found = read(&*self.store, |view| {
-            self.catalog.find(view, entity, selector, now_ms())
-        });
+        let found = self.read(|view| self.catalog.find(view, entity, selector, now_ms()));
         Ok(found.map_err(|e| e.to_string())?.map(|found| found.record))
     }
 
@@ -142,7 +189,7 @@ impl StoreReader {
 
     /// Also a token or a session, which have no consumer of their own.
     fn credential(&self, schema: &str, selector: &Selector) -> Result<CachedEntity, String> {
-        let found = read(&*self.store, |view| {
+        let found = self.read(|view| {
             let Some(found) = self.catalog.find(view, schema, selector, now_ms())? else {
                 return Ok(None);
             };
@@ -169,7 +216,7 @@ impl StoreReader {
             }),
             ..PageQuery::default()
         };
-        let names = read(&*self.store, |view| {
+        let names = self.read(|view| {
             let mut names = Vec::new();
             loop {
                 let page = self.catalog.page(view, GROUPS, &query, now_ms())?;
@@ -186,9 +233,7 @@ impl StoreReader {
     }
 
     fn consumer_groups(&self, consumer: Uuid) -> Result<CachedEntity, String> {
-        let found = read(&*self.store, |view| {
-            self.catalog.groups_of(view, consumer, now_ms())
-        });
+        let found = self.read(|view| self.catalog.groups_of(view, consumer, now_ms()));
         let groups = found.map_err(|e| e.to_string())?.into_iter().map(|group| {
             let name = group.record.get("name").and_then(Value::as_str);
             ConsumerGroup::new(group.id, name.unwrap_or_default().to_owned())
@@ -363,7 +408,7 @@ impl Lookup for ConsumerLookup {
         self.get(key, pick_credential, "a credential", || {
             let (name, authority) = (json!(subject_name), json!(authority.map(|id| json!({"id": id}))));
             move |reader: &StoreReader| {
-                let found = read(&*reader.store, |view| {
+                let found = reader.read(|view| {
                     let values = [&name, &authority];
                     reader
                         .catalog

@@ -243,14 +243,14 @@ impl<'c> RequestState<'c> {
         let worker = &self.client.worker;
         let tracing = worker.options.tracing.as_ref();
         self.exchange_trace = tracing.map(|tracing| ExchangeTrace::begin(tracing, &request.headers));
-        let config = worker.config();
+        let config = worker.config_of(self.client.number);
         self.routing.revision = config.revision.get();
         self.routing.rollout = config.rollout.unwrap_or(0);
         self.chain = worker.plugin_chains.get(&config.instances, Scope::GLOBAL);
 
         let mut target = self.validate(request, &body)?;
         if self.chain.has(Phases::REWRITE) {
-            boxed(|| self.rewrite(request, target.host.name(), &mut body)).await?;
+            boxed(|| self.rewrite(&config, request, target.host.name(), &mut body)).await?;
             self.rewritten = RewrittenHead::of(request, &self.edits, &self.client.cache.hosts)?;
             self.use_rewritten_host(&mut target);
         }
@@ -310,6 +310,7 @@ impl<'c> RequestState<'c> {
     /// Runs global plugins, before there is a route.
     async fn rewrite(
         &mut self,
+        config: &ConfigHandle,
         request: &ClientRequest,
         host: &str,
         body: &mut OptionalBody,
@@ -320,7 +321,7 @@ impl<'c> RequestState<'c> {
         let mut exchange = Exchange::new(
             PluginRequest::new(request, body),
             info,
-            &self.client.worker.lookup,
+            self.client.worker.lookup_for(config),
         );
         let (chain, mut outcome) = (Rc::clone(&self.chain), Ok(()));
         for plugin in chain.of(Phases::REWRITE) {
@@ -386,7 +387,7 @@ impl<'c> RequestState<'c> {
             ..self.request_info(&id, routed.request.version, routed.host, Some(route), &captures)
         };
         let request = PluginRequest::with_edits(routed.request, body, std::mem::take(&mut self.edits));
-        let mut exchange = Exchange::new(request, info, &self.client.worker.lookup);
+        let mut exchange = Exchange::new(request, info, self.client.worker.lookup_for(routed.config));
         if let Some(identity) = self.identity.take() {
             exchange.authenticate(identity);
         }

@@ -170,7 +170,11 @@ fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subre
         permit: None,
         slot: worker.admission.connections.add(),
     };
-    let (listener, number) = (parent.client.listener, worker.next_connection());
+    let (listener, mut number) = (parent.client.listener, worker.next_connection());
+    // On the parent's side of a roll-out, which at least every tenth number is on average.
+    while config.share_of(number).is_some() != config.share_of(parent.client.connection).is_some() {
+        number = worker.next_connection();
+    }
     let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
     // The address is final. No header of the subrequest may replace it.
     client.distrust();

@@ -145,6 +145,7 @@ impl Trial {
         let started = Instant::now();
         let recorder = Recorder::new(started);
         let mut config = CompiledConfig::clone(&shared.config());
+        config.share = None;
         config.instances = config.instances.recorded(recorder.clone());
         let worker = shared.with_config(config);
         // The clock of this worker began after the request.

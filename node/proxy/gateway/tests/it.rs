@@ -78,6 +78,8 @@ mod proxying;
 mod request_validation;
 #[path = "it/retries_and_errors.rs"]
 mod retries_and_errors;
+#[path = "it/rollouts.rs"]
+mod rollouts;
 #[path = "it/route_attempts.rs"]
 mod route_attempts;
 #[path = "it/route_filters.rs"]

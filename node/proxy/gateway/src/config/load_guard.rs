@@ -134,6 +134,11 @@ impl LoadGuard {
         }
     }
 
+    pub(super) fn has_room_for(&self, events: &[Event]) -> bool {
+        let (budget, total_bytes) = (self.budget.as_ref(), self.state().total_bytes);
+        budget.is_none_or(|budget| budget.total_after(total_bytes, events) <= self.max_bytes())
+    }
+
     /// Returns when it is time for another attempt after loads that did not end.
     pub(super) async fn retry_due(&self) {
         let retry_at = self.state().retry_at;

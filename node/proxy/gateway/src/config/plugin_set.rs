@@ -261,8 +261,19 @@ impl Plugins {
         }
         self.current.store(Arc::clone(set));
         self.catalog.replace(Arc::clone(&set.catalog));
-        let running = self.fixed().into_iter().chain(set.running());
-        self.running.send_replace(running.collect());
+        self.run_with(None);
+    }
+
+    /// Has the workers start the current plugins, and those of a roll-out.
+    pub(crate) fn run_with(&self, pending: Option<&PluginSet>) {
+        let mut running = self.fixed();
+        running.extend(self.current.load().running());
+        for plugin in pending.into_iter().flat_map(|set| set.running()) {
+            if !running.iter().any(|known| Arc::ptr_eq(known, &plugin)) {
+                running.push(plugin);
+            }
+        }
+        self.running.send_replace(running.into());
     }
 
     fn compiled(&self, current: &PluginSet, code: &StoredCode) -> Arc<StoredPlugin> {
@@ -341,6 +352,14 @@ fn report_missing(plugin: &dyn Plugin) {
 }
 
 impl PluginSet {
+    /// Why code of this revision cannot be used.
+    pub fn error_at(&self, revision: Revision) -> Option<String> {
+        self.stored.values().find_map(|stored| {
+            let error = stored.error.as_ref().filter(|_| stored.revision == revision)?;
+            Some(format!("plugin {} cannot be compiled: {error}", stored.name))
+        })
+    }
+
     pub fn changed(&self) -> impl Iterator<Item = &str> {
         self.changed.iter().map(String::as_str)
     }

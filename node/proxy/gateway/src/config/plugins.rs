@@ -116,6 +116,8 @@ pub(crate) struct PluginInstance {
 pub(crate) struct PluginInstances {
     /// Changes with every change of the instances; cached chains of another epoch are invalid.
     pub epoch: u64,
+    /// They are those with the change of a roll-out, which may be served beside the committed ones.
+    pub is_pending: bool,
     by_id: HashMap<Uuid, Arc<PluginInstance>>,
     by_position: OrdMap<Position, HashMap<InstanceScope, Arc<PluginInstance>>>,
     /// Number of instances per consumer; consumers without any are absent.

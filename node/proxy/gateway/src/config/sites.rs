@@ -33,6 +33,10 @@ pub(crate) struct Site {
 
 impl Site {
     pub fn find(config: &CompiledConfig, id: u64) -> Option<Site> {
+        Site::find_in(config, id).or_else(|| Site::find_in(&config.share.as_ref()?.1, id))
+    }
+
+    fn find_in(config: &CompiledConfig, id: u64) -> Option<Site> {
         let instances = config.instances.all();
         // The tag that the route would have if the site were of this instance.
         let by_tag: FxHashMap<_, _> = instances.map(|one| (site_id(id, &one.handler), one)).collect();

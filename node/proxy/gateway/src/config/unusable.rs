@@ -42,6 +42,14 @@ impl UnusableRecords {
         UnusableRecords(set.map(|(key, problem)| (*key, Arc::clone(problem))).collect()).warnings()
     }
 
+    pub fn first_not_in(&self, other: &UnusableRecords) -> Option<&str> {
+        let new = self
+            .0
+            .iter()
+            .find(|(key, problem)| other.0.get(*key) != Some(*problem));
+        new.map(|(_, problem)| &**problem)
+    }
+
     pub fn warnings(&self) -> Vec<String> {
         let named = self.0.values().take(WARNINGS_MAX).map(ToString::to_string);
         let more = self.0.len().saturating_sub(WARNINGS_MAX);

@@ -4,6 +4,8 @@
 //! served. Every request that starts after that uses it. A record that cannot be compiled is logged and
 //! counted. Its previous version stays in use, but a plugin or certificate fails what depends on it.
 
+mod serving;
+
 use crate::{
     balancing::{
         endpoint_changes::follow_endpoints,
@@ -20,6 +22,7 @@ use crate::{
         plugin_set::{PluginSet, Plugins},
         plugins::PluginRegistry,
         preview,
+        rollout::{Attempt, RolloutContext},
     },
     lookup::{cache::LookupCache, record_writer::addressee},
     records::{CONFIG_ENTITIES, CompileError, Reference},
@@ -70,6 +73,9 @@ const ROTATION_DELAY: Duration = Duration::from_millis(50);
 /// Changes whose problems are kept. Their writers ask as soon as they are served.
 const PROBLEM_CHANGES_MAX: usize = 64;
 
+/// Between looks at a node that serves a change and gets no entries. It adds to the time for which workers are stuck.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A broadcast to all nodes; every node receives them in the order of the log.
 #[derive(Clone, Debug)]
 pub struct Broadcast {
@@ -80,6 +86,10 @@ pub struct Broadcast {
 pub(crate) struct ConfigWatcher {
     /// The configuration that requests use.
     pub config: Arc<ArcSwap<CompiledConfig>>,
+    /// The same without the change of a roll-out.
+    pub committed: Arc<ArcSwap<CompiledConfig>>,
+    pub rollouts: OnceLock<RolloutContext>,
+    attempt: Mutex<Option<Attempt>>,
     pub lookup_cache: Arc<LookupCache>,
     pub resolver: Arc<Resolver>,
     pub served: watch::Sender<Revision>,
@@ -110,11 +120,15 @@ impl ConfigWatcher {
         served: watch::Sender<Revision>,
         tasks: TaskSet,
     ) -> Self {
+        let missing = Arc::new(CompiledConfig {
+            is_missing: true,
+            ..CompiledConfig::default()
+        });
         ConfigWatcher {
-            config: Arc::new(ArcSwap::from_pointee(CompiledConfig {
-                is_missing: true,
-                ..CompiledConfig::default()
-            })),
+            config: Arc::new(ArcSwap::new(Arc::clone(&missing))),
+            committed: Arc::new(ArcSwap::new(missing)),
+            rollouts: OnceLock::new(),
+            attempt: Mutex::default(),
             lookup_cache: cache,
             resolver,
             served,
@@ -179,7 +193,7 @@ impl ConfigWatcher {
     /// The router before and after changes that are not made.
     pub fn routers(&self, changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
         preview::routers(
-            &self.config.load_full(),
+            &self.committed.load_full(),
             self.plugin_registry.load_full(),
             changes,
         )
@@ -201,10 +215,14 @@ impl ConfigWatcher {
         secrets.iter_mut().for_each(watch::Receiver::mark_changed);
         loop {
             let generation = subscription.generation();
+            let (upto, has_overlay) = (subscription.position(), self.config.load().pending().is_some());
             let next = async {
                 tokio::select! {
                     next = subscription.next() => Some(next),
                     () = self.guard.retry_due() => None,
+                    () = tokio::time::sleep(REVIEW_INTERVAL), if has_overlay => {
+                        Some(Ok(Some(EventPage { events: Vec::new(), upto })))
+                    }
                 }
             };
             let next = self.rotating_secrets(&mut secrets, next).await;
@@ -214,21 +232,23 @@ impl ConfigWatcher {
                     backoff.reset();
                     self.take_events(page).await
                 }
-                Some(Ok(None)) => return,
                 Some(Err(_)) if subscription.generation() != generation => {
                     self.forget_revisions();
                     Step::Reload
                 }
+                Some(Ok(None)) => return self.leave_rollout(),
                 Some(Err(EventsError::Compacted { after, floor })) => {
                     tracing::warn!(%after, %floor, "events compacted; rebuilding the configuration");
                     Step::Reload
                 }
                 Some(Err(EventsError::View(error))) => {
+                    self.leave_rollout();
                     self.back_off(&error, &mut backoff).await;
                     continue;
                 }
             };
             if step == Step::Reload {
+                self.leave_rollout();
                 subscription.skip_to(self.reload(&mut backoff).await);
             }
         }
@@ -242,15 +262,18 @@ impl ConfigWatcher {
         problems.clear();
     }
 
-    async fn take_events(&self, page: EventPage) -> Step {
+    async fn take_events(self: &Arc<Self>, page: EventPage) -> Step {
         let step = self.guard.step(&page);
         if step == Step::Compile {
-            let reads = FirstReads::of_events(&self.config.load().vaults, &page);
+            let reads = FirstReads::of_events(&self.committed.load().vaults, &page);
             reads.wait().await;
             let plugins = self.compile_plugins(&page).await;
             self.apply_events(page, plugins);
+            self.begin_rollout().await;
             return step;
         }
+        self.review_rollout(&page);
+        self.leave_rollout();
         // Credentials are still revoked, and the Admin API needs the current schemas to accept a write.
         for event in &page.events {
             self.lookup_cache.invalidate_after(&event.body);
@@ -278,7 +301,18 @@ impl ConfigWatcher {
     /// Starts the task that applies changes of endpoints to upstreams.
     pub fn follow_endpoints(&self) {
         let (table, config) = (Arc::clone(&self.resolver.endpoints), Arc::clone(&self.config));
-        let following = follow_endpoints(table, move || config.load().upstreams.clone());
+        let committed = Arc::clone(&self.committed);
+        let following = follow_endpoints(table, move || {
+            let (served, mut all) = (config.load(), committed.load().upstreams.clone());
+            for (name, upstream) in served
+                .pending()
+                .into_iter()
+                .flat_map(|pending| &pending.upstreams)
+            {
+                all.insert(format!("pending {name}").into(), Arc::clone(upstream));
+            }
+            all
+        });
         self.tasks.spawn("follow endpoints", following);
     }
 
@@ -312,17 +346,20 @@ impl ConfigWatcher {
             }
             tokio::time::sleep(ROTATION_DELAY).await;
             changes.mark_unchanged();
-            let config = CompiledConfig::clone(&self.config.load());
+            let config = CompiledConfig::clone(&self.committed.load());
             let revision = config.revision;
             let mut builder = ConfigBuilder::new(config, self.plugin_registry.load_full());
+            let is_outdated = |pending: &CompiledConfig| !pending.vaults.outdated().is_empty();
             if builder.rotate_secrets() {
                 self.publish(builder, revision);
+            } else if self.config.load().pending().is_some_and(is_outdated) {
+                self.recompile_and_serve();
             }
         }
     }
 
     fn keep_problems(&self, page: &EventPage, before: &CompiledConfig) {
-        let new = self.config.load().unusable.set_since(&before.unusable);
+        let new = self.committed.load().unusable.set_since(&before.unusable);
         let Some(first) = page.events.first().filter(|_| !new.is_empty()) else {
             return;
         };
@@ -361,7 +398,7 @@ impl ConfigWatcher {
         let mut builder = None;
         if let Some(plugins) = &plugins {
             let registry = self.plugin_registry_of(plugins);
-            let config = CompiledConfig::clone(&self.config.load());
+            let config = CompiledConfig::clone(&self.committed.load());
             let builder = builder.insert(ConfigBuilder::new(config, registry));
             plugins.changed().for_each(|name| builder.replace_plugin(name));
         }
@@ -369,11 +406,14 @@ impl ConfigWatcher {
             self.lookup_cache.invalidate_after(&event.body);
             self.apply_event(&mut builder, event);
         }
+        let has_rollout_changed = self.review_rollout(&page);
         if let Some(builder) = builder {
-            let before = self.config.load_full();
+            let before = self.committed.load_full();
             self.publish(builder, page.upto);
             self.keep_problems(&page, &before);
             self.metrics.build.observe(started.elapsed());
+        } else if has_rollout_changed {
+            self.serve();
         }
         if let Some(plugins) = &plugins {
             self.plugins.publish(plugins);
@@ -423,7 +463,9 @@ impl ConfigWatcher {
     fn handle_health_override(&self, data: &[u8]) {
         match HealthOverride::from_bytes(data) {
             Ok(health_override) => {
-                if let Some(upstream) = self.config.load().upstream(health_override.upstream) {
+                let (committed, served) = (self.committed.load_full(), self.config.load_full());
+                let sides = served.pending().into_iter().chain([&*committed]);
+                for upstream in sides.filter_map(|config| config.upstream(health_override.upstream)) {
                     upstream.apply_override(&health_override);
                 }
             }
@@ -449,7 +491,7 @@ impl ConfigWatcher {
             return;
         }
         let builder = builder.get_or_insert_with(|| {
-            let config = CompiledConfig::clone(&self.config.load());
+            let config = CompiledConfig::clone(&self.committed.load());
             ConfigBuilder::new(config, self.plugin_registry.load_full())
         });
         match (operation, entity) {
@@ -476,16 +518,17 @@ impl ConfigWatcher {
 
     fn publish(&self, builder: ConfigBuilder, revision: Revision) {
         let (config, rebuilt) = builder.finish(revision, &self.resolver);
-        config.vaults.serve_after(&self.config.load().vaults);
-        self.config.store(Arc::new(config));
-        if let Some(on_publish) = self.on_publish.get() {
-            on_publish();
-        }
+        self.committed.store(Arc::new(config));
+        self.recompile_and_serve();
+        self.start_upstreams(&rebuilt);
+    }
+
+    fn start_upstreams(&self, rebuilt: &[Arc<Upstream>]) {
         for upstream in rebuilt {
             // A change of endpoints during the compilation was applied to the generation before.
             upstream.refresh_endpoints();
-            self.keep_resolved(&upstream);
-            self.start_health_checks(&upstream);
+            self.keep_resolved(upstream);
+            self.start_health_checks(upstream);
         }
     }
 

@@ -54,6 +54,7 @@ pub(crate) struct TlsAcceptor {
     /// What `asking` is made of.
     asking_parameters: Arc<TlsParameters>,
     sources: Arc<[Arc<dyn CertificateSource>]>,
+    resolver: Arc<SniResolver>,
     /// `None` on the ports of the settings.
     listener: Option<Arc<ListenerTls>>,
 }
@@ -84,13 +85,17 @@ impl TlsAcceptors {
         let own_certificates = OwnCertificates::read(&options.certificates, &parameters.provider)?;
         // Sessions that began without a certificate are not resumed where clients are asked for one.
         let asking_parameters = Arc::new(TlsParameters::new(options)?);
+        let resolver = Arc::new(SniResolver {
+            config: Arc::clone(config_store),
+            default: Arc::clone(&own_certificates),
+            sources: sources.to_vec(),
+            with_sni: true,
+        });
         let config = |with_sni, asks| -> Result<ServerConfig, CertificateError> {
             let parameters = if asks { &*asking_parameters } else { &parameters };
             let resolver = SniResolver {
-                config: Arc::clone(config_store),
-                default: Arc::clone(&own_certificates),
-                sources: sources.to_vec(),
                 with_sni,
+                ..SniResolver::clone(&resolver)
             };
             let builder = parameters.config_builder()?;
             let builder = if asks {
@@ -120,6 +125,7 @@ impl TlsAcceptors {
                 asking: pair(&asking),
                 asking_parameters: Arc::clone(&asking_parameters),
                 sources: Arc::clone(&sources),
+                resolver: Arc::clone(&resolver),
                 listener: None,
             }
         };
@@ -163,6 +169,7 @@ impl TlsAcceptor {
     pub async fn accept(
         &self,
         stream: Socket,
+        connection: u64,
         admit: impl FnOnce(Option<&str>) -> Option<(HandshakeOptions, Vec<DistinguishedName>)>,
     ) -> io::Result<(TlsStream<Socket>, TlsInfo)> {
         let sni = client_hello::ClientHello::peek(&stream).await.sni;
@@ -177,11 +184,11 @@ impl TlsAcceptor {
         } else {
             &pair.with_sni
         };
+        let of_share = self.of_share(acceptor.config(), connection, mixed_case.is_none());
+        let common = of_share.as_ref().unwrap_or(acceptor.config());
         let is_verified = self.listener.as_ref().is_some_and(|own| own.verifier.is_some());
-        let adapted = self
-            .adapted(acceptor.config(), authorities)
-            .map_err(io::Error::other)?;
-        let config = adapted.as_ref().unwrap_or(acceptor.config());
+        let adapted = self.adapted(common, authorities).map_err(io::Error::other)?;
+        let config = adapted.as_ref().unwrap_or(common);
         // A resumed session is not verified again, and may have begun at another listener.
         let config = if options.without_resumption || is_verified {
             Arc::new(parameters::without_tickets(config))
@@ -205,6 +212,18 @@ impl TlsAcceptor {
             sni: mixed_case.or_else(|| session.server_name().map(str::to_owned)),
         };
         Ok((stream, info))
+    }
+
+    /// The settings with the certificates of a roll-out, if the connection with this number is in its share.
+    fn of_share(&self, common: &ServerConfig, connection: u64, with_sni: bool) -> Option<Arc<ServerConfig>> {
+        let pending = Arc::clone(self.resolver.config.load().share_of(connection)?);
+        let mut config = common.clone();
+        config.cert_resolver = Arc::new(SniResolver {
+            config: Arc::new(ArcSwap::new(pending)),
+            with_sni,
+            ..SniResolver::clone(&self.resolver)
+        });
+        Some(Arc::new(config))
     }
 
     /// The settings with what the listener has of its own, and a request that names these authorities. `None` if there
@@ -295,6 +314,7 @@ impl fmt::Debug for SingleCertificate {
     }
 }
 
+#[derive(Clone)]
 struct SniResolver {
     config: Arc<ArcSwap<CompiledConfig>>,
     default: Arc<OwnCertificates>,

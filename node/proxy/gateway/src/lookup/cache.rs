@@ -102,6 +102,11 @@ impl LookupCache {
         }
     }
 
+    /// An empty cache of the same size.
+    pub fn another(&self) -> Self {
+        LookupCache::new(self.generation_max * 2 * SHARDS)
+    }
+
     pub fn cache_key(&self, lookup_key: LookupKey<'_>) -> CacheKey {
         match lookup_key {
             LookupKey::Record(schema, id) => self.hashed_with_id(schema, Some(id), ""),

@@ -8,32 +8,44 @@ use troop_plugin_api::{Handshake, HandshakeOptions, Phases, Scope};
 use troop_stdx::ClientAddr;
 
 /// Whether the handshake may depend on the server name. `listener` is its name, or `None` on the ports of the settings.
-pub(crate) fn has_plugins(worker: &Worker, listener: Option<&str>) -> bool {
-    global_chain(worker).has(Phases::CERTIFICATE)
-        || worker.config().certificate_requests.depend_on_name(listener)
+pub(crate) fn has_plugins(worker: &Worker, connection: u64, listener: Option<&str>) -> bool {
+    global_chain(worker, connection).has(Phases::CERTIFICATE)
+        || worker
+            .config_of(connection)
+            .certificate_requests
+            .depend_on_name(listener)
 }
 
-fn global_chain(worker: &Worker) -> Rc<PluginChain> {
+fn global_chain(worker: &Worker, connection: u64) -> Rc<PluginChain> {
     worker
         .plugin_chains
-        .get(&worker.config().instances, Scope::GLOBAL)
+        .get(&worker.config_of(connection).instances, Scope::GLOBAL)
 }
 
 /// Returns how the handshake goes on, and the authorities that the client is told; `None` if it is refused.
 pub(crate) fn run(
     worker: &Worker,
+    connection: u64,
     listener: Option<&str>,
     client: ClientAddr,
     sni: Option<&str>,
 ) -> Option<(HandshakeOptions, Vec<DistinguishedName>)> {
-    let mut options = run_plugins(worker, client, sni)?;
-    let authorities = worker.config().certificate_requests.find(listener, sni);
+    let mut options = run_plugins(worker, connection, client, sni)?;
+    let authorities = worker
+        .config_of(connection)
+        .certificate_requests
+        .find(listener, sni);
     options.asks_client |= authorities.is_some();
     Some((options, authorities.unwrap_or_default()))
 }
 
-fn run_plugins(worker: &Worker, client: ClientAddr, sni: Option<&str>) -> Option<HandshakeOptions> {
-    let (chain, options) = (global_chain(worker), Cell::default());
+fn run_plugins(
+    worker: &Worker,
+    connection: u64,
+    client: ClientAddr,
+    sni: Option<&str>,
+) -> Option<HandshakeOptions> {
+    let (chain, options) = (global_chain(worker, connection), Cell::default());
     if !chain.has(Phases::CERTIFICATE) {
         return Some(options.get());
     }

@@ -46,7 +46,7 @@ impl RequestState<'_> {
         let mut routing = self.routing;
         if routing.route.is_nil() && routing.revision == 0 {
             // It was refused before it read the configuration.
-            routing = worker.config().routing();
+            routing = worker.config_of(self.client.number).routing();
         }
         for (backend, kind) in &self.attempt_log.failures {
             let traffic = &worker.traffic;

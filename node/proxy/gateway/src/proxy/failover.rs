@@ -89,7 +89,7 @@ impl RequestState<'_> {
             ..self.request_info(&id, routed.request.version, routed.host, Some(route), &captures)
         };
         let request = Request::with_edits(routed.request, body, mem::take(&mut self.edits));
-        let mut exchange = Exchange::new(request, info, &client.worker.lookup);
+        let mut exchange = Exchange::new(request, info, client.worker.lookup_for(routed.config));
         if let Some(identity) = self.identity.clone() {
             exchange.authenticate(identity);
         }

@@ -201,12 +201,15 @@ impl PluginChain {
 
 pub(crate) struct PluginChains {
     cache: RefCell<ChainCache>,
+    /// That of the other side, while a share of the connections gets a roll-out. Kept for a tick.
+    other: RefCell<ChainCache>,
     empty: Rc<PluginChain>,
     max: usize,
 }
 
 #[derive(Default)]
 struct ChainCache {
+    is_pending: bool,
     epoch: u64,
     /// That of [`Scope::GLOBAL`], which every request needs first.
     global: Option<Rc<PluginChain>>,
@@ -238,6 +241,7 @@ impl PluginChains {
     pub fn new(max: usize, compresses: bool) -> Self {
         PluginChains {
             cache: RefCell::default(),
+            other: RefCell::default(),
             empty: PluginChain::empty(compresses),
             max,
         }
@@ -249,10 +253,7 @@ impl PluginChains {
         }
         let mut cache = self.cache.borrow_mut();
         if cache.epoch != instances.epoch || cache.chains.len() >= self.max {
-            cache.chains.clear();
-            cache.of_groups.clear();
-            cache.global = None;
-            cache.epoch = instances.epoch;
+            self.renew(&mut cache, instances);
         }
         if scope == Scope::GLOBAL {
             let compile = || PluginChain::compile(instances, scope, &[], self.empty.compresses);
@@ -263,6 +264,20 @@ impl PluginChains {
             .entry(scope)
             .or_insert_with(|| PluginChain::compile(instances, scope, &[], self.empty.compresses));
         Rc::clone(compiled)
+    }
+
+    #[cold]
+    fn renew(&self, cache: &mut ChainCache, instances: &PluginInstances) {
+        if cache.is_pending != instances.is_pending {
+            std::mem::swap(cache, &mut *self.other.borrow_mut());
+            cache.is_pending = instances.is_pending;
+        }
+        if cache.epoch != instances.epoch || cache.chains.len() >= self.max {
+            cache.chains.clear();
+            cache.of_groups.clear();
+            cache.global = None;
+            cache.epoch = instances.epoch;
+        }
     }
 
     /// The chain for the consumer in `scope` and for the consumer groups of the request.
@@ -298,6 +313,7 @@ impl PluginChains {
 
     /// Drops the cached chains if the instances have changed, also when no request comes.
     pub fn release_old(&self, instances: &PluginInstances) {
+        self.other.take();
         let mut cache = self.cache.borrow_mut();
         if cache.epoch != instances.epoch {
             *cache = ChainCache::default();

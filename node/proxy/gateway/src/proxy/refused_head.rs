@@ -50,7 +50,7 @@ fn log_request(
     state.id = id;
     state.chain = worker
         .plugin_chains
-        .get(&worker.config().instances, Scope::GLOBAL);
+        .get(&worker.config_of(client.number).instances, Scope::GLOBAL);
     if state.client.trusted.get() {
         state.address = state.reported_address(&request.headers);
     }

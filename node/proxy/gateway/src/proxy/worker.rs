@@ -257,6 +257,22 @@ impl Worker {
         Rc::clone(current)
     }
 
+    /// The same for the connection with this number, which may be in the share of a roll-out.
+    #[inline]
+    pub fn config_of(&self, connection: u64) -> Rc<ConfigHandle> {
+        let config = self.config();
+        match config.share_of(connection) {
+            Some(pending) => Rc::new(ConfigHandle(Arc::clone(pending))),
+            None => config,
+        }
+    }
+
+    /// Finds the consumers that belong to this configuration.
+    #[inline]
+    pub fn lookup_for<'a>(&'a self, config: &'a CompiledConfig) -> &'a ConsumerLookup {
+        config.lookup.as_ref().unwrap_or(&self.lookup)
+    }
+
     /// Connections that began to drain before the worker did have had their time.
     fn is_drained(&self) -> bool {
         self.metrics.open() <= self.timers.draining_count()

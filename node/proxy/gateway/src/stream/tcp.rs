@@ -98,7 +98,7 @@ async fn run_session(
         worker,
         timer,
     };
-    let config = session.worker.config();
+    let config = session.worker.config_of(session.number);
     let mut protocols = Protocols {
         tcp: tls.is_none(),
         tls: tls.is_some(),
@@ -237,7 +237,7 @@ async fn handshake(
             return Err(io::Error::from(io::ErrorKind::TimedOut));
         }
         tls_acceptor
-            .accept_counted(&session.worker, stream, |_| {
+            .accept_counted(&session.worker, stream, session.number, |_| {
                 Some((HandshakeOptions::default(), Vec::new()))
             })
             .await

@@ -158,7 +158,7 @@ async fn run_session(
         udp: true,
         ..Protocols::default()
     };
-    let config = session.worker.config();
+    let config = session.worker.config_of(session.number);
     let mut session_end = SessionEnd::default();
     let routed = session.route(&config, protocols);
     let outcome = match &routed {

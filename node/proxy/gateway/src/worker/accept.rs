@@ -203,7 +203,8 @@ async fn handshake(
     tls: TlsAcceptor,
     number: u64,
 ) {
-    let Some((stream, tls_session)) = accept_tls(&worker, stream, source.address.into(), tls, None).await
+    let Some((stream, tls_session)) =
+        accept_tls(&worker, stream, source.address.into(), tls, None, number).await
     else {
         return;
     };
@@ -220,19 +221,20 @@ pub(super) async fn accept_tls(
     client: ClientAddr,
     tls: TlsAcceptor,
     listener: Option<&str>,
+    number: u64,
 ) -> Option<(ClientIo, TlsInfo)> {
     let time = worker.options.limits.head_timeout;
-    let admit = |sni: Option<&str>| certificate_phase::run(worker, listener, client, sni);
+    let admit = |sni: Option<&str>| certificate_phase::run(worker, number, listener, client, sni);
     let accepting = async {
         if !sends_something(worker, &stream).await {
             return Err(io::Error::from(io::ErrorKind::TimedOut));
         }
         let mut is_name_hidden = false;
-        if certificate_phase::has_plugins(worker, listener) {
+        if certificate_phase::has_plugins(worker, number, listener) {
             // A ClientHello with post-quantum keys takes several packets, and the server name may be in a later one.
             is_name_hidden = ClientHello::read(&stream, time).await.sni.is_none();
         }
-        let accepted = tls.accept_counted(worker, stream, admit).await?;
+        let accepted = tls.accept_counted(worker, stream, number, admit).await?;
         // One that is spread over several TLS records is known only now, after plugins have decided without it.
         if is_name_hidden && accepted.1.sni.is_some() {
             return Err(io::Error::other("plugins could not see the server name"));

@@ -188,8 +188,15 @@ impl TcpPort {
             number,
         } = connection;
         let name = Some(&*listener.record.name);
-        let (stream, tls) =
-            Box::pin(accept_tls(worker, stream, source.address.into(), acceptor, name)).await?;
+        let (stream, tls) = Box::pin(accept_tls(
+            worker,
+            stream,
+            source.address.into(),
+            acceptor,
+            name,
+            number,
+        ))
+        .await?;
         let http2 = tls.http2;
         let on_port = PortConnection::new(self.number, hello.sni.as_deref(), listener.tls.clone());
         let client = Client::new(Rc::clone(worker), source, local, Some(tls), number);
@@ -200,7 +207,7 @@ impl TcpPort {
 
     /// The listener that serves this server name.
     fn find(&self, connection: &Connection, sni: Option<&str>) -> Option<Arc<Listener>> {
-        let config = self.worker.config();
+        let config = self.worker.config_of(connection.number);
         // The port may have changed while the client was silent.
         let port = config.listeners.ports.get(self.number);
         let port = port.filter(|port| port.settings == connection.settings)?;

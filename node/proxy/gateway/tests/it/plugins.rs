@@ -172,6 +172,14 @@ impl Handler for TestHandler {
     }
 }
 
+pub fn test_plugin() -> Arc<dyn Plugin> {
+    Arc::new(TestPlugin {
+        name: "early",
+        priority: 10,
+        records: Records::default(),
+    })
+}
+
 struct PluginTest {
     harness: TestGateway,
     route: Uuid,

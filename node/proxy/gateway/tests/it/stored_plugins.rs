@@ -55,7 +55,7 @@ impl Plugin for Answer {
     }
 }
 
-struct Loader;
+pub struct Loader;
 
 impl PluginLoader for Loader {
     fn load(&self, _: &str, files: &PluginFiles) -> Result<Arc<dyn Plugin>, String> {
@@ -73,7 +73,7 @@ async fn start() -> TestGateway {
 }
 
 /// Stores the code as a node does on which it can be compiled.
-async fn upload(gateway: &TestGateway, name: &str, text: &str) {
+pub async fn upload(gateway: &TestGateway, name: &str, text: &str) {
     let code = PluginCode {
         name: name.to_owned(),
         version: "1.0.0".to_owned(),

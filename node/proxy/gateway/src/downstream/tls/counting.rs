@@ -15,14 +15,15 @@ impl TlsAcceptor {
         &self,
         worker: &Worker,
         stream: Socket,
+        connection: u64,
         admit: impl FnOnce(Option<&str>) -> Option<(HandshakeOptions, Vec<DistinguishedName>)>,
     ) -> io::Result<(TlsStream<Socket>, TlsInfo)> {
-        let (routing, mut group) = (worker.config().routing(), 0);
+        let (routing, mut group) = (worker.config_of(connection).routing(), 0);
         let admit = |name: Option<&str>| {
             group = name.map_or(0, group_of);
             admit(name)
         };
-        let accepted = self.accept(stream, admit).await;
+        let accepted = self.accept(stream, connection, admit).await;
         if let Err(error) = &accepted {
             // Load balancers connect and leave.
             if group == 0 && error.kind() != io::ErrorKind::InvalidData {
