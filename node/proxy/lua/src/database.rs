@@ -6,6 +6,7 @@ pub(crate) mod cache_keys;
 pub(crate) mod caches;
 mod entities;
 mod entities_of_requests;
+mod pending;
 pub(crate) mod references;
 pub(crate) mod write;
 
@@ -32,6 +33,17 @@ const READERS_MAX: usize = 64;
 
 /// A read that takes longer means that the disk hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Calls the reader once, with the view as a pending change would leave it.
+pub type ReadOver = Arc<dyn Fn(&dyn ReadView, &mut dyn FnMut(&dyn ReadView)) + Send + Sync>;
+
+/// The change of a roll-out.
+#[derive(Clone)]
+struct Pending {
+    read_over: ReadOver,
+    /// The keys of `kong.cache` that it concerns. `None`: any.
+    cached: Option<Vec<String>>,
+}
 
 /// The store of a node, as scripts use it.
 #[derive(Clone)]
@@ -61,6 +73,7 @@ pub(crate) struct Database {
     /// Whether a script has a cache of records, or the node has some for scripts.
     pub has_caches: AtomicBool,
     pub entities: Entities,
+    pending: watch::Sender<Option<Pending>>,
 }
 
 /// Why there is no result, with Kong's numbers and words.
@@ -151,6 +164,7 @@ impl Database {
             known: watch::Sender::new(applied),
             has_caches: AtomicBool::new(false),
             entities: Entities::default(),
+            pending: watch::Sender::new(None),
         }
     }
 
@@ -159,8 +173,22 @@ impl Database {
         &self,
         find: impl FnOnce(&Catalog, &dyn ReadView, u64) -> Result<T, CatalogError> + Send + 'static,
     ) -> Result<T, DatabaseError> {
-        self.read_with(move |catalog, view| find(catalog, view, now_ms()))
-            .await
+        let read_over = self
+            .pending
+            .borrow()
+            .as_ref()
+            .map(|own| Arc::clone(&own.read_over));
+        self.read_with(move |catalog, view| {
+            let Some(read_over) = read_over else {
+                return find(catalog, view, now_ms());
+            };
+            let (mut find, mut found) = (Some(find), None);
+            read_over(view, &mut |view: &dyn ReadView| {
+                found = find.take().map(|find| find(catalog, view, now_ms()))
+            });
+            found.expect("invariant: a pending change calls its reader once")
+        })
+        .await
     }
 
     async fn read_with<T: Send + 'static>(

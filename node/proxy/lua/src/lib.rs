@@ -61,7 +61,7 @@ mod watchdog;
 #[cfg(test)]
 mod tests;
 
-pub use database::{Records, caches::forget_cached};
+pub use database::{ReadOver, Records, caches::forget_cached};
 pub use installed::{
     Checked, Finding, InstallError, admin_endpoints, check, directories_of, installed, loader, served,
 };

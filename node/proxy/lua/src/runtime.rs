@@ -231,6 +231,13 @@ impl Runtime {
         _ = self.statistics.set(Box::new(read));
     }
 
+    /// From now on, scripts read a change that is not committed, which writes the records with these keys.
+    pub fn set_pending(&self, change: Option<(Vec<troop_store::Key>, crate::database::ReadOver)>) {
+        if let Some(database) = self.database.get() {
+            database.set_pending(change);
+        }
+    }
+
     /// Connects scripts with the store. Must be called once, before workers start, on the runtime whose
     /// blocking threads may wait for the disk.
     pub fn connect(&self, records: Records) -> Connection {

@@ -1,0 +1,47 @@
+//! Lets scripts read the change of a roll-out while their whole node serves it. Their writes never build on it.
+
+use super::{Database, Pending, ReadOver, cache_keys, caches::forget_cached};
+use troop_catalog::decode;
+use troop_store::{Key, ReadView, read};
+
+impl Database {
+    /// Takes the keys of the records that the change writes. `None` ends it.
+    pub fn set_pending(&self, change: Option<(Vec<Key>, ReadOver)>) {
+        let pending = change.map(|(records, read_over)| Pending {
+            cached: self.cache_keys_of(&records, &read_over),
+            read_over,
+        });
+        let before = self.pending.send_replace(pending.clone());
+        self.entities.forget_all();
+        for pending in before.into_iter().chain(pending) {
+            match pending.cached {
+                Some(keys) => keys.iter().for_each(|key| forget_cached(Some(key.as_str()))),
+                None => forget_cached(None),
+            }
+        }
+    }
+
+    /// Before and after the change. `None` if the store cannot be read.
+    fn cache_keys_of(&self, records: &[Key], read_over: &ReadOver) -> Option<Vec<String>> {
+        let (catalog, mut keys, mut is_complete) = (self.records.catalog.load(), Vec::new(), true);
+        let mut collect = |view: &dyn ReadView| {
+            for key in records {
+                let row = view.get(key);
+                is_complete &= row.is_ok();
+                if let Ok(Some(row)) = row
+                    && let Ok(record) = decode(&row.value)
+                    && let Some(entity) = key
+                        .as_record()
+                        .and_then(|(name, _)| catalog.registry().entity(name))
+                {
+                    keys.extend(cache_keys::of(entity, &record));
+                }
+            }
+        };
+        read(&*self.records.store, |view| {
+            collect(view);
+            read_over(view, &mut collect);
+        });
+        is_complete.then_some(keys)
+    }
+}
