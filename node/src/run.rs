@@ -15,6 +15,7 @@ mod member;
 mod process;
 mod proxy;
 mod reload;
+mod rollouts;
 
 use crate::{
     admin::{

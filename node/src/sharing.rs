@@ -6,3 +6,4 @@ pub mod cluster_traffic;
 pub mod counter_sync;
 pub mod endpoints;
 pub mod request_samples;
+pub mod rollout_reports;

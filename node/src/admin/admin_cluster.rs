@@ -3,12 +3,12 @@
 use crate::{
     admin::node_queries::{HEALTH, TRAFFIC},
     cluster::{backups::AdminBackups, encryption::AdminEncryption},
-    sharing::{cluster_traffic, request_samples},
+    sharing::{cluster_traffic, request_samples, rollout_reports::RolloutReports},
 };
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::watch;
 use troop_admin::{
@@ -17,6 +17,7 @@ use troop_admin::{
 };
 use troop_api_types::{
     cluster::{MemberStatus, Verdict},
+    guards::RolloutReport,
     traffic::{TrafficQuery, TrafficReport},
 };
 use troop_cluster::{
@@ -36,6 +37,7 @@ pub struct AdminCluster {
     pub(crate) cluster: Arc<Cluster>,
     served: watch::Receiver<Revision>,
     shutdown: Shutdown,
+    rollout_reports: OnceLock<RolloutReports>,
     backups: OnceLock<Arc<AdminBackups>>,
     pub(crate) encryption: OnceLock<Arc<AdminEncryption>>,
 }
@@ -47,9 +49,15 @@ impl AdminCluster {
             cluster,
             served,
             shutdown,
+            rollout_reports: OnceLock::new(),
             backups: OnceLock::new(),
             encryption: OnceLock::new(),
         })
+    }
+
+    pub fn set_rollout_reports(&self, reports: RolloutReports) {
+        // Set once by the program.
+        let _ = self.rollout_reports.set(reports);
     }
 
     pub fn set_backups(&self, backups: Arc<AdminBackups>) {
@@ -200,6 +208,11 @@ impl ClusterControl for AdminCluster {
 
     fn request_sample(&self) -> BoxFuture<'_, ClusterSample> {
         request_samples::collect(&self.cluster).boxed()
+    }
+
+    fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {
+        let reports = self.rollout_reports.get();
+        async move { reports.map_or_else(Vec::new, |reports| reports.recent(Instant::now())) }.boxed()
     }
 
     fn transfer_leader(&self, to: Option<u64>) -> BoxFuture<'_, Result<u64, ControlError>> {

@@ -111,6 +111,7 @@ impl Control<'_> {
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
         let recent = gateway.recent_requests.clone();
         self.exchange(request_samples::connect(&mut handlers, recent, cluster.clone()));
+        self.exchange(self.proxy.rollout_reports.connect(&mut handlers));
         cluster.channel().serve(handlers);
     }
 
@@ -127,6 +128,7 @@ impl Control<'_> {
             self.proxy.served.clone(),
             self.process.shutdown.clone(),
         );
+        admin_cluster.set_rollout_reports(self.proxy.rollout_reports.clone());
         admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&self.backups))));
         admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&self.member.encryption))));
         admin_cluster

@@ -1,12 +1,13 @@
 //! The data plane: the gateway with its Lua plugins, logs, spans and certificates.
 
-use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
+use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, rollouts};
 use crate::{
     admin::api_tls::ApiTls,
     host::open_files,
     observe::listeners,
     options::{part_options, request_logs::RequestLogs, upstream_verification},
     plugins::lua_plugins::LuaPlugins,
+    sharing::rollout_reports::RolloutReports,
 };
 use anyhow::Result;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub struct Proxy {
     pub lua_plugins: LuaPlugins,
     pub exporter: Option<Arc<Exporter>>,
     pub certificates: Arc<CertificateExpiry>,
+    pub rollout_reports: RolloutReports,
     /// The revision that requests get.
     pub served: watch::Receiver<Revision>,
 }
@@ -60,7 +62,10 @@ impl Proxy {
         let certificates = api_tls.follow_files(&gateway, &request_logs.authorities, background)?;
         let served = lua_plugins.served(gateway.served(), &process.tasks);
         member.cluster.set_served(served.clone());
+        let node = member.cluster.node_id();
+        let rollouts = rollouts::options(node, &settings.data_dir, Arc::clone(&plugins.lua));
         Ok(Proxy {
+            rollout_reports: RolloutReports::new(node, gateway.follow_rollouts(rollouts)),
             gateway,
             lua_plugins,
             exporter,
