@@ -175,12 +175,7 @@ impl Schemas {
         }
         if let Some(guard) = &mut options.guard {
             if method == Method::GET || !takes.guard {
-                let name = if guard.watch.is_some() {
-                    "guard"
-                } else {
-                    "confirm_within"
-                };
-                return Err(ApiError::without_option(name, &method, &pattern));
+                return Err(ApiError::without_option(guard.argument(), &method, &pattern));
             }
             guard.role.clone_from(&caller.role.name);
         }

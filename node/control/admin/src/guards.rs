@@ -7,9 +7,12 @@ mod ending;
 mod judge;
 mod measures;
 mod observation;
+mod rollout;
+mod stages;
 mod touched_routes;
 mod ways;
 mod wording;
 
-pub(crate) use ending::{Undo, keep, undo};
+pub(crate) use ending::{Undo, commit, keep, undo};
 pub(crate) use judge::Judge;
+pub(crate) use rollout::deadline_ms;

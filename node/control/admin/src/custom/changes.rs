@@ -6,7 +6,10 @@
 use crate::{
     access::Needs,
     context::ApiContext,
-    custom::row::{Content, EndpointDef, handler},
+    custom::{
+        guards::announce,
+        row::{Content, EndpointDef, handler},
+    },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     options::Database,
@@ -135,7 +138,9 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         changes: count,
         warnings: warnings_of(api, revision),
     });
-    Ok(info.on(response::ok(&document)))
+    let mut response = info.on(response::ok(&document));
+    announce(api, &mut response, revision, |_| true);
+    Ok(response)
 }
 
 async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {

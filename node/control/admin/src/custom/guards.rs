@@ -9,8 +9,8 @@ use crate::{
     endpoint::{ApiRequest, Handler},
     entities::read_response,
     error::{ApiError, ApiResult},
-    guards::{Undo, keep, undo},
-    response,
+    guards::{Undo, commit, deadline_ms, keep, undo},
+    response::{self, Response},
     response_headers::ResponseInfo,
 };
 use http::{HeaderName, StatusCode};
@@ -64,11 +64,35 @@ pub(crate) async fn guarded(
         let may_be_repeated = request.idempotency_key.is_some() && stored.row.role == guard.role;
         stored.row.id == guard.id || may_be_repeated
     };
-    let stored = read(&*api.whole_store, |view| StoredGuard::find(view, revision));
-    if stored.ok().flatten().is_some_and(|stored| is_own(&stored)) {
-        response.headers_mut().insert(GUARD_HEADER, revision.get().into());
+    if guard.rollout.is_some() && read(&*api.whole_store, |view| view.revision()) < revision {
+        // Only its own write can be ahead of this node.
+        mark(&mut response, revision, true);
     }
+    announce(api, &mut response, revision, is_own);
     Ok(response)
+}
+
+/// Names the guard of this revision in the response, if `is_own`. A roll-out is only accepted: no entity has changed.
+pub(super) fn announce(
+    api: &ApiContext,
+    response: &mut Response,
+    revision: Revision,
+    is_own: impl FnOnce(&StoredGuard) -> bool,
+) {
+    let stored = read(&*api.whole_store, |view| StoredGuard::find(view, revision));
+    if let Some(stored) = stored.ok().flatten().filter(is_own) {
+        mark(response, revision, stored.row.rollout.is_some());
+    }
+}
+
+fn mark(response: &mut Response, revision: Revision, is_rollout: bool) {
+    response.headers_mut().insert(GUARD_HEADER, revision.get().into());
+    if is_rollout {
+        *response.status_mut() = StatusCode::ACCEPTED;
+        if let Some(info) = response.extensions_mut().get_mut::<ResponseInfo>() {
+            info.entity = None;
+        }
+    }
 }
 
 async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -105,7 +129,13 @@ async fn confirm(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let mut ended = None;
     if guard.is_pending() {
         let reason = format!("confirmed by {}", request.actor);
-        ended = keep(api, &guard, (GuardState::Confirmed, &reason), &request.actor).await?;
+        ended = match guard.row.rollout {
+            None => keep(api, &guard, (GuardState::Confirmed, &reason), &request.actor).await?,
+            Some(_) => match commit(api, &guard, GuardState::Confirmed, &reason).await? {
+                Ok(revision) => revision,
+                Err(obstacle) => keep(api, &guard, (GuardState::Undone, &obstacle), &request.actor).await?,
+            },
+        };
     }
     let stays = [
         GuardState::Confirmed,
@@ -204,7 +234,10 @@ fn document(api: &ApiContext, guard: StoredGuard) -> GuardedChange {
     let elapsed = is_pending.then(|| api.guard_timers.elapsed(&guard, Instant::now()));
     let seconds = |ms: u64| ms.div_ceil(1_000);
     let row = guard.row;
-    let total_ms = row.confirm_ms.or(row.watch_ms).unwrap_or_default();
+    let total_ms = match &row.rollout {
+        Some(rollout) => deadline_ms(&row, rollout),
+        None => row.confirm_ms.or(row.watch_ms).unwrap_or_default(),
+    };
     GuardedChange {
         revision: guard.revision.get(),
         state: row.state,

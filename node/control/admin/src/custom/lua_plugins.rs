@@ -39,11 +39,13 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
         .summary("One of them, with the text of its files"),
     EndpointDef::put("/troop/plugins/{name}", Needs::Admin, handler!(put))
         .summary("Upload a plugin, or a new version of it: `files` has the text of each file by its path")
-        .takes_dry_run(),
+        .takes_dry_run()
+        .takes_guard(),
     EndpointDef::delete("/troop/plugins/{name}", Needs::Admin, handler!(delete))
         .summary("Remove a plugin that is not configured")
         .responds(204, Content::Nothing)
-        .takes_dry_run(),
+        .takes_dry_run()
+        .takes_guard(),
 ];
 
 /// Text of all files of a plugin. They are one record, and a record must fit a log entry of 1 MiB, also with
@@ -105,7 +107,7 @@ fn document<F>(api: &ApiContext, code: &PluginCode, revision: Revision, files: F
 }
 
 async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    check_allowed(api)?;
+    check_allowed(api, request)?;
     let name = name(request)?;
     let files = files(&request.payload)?;
     let (node_info, code) = (Arc::clone(&api.node_info), (name.to_owned(), files.clone()));
@@ -139,7 +141,7 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    check_allowed(api)?;
+    check_allowed(api, request)?;
     let name = request.param(0).to_owned();
     let remove = move |catalog: &Catalog, view: &dyn ReadView| {
         let ops = catalog.delete_code(view, &name).map_err(refused)?;
@@ -175,7 +177,17 @@ async fn settle_level(api: &ApiContext, request: &ApiRequest) {
     }
 }
 
-fn check_allowed(api: &ApiContext) -> Result<(), ApiError> {
+fn check_allowed(api: &ApiContext, request: &ApiRequest) -> Result<(), ApiError> {
+    // Code is never rolled back, so it can only be rolled out.
+    if let Some(guard) = &request.options.guard
+        && guard.rollout.is_none()
+    {
+        return Err(ApiError::without_option(
+            guard.argument(),
+            &request.method,
+            "/troop/plugins/{name}",
+        ));
+    }
     if api.options.plugin_upload {
         return Ok(());
     }

@@ -11,8 +11,11 @@ use troop_api_types::guards::GuardState;
 use troop_catalog::{Catalog, Conditions};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, ReadView, Revision, Txn, read};
+use troop_telemetry::AuditEntry;
 use troop_writer::{Author, ChangeError, Growth, Staging, guards::StoredGuard, no_change};
 
+/// Who ends guards, in the history and the audit log.
+pub(super) const ACTOR: &str = "troop";
 /// How often an undo is prepared when others change its records at the same time.
 const ATTEMPTS_MAX: u32 = 4;
 /// Names of entities have no limit, and the reason must fit into the log entry and into a line of the history.
@@ -29,7 +32,7 @@ pub(crate) enum Undo {
     Impossible(String),
 }
 
-/// Ends a guard without an undo. `None` if somebody else has ended it.
+/// Ends a guard and changes no record, which aborts a roll-out. `None` if somebody else has ended it.
 pub(crate) async fn keep(
     api: &ApiContext,
     guard: &StoredGuard,
@@ -38,6 +41,20 @@ pub(crate) async fn keep(
 ) -> Result<Option<Revision>, ApiError> {
     let (pending, ops) = read(&*api.whole_store, |view| guard.end(view, state, one_line(reason)))?;
     write_rows(api, vec![pending], ops, actor).await
+}
+
+/// Commits a roll-out: its revision, `None` if somebody else has ended it, or why it must be aborted.
+pub(crate) async fn commit(
+    api: &ApiContext,
+    guard: &StoredGuard,
+    state: GuardState,
+    reason: &str,
+) -> Result<Result<Option<Revision>, String>, ApiError> {
+    match api.writer().commit_rollout(guard, state, &one_line(reason)).await {
+        Ok(revision) => Ok(Ok(revision)),
+        Err(error) if error.is_temporary() || matches!(error, ChangeError::Storage(_)) => Err(error.into()),
+        Err(error) => Ok(Err(format!("it cannot be committed: {error}"))),
+    }
 }
 
 /// Writes system rows. `None` if a condition does not hold.
@@ -69,6 +86,10 @@ pub(crate) async fn undo(
     reason: &str,
     actor: &str,
 ) -> Result<Undo, ApiError> {
+    if guard.row.rollout.is_some() {
+        let ended = keep(api, guard, (GuardState::Undone, reason), actor).await?;
+        return Ok(ended.map_or(Undo::Ended, Undo::Done));
+    }
     let author = Author {
         actor: actor.to_owned(),
         comment: Some(format!("undo revision {}: {}", guard.revision, one_line(reason))),
@@ -194,4 +215,20 @@ fn obstacle(error: ApiError) -> Result<String, ApiError> {
 
 pub(super) fn one_line(text: &str) -> String {
     troop_stdx::escaped(text).chars().take(REASON_MAX_CHARS).collect()
+}
+
+/// The line that the same action would have if a client had asked for it.
+pub(super) fn audit(api: &ApiContext, (guard, action): (u64, &str), revision: Revision) {
+    if let Some(log) = &api.options.audit_log {
+        let entry = AuditEntry {
+            who: Some(ACTOR.to_owned()),
+            from: "guard".to_owned(),
+            method: "POST".to_owned(),
+            path: format!("/troop/guards/{guard}/{action}"),
+            status: Some(200),
+            revision: Some(revision.get()),
+            ..AuditEntry::default()
+        };
+        log.add(now_ms(), &entry);
+    }
 }

@@ -4,12 +4,13 @@
 
 use super::{
     comparison::Finding,
-    ending::{Undo, keep, one_line, undo, write_rows},
+    ending::{ACTOR, Undo, audit, keep, one_line, undo, write_rows},
     observation::observe,
+    rollout::{RolloutWatch, check_rollout},
     touched_routes::TouchedRoutes,
 };
 use crate::{context::ApiContext, error::ApiError, history::each_event};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -17,13 +18,9 @@ use std::{
 };
 use troop_api_types::guards::GuardState;
 use troop_catalog::Catalog;
-use troop_stdx::clock::now_ms;
 use troop_store::{EventBody, ReadView, Revision, read, state_machine::RESTORED_CHANNEL};
-use troop_telemetry::AuditEntry;
 use troop_writer::guards::StoredGuard;
 
-/// Who ends guards, in the history and the audit log.
-const ACTOR: &str = "troop";
 /// How often progress is stored while errors are compared, for those who follow it.
 const STORED_EVERY_COMPARING_MS: u64 = 2_000;
 /// The same otherwise. A restart of all nodes loses this much of the time that has passed.
@@ -38,6 +35,7 @@ const RESTORED: &str =
 pub(crate) struct Judge {
     /// Found once for each guard: it may read all routes.
     touched: Mutex<HashMap<Revision, Arc<TouchedRoutes>>>,
+    rollout: Mutex<Option<RolloutWatch>>,
 }
 
 enum Decision {
@@ -57,13 +55,29 @@ impl Judge {
         self.touched()
             .retain(|revision, _| pending.iter().any(|guard| guard.revision == *revision));
         let now = Instant::now();
-        let times: Vec<Duration> = pending
+        let mut times: Vec<Duration> = pending
             .iter()
             .map(|guard| api.guard_timers.elapsed(guard, now))
             .collect();
+        let mut watch = self.rollout.lock().unwrap_or_else(PoisonError::into_inner).take();
         if !is_leader {
             return;
         }
+        let rollout = pending.iter().position(|guard| guard.row.rollout.is_some());
+        let rollout = rollout.map(|at| (pending.remove(at), times.remove(at)));
+        let rolling = async move {
+            let Some((guard, elapsed)) = rollout else { return };
+            let revision = guard.revision;
+            if let Err(error) = check_rollout(api, &mut watch, guard, elapsed).await {
+                report(revision, &error);
+            }
+            *self.rollout.lock().unwrap_or_else(PoisonError::into_inner) = watch;
+        };
+        join(rolling, self.check_applied(api, pending, times)).await;
+    }
+
+    /// The guards of changes that are in effect, each with its time.
+    async fn check_applied(&self, api: &ApiContext, mut pending: Vec<StoredGuard>, times: Vec<Duration>) {
         let deciding = pending.iter_mut().zip(times);
         let decisions = join_all(deciding.map(|(guard, elapsed)| self.decide(api, guard, elapsed))).await;
         let (mut updates, mut kept) = (Vec::new(), Vec::new());
@@ -192,7 +206,7 @@ async fn try_undo(api: &ApiContext, guard: &mut StoredGuard, reason: String) -> 
                 reason,
                 "a guarded change was undone"
             );
-            audit(api, undone, revision);
+            audit(api, (undone, "undo"), revision);
             Decision::GoOn(false)
         }
         Undo::Ended => Decision::GoOn(false),
@@ -229,20 +243,4 @@ async fn end(api: &ApiContext, guard: StoredGuard, state: GuardState, reason: St
 
 fn report(revision: Revision, error: &ApiError) {
     tracing::warn!(revision = revision.get(), %error, "cannot decide on a guarded change; will retry");
-}
-
-/// The line that the same undo would have if a client had asked for it.
-fn audit(api: &ApiContext, undone: u64, revision: Revision) {
-    if let Some(log) = &api.options.audit_log {
-        let entry = AuditEntry {
-            who: Some(ACTOR.to_owned()),
-            from: "guard".to_owned(),
-            method: "POST".to_owned(),
-            path: format!("/troop/guards/{undone}/undo"),
-            status: Some(200),
-            revision: Some(revision.get()),
-            ..AuditEntry::default()
-        };
-        log.add(now_ms(), &entry);
-    }
 }

@@ -15,6 +15,8 @@ pub(super) enum Work {
 const ALWAYS: [u16; 7] = [400, 404, 405, 408, 500, 503, 504];
 const WRITING: [u16; 4] = [409, 412, 422, 429];
 const WITH_BODY: [u16; 2] = [413, 415];
+const GUARD: &str = "Undo the change if errors rise within this time, from 5s to 30m";
+const ROLLOUT: &str = "Serve the change on some nodes first, in stages of this time, from 5s to 30m";
 
 const ERRORS: [(u16, &str); 15] = [
     (400, "The request is invalid; the message names the fields"),
@@ -217,6 +219,10 @@ pub(super) fn schemas() -> Record {
         .collect()
 }
 
+fn watch_time() -> Value {
+    json!({ "type": "string", "pattern": "^([5-9]|[1-5][0-9])s$|^([1-9]|[12][0-9]|30)m$" })
+}
+
 pub(super) fn parameters() -> Record {
     let rows = [
         (
@@ -279,12 +285,8 @@ pub(super) fn parameters() -> Record {
             "Validate the write and respond as if it were made; change nothing. With `impact=1` as well, a write of an entity responds with 200 and `status`, `body` and `impact` instead",
             json!({ "enum": ["0", "1"] }),
         ),
-        (
-            "query",
-            "guard",
-            "Undo the change if errors rise within this time, from 5s to 30m",
-            json!({ "type": "string", "pattern": "^([5-9]|[1-5][0-9])s$|^([1-9]|[12][0-9]|30)m$" }),
-        ),
+        ("query", "guard", GUARD, watch_time()),
+        ("query", "rollout", ROLLOUT, watch_time()),
         (
             "query",
             "confirm_within",

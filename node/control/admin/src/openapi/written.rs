@@ -20,7 +20,12 @@ pub(super) fn operation(row: &EndpointDef) -> Value {
     if !row.takes.dry_run {
         operation = operation.without_parameter("dry_run");
     }
-    if !row.takes.guard {
+    // Entities take it too, but a second status would give every generated client two types for each.
+    if row.takes.guard && (row.path == "/config" || row.path.starts_with("/troop/")) {
+        operation = operation.with_shared_parameter("rollout");
+        operation = operation.with_response(202, "With `rollout`: stored, and not committed yet", None);
+    }
+    if !row.takes.guard || row.path.starts_with("/troop/plugins/") {
         operation = operation
             .without_parameter("guard")
             .without_parameter("confirm_within");

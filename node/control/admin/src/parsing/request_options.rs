@@ -1,5 +1,5 @@
 //! Options of a request that Kong does not have: `consistency`, `min_revision`, `wait`, `timeout`, `strict`,
-//! `transform`, `dry_run`, `guard`, `confirm_within`, `If-Match` and `If-None-Match`. Some endpoints of Kong have an
+//! `transform`, `dry_run`, `guard`, `rollout`, `confirm_within`, `If-Match` and `If-None-Match`. Some endpoints of Kong have an
 //! argument `timeout` of their own, so `timeout` is read only together with another option.
 
 use crate::{
@@ -15,12 +15,13 @@ use troop_writer::guards::{CONFIRM_TIMES, GuardRequest, WATCH_TIMES};
 
 const MIN_REVISION_HEADER: &str = "x-troop-min-revision";
 const OUR_PREFIX: &str = "x-troop-";
-const OUR_ARGUMENTS: [&str; 8] = [
+const OUR_ARGUMENTS: [&str; 9] = [
     "confirm_within",
     "consistency",
     "dry_run",
     "guard",
     "min_revision",
+    "rollout",
     "wait",
     "strict",
     "transform",
@@ -122,7 +123,11 @@ fn guard(query: &Query) -> Result<Option<GuardRequest>, ApiError> {
     };
     let watch = time("guard", WATCH_TIMES, "a time from 5s to 30m")?;
     let confirm_within = time("confirm_within", CONFIRM_TIMES, "a time from 1s to 24h")?;
-    Ok(GuardRequest::new(watch, confirm_within))
+    match time("rollout", WATCH_TIMES, "a time from 5s to 30m")? {
+        None => Ok(GuardRequest::new(watch, confirm_within)),
+        Some(_) if watch.is_some() => Err(ApiError::bad("invalid option (rollout: not together with guard)")),
+        Some(stage) => Ok(Some(GuardRequest::of_rollout(stage, confirm_within))),
+    }
 }
 
 fn min_revision(query: &Query, headers: &HeaderMap) -> Result<Option<Revision>, ApiError> {

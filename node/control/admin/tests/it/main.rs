@@ -31,6 +31,7 @@ mod reference_pages;
 mod request_options;
 mod retention;
 mod rollback;
+mod rollouts;
 mod route_backends;
 mod routes;
 mod safe_writes;

@@ -18,6 +18,7 @@ use troop_admin::{
     NodeTraffic, PluginInfo, Served, Serving, TokenInfo, TokenRequest, Traffic, UpstreamHealth, WaitScope,
     Weights,
 };
+use troop_api_types::guards::RolloutReport;
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL};
@@ -38,6 +39,7 @@ pub struct SingleNode {
     pub known_level: Mutex<Option<u32>>,
     /// The counts of requests before any revision, and since.
     pub counted: Mutex<[TrafficReport; 2]>,
+    pub rollout_reports: Mutex<Vec<RolloutReport>>,
     lagging: watch::Sender<Revision>,
     pub encryption: Arc<TestEncryption>,
 }
@@ -54,6 +56,7 @@ impl SingleNode {
             lags: AtomicBool::new(false),
             known_level: Mutex::new(Some(KNOWN_LEVEL)),
             counted: Mutex::default(),
+            rollout_reports: Mutex::default(),
             lagging: watch::Sender::new(Revision::ZERO),
             encryption: Arc::default(),
         })
@@ -179,12 +182,17 @@ impl ClusterControl for SingleNode {
         Box::pin(async move { vec![NodeHealthView { node: 1, health }] })
     }
 
+    fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {
+        let reports = self.rollout_reports.lock().expect("not poisoned").clone();
+        Box::pin(async move { reports })
+    }
+
     fn count_traffic(&self, query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {
         let counted = self
             .counted
             .lock()
             .expect("invariant: no thread panics while holding the lock");
-        let report = counted[usize::from(query.since_revision.is_some())].clone();
+        let report = counted[usize::from(query.since_revision.or(query.with_rollout).is_some())].clone();
         Box::pin(async move { report })
     }
 

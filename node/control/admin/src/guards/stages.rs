@@ -1,0 +1,151 @@
+//! Which nodes serve a roll-out next: one, then up to half of those that have its traffic, so that the others can be
+//! compared with them. Edges come first and the leader last, and a majority of the voters stays unchanged. Where no
+//! node can be spared or compared, a stage is a share of the connections of one.
+
+use std::cmp::Reverse;
+use troop_api_types::{
+    cluster::{ClusterStatus, MemberRole, MemberStatus, NodeId},
+    guards::{RolloutNode, RolloutStage},
+};
+
+pub(super) const WHOLE_NODE: u8 = 100;
+/// The shares of connections, by stage.
+const PERCENTS: [u8; 2] = [10, 50];
+/// More would show nothing new, and their names are stored every 2 seconds.
+const NODES_MAX: usize = 32;
+
+/// `None` if no stage follows those that have `begun`. Without any, this means that the quorum would be at risk.
+pub(super) fn next_stage(
+    cluster: &ClusterStatus,
+    requests: impl Fn(NodeId) -> u64,
+    begun: &[RolloutStage],
+) -> Option<RolloutStage> {
+    let percent = *PERCENTS.get(begun.len())?;
+    if let Some(last) = begun.last().filter(|last| last.percent < WHOLE_NODE) {
+        return Some(RolloutStage {
+            percent,
+            ..last.clone()
+        });
+    }
+    let mut nodes = begun.last().map_or_else(Vec::new, |last| last.nodes.clone());
+    let is_staged = |node: &MemberStatus| {
+        begun
+            .iter()
+            .flat_map(|stage| &stage.nodes)
+            .any(|staged| staged.id == node.id)
+    };
+    let is_voter = |node: &MemberStatus| node.role == MemberRole::Voter;
+    let is_leader = |node: &MemberStatus| cluster.leader == Some(node.id);
+    let voters: Vec<&MemberStatus> = cluster.members.iter().filter(|node| is_voter(node)).collect();
+    let unchanged = voters.iter().filter(|node| node.responds() && !is_staged(node));
+    let mut spare_voters = unchanged.count().saturating_sub(voters.len() / 2 + 1);
+
+    let mut busy: Vec<&MemberStatus> = cluster.members.iter().filter(|node| node.responds()).collect();
+    if busy.iter().any(|node| requests(node.id) > 0) {
+        busy.retain(|node| requests(node.id) > 0);
+    }
+    busy.sort_by_key(|node| {
+        (
+            is_leader(node),
+            is_voter(node),
+            node.role != MemberRole::Edge,
+            Reverse(requests(node.id)),
+        )
+    });
+    let named = |node: &MemberStatus| RolloutNode {
+        id: node.id,
+        name: node.name.clone(),
+    };
+    if begun.is_empty() {
+        let first = *busy.first()?;
+        let is_spare = !is_voter(first) || spare_voters > 0;
+        // One or two voters can never spare one, so waiting would not help.
+        return (is_spare || voters.len() <= 2).then(|| RolloutStage {
+            nodes: vec![named(first)],
+            percent: if is_spare && busy.len() > 1 {
+                WHOLE_NODE
+            } else {
+                percent
+            },
+        });
+    }
+    let (before, most) = (nodes.len(), (busy.len() / 2).min(NODES_MAX));
+    for node in busy
+        .into_iter()
+        .filter(|node| !is_staged(node) && !is_leader(node))
+    {
+        if nodes.len() < most && (!is_voter(node) || spare_voters > 0) {
+            spare_voters -= usize::from(is_voter(node));
+            nodes.push(named(node));
+        }
+    }
+    (nodes.len() > before).then_some(RolloutStage {
+        nodes,
+        percent: WHOLE_NODE,
+    })
+}
+
+/// "stage 2 on a and 3 more nodes"
+pub(super) fn describe(number: usize, stage: &RolloutStage) -> String {
+    let names: Vec<&str> = stage.nodes.iter().map(|node| node.name.as_str()).collect();
+    let nodes = match names.len() {
+        ..=3 => names.join(", "),
+        count => format!("{} and {} more nodes", names[0], count - 1),
+    };
+    match stage.percent {
+        WHOLE_NODE => format!("stage {number} on {nodes}"),
+        percent => format!("stage {number} on {percent} % of the connections of {nodes}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A letter for each node, of which the first leads: a voter or an edge, in upper case with traffic; `x` is a voter
+    /// that does not respond.
+    fn stages(nodes: &str) -> Vec<(Vec<NodeId>, u8)> {
+        let member = |(id, letter): (NodeId, char)| MemberStatus {
+            id,
+            role: if matches!(letter, 'e' | 'E') {
+                MemberRole::Edge
+            } else {
+                MemberRole::Voter
+            },
+            served_revision: (letter != 'x').then_some(1),
+            ..MemberStatus::default()
+        };
+        let cluster = ClusterStatus {
+            leader: Some(0),
+            members: (0..).zip(nodes.chars()).map(member).collect(),
+            ..ClusterStatus::default()
+        };
+        let requests = |id: NodeId| u64::from(nodes.as_bytes()[id as usize].is_ascii_uppercase());
+        let mut begun: Vec<RolloutStage> = Vec::new();
+        while let Some(stage) = next_stage(&cluster, requests, &begun) {
+            begun.push(stage);
+        }
+        let ids = |stage: &RolloutStage| stage.nodes.iter().map(|node| node.id).collect::<Vec<_>>();
+        begun.iter().map(|stage| (ids(stage), stage.percent)).collect()
+    }
+
+    #[test]
+    fn edges_with_traffic_come_first_and_a_majority_stays_unchanged() {
+        for (nodes, expected) in [
+            ("VVVEE", vec![(vec![3], 100), (vec![3, 4], 100)]),
+            ("vvvee", vec![(vec![3], 100), (vec![3, 4], 100)]),
+            ("VVVeE", vec![(vec![4], 100), (vec![4, 1], 100)]),
+            ("VVVee", vec![(vec![1], 100)]),
+            ("VVVV", vec![(vec![1], 100)]),
+            ("VVVVV", vec![(vec![1], 100), (vec![1, 2], 100)]),
+            ("VVVVx", vec![(vec![1], 100)]),
+            ("VVxE", vec![(vec![3], 100)]),
+            ("VVx", vec![]),
+            ("V", vec![(vec![0], 10), (vec![0], 50)]),
+            ("VV", vec![(vec![1], 10), (vec![1], 50)]),
+            ("vvvE", vec![(vec![3], 10), (vec![3], 50)]),
+        ] {
+            assert_eq!(stages(nodes), expected, "{nodes}");
+        }
+    }
+}

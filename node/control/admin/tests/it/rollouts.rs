@@ -1,0 +1,378 @@
+//! Roll-outs: what is stored, what the leader makes of reports and counts, and what other writes do to them. Stages are
+//! long, and tests let time pass by storing it, as an earlier leader would have.
+
+use crate::{
+    teams::Teams,
+    test_admin::TestAdmin,
+    writes::{revision, service, test_admin},
+};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use troop_api_types::{
+    guards::{RolloutNodeState, RolloutReport},
+    traffic::{TrafficEntity, TrafficReport, TrafficRow, TrafficStats},
+};
+use troop_catalog::level_marks;
+use troop_store::{
+    Key, MemoryStore, Op, RequestId, Txn, key::ROLLOUT_TABLE, read, state_machine::RESTORED_CHANNEL,
+};
+use troop_writer::guards::StoredGuard;
+
+const STAGE_S: u64 = 30 * 60;
+
+/// The service `s` with a route, and `idle` without one.
+struct Cluster {
+    admin: TestAdmin,
+    store: Arc<MemoryStore>,
+    route: Value,
+    rollout: u64,
+}
+
+impl Cluster {
+    async fn new() -> Self {
+        let (admin, store) = test_admin();
+        admin.post("/services", service("s")).await;
+        admin.post("/services", service("idle")).await;
+        let route = admin
+            .post("/services/s/routes", json!({"paths": ["/"]}))
+            .await
+            .body;
+        Cluster {
+            admin,
+            store,
+            route,
+            rollout: 0,
+        }
+    }
+
+    /// With another port for `s` in its first stage.
+    async fn rolling() -> Self {
+        let mut cluster = Cluster::new().await;
+        cluster.begin("PATCH", "/services/s", json!({"port": 81})).await;
+        cluster
+            .after(0, "pending", "stage 1 on 10 % of the connections of lone")
+            .await;
+        cluster
+    }
+
+    async fn begin(&mut self, method: &str, path: &str, body: Value) {
+        let response = self
+            .admin
+            .send(method, &format!("{path}?rollout=30m"), Some(body))
+            .await;
+        assert_eq!(response.status, 202, "{response:?}");
+        self.rollout = response.header("x-troop-guard").parse().expect("a revision");
+    }
+
+    fn report(&self, state: RolloutNodeState) {
+        let report = RolloutReport {
+            node: 1,
+            revision: self.rollout,
+            state,
+        };
+        *self.admin.node.rollout_reports.lock().expect("a lock") = vec![report];
+    }
+
+    /// The 5xx among 1,000 requests without the change, and with it.
+    fn serve(&self, errors: [u64; 2]) {
+        self.report(RolloutNodeState::Serving);
+        let id = self.route["id"].as_str().expect("an id").parse().expect("a UUID");
+        *self.admin.node.counted.lock().expect("a lock") = errors.map(|status_5xx| TrafficReport {
+            rows: vec![TrafficRow {
+                route: Some(TrafficEntity { id, name: None }),
+                stats: TrafficStats {
+                    requests: 1_000,
+                    status_5xx,
+                    ..TrafficStats::default()
+                },
+                ..TrafficRow::default()
+            }],
+            ..TrafficReport::default()
+        });
+    }
+
+    fn apply(&self, op: Op) {
+        let txn = Txn {
+            request: RequestId {
+                client: 7,
+                sequence: revision(&self.store),
+            },
+            guards: Vec::new(),
+            ops: vec![op],
+            ensures: Vec::new(),
+            stamped_at_ms: 0,
+            actor: String::new(),
+        };
+        self.store.apply(&txn).expect("applied");
+    }
+
+    fn served(&self) -> Option<StoredGuard> {
+        read(&*self.store, StoredGuard::rollout).expect("readable")
+    }
+
+    /// Checks the guard after a round of the leader.
+    async fn after(&self, seconds: u64, state: &str, reason: &str) -> Value {
+        if let Some(mut guard) = self.served().filter(|_| seconds > 0) {
+            guard.row.elapsed_ms += seconds * 1_000;
+            self.apply(guard.update().1);
+        }
+        self.admin.admin.check_guards(true).await;
+        let guard = self
+            .admin
+            .get(&format!("/troop/guards/{}", self.rollout))
+            .await
+            .body;
+        let has_reason = guard["reason"].as_str().is_some_and(|text| text.contains(reason));
+        assert!(guard["state"] == state && has_reason, "{guard}");
+        let parts = read(&*self.store, |view| {
+            view.scan(&Key::system(ROLLOUT_TABLE, &[]), None, 1)
+        });
+        assert_eq!(parts.expect("readable").is_empty(), state != "pending");
+        guard
+    }
+
+    async fn act(&self, action: &str) -> u16 {
+        let path = format!("/troop/guards/{}/{action}", self.rollout);
+        self.admin.post(&path, json!({})).await.status
+    }
+
+    async fn port(&self) -> Value {
+        self.admin.get("/services/s").await.body["port"].take()
+    }
+
+    async fn last_change(&self) -> Value {
+        self.admin.get("/troop/history").await.body["data"][0].take()
+    }
+}
+
+#[tokio::test]
+async fn a_rollout_outlives_its_leader_and_other_writes_and_is_one_revision_of_its_author() {
+    let mut cluster = Cluster::rolling().await;
+    assert!(read(&*cluster.store, level_marks::any_of_level_5).unwrap());
+    let served = cluster.served().unwrap();
+    assert_eq!((served.percent_on(1), served.percent_on(2)), (10, 0));
+    cluster.serve([10, 10]);
+    let guard = cluster.after(0, "pending", "stage 1").await;
+    assert!(
+        guard["rollout"]["warning"]
+            .as_str()
+            .unwrap()
+            .contains("cannot contain")
+    );
+    cluster.after(STAGE_S, "pending", "stage 2 on 50 %").await;
+    assert_eq!(
+        cluster
+            .admin
+            .post("/services?rollout=5s", service("other"))
+            .await
+            .status,
+        409
+    );
+    assert_eq!(
+        cluster.admin.post("/services", service("other")).await.status,
+        201
+    );
+
+    cluster.admin = TestAdmin::on(cluster.store.clone());
+    cluster.serve([10, 10]);
+    cluster.after(0, "pending", "stage 2").await;
+    assert_eq!(cluster.port().await, 80);
+    let guard = cluster.after(STAGE_S, "passed", "").await;
+    let change = cluster.last_change().await;
+    assert_eq!(change["revision"], guard["ended_revision"]);
+    assert_eq!(change["actor"], "admin");
+    assert_eq!(cluster.act("undo").await, 409);
+    assert_eq!(cluster.port().await, 81);
+}
+
+#[tokio::test]
+async fn errors_and_a_node_that_fails_or_is_silent_abort_a_rollout() {
+    let cluster = Cluster::rolling().await;
+    cluster.serve([10, 530]);
+    cluster.after(0, "undone", "stage 1").await;
+    assert_eq!(cluster.act("confirm").await, 409);
+    assert_eq!(cluster.port().await, 80);
+    for (state, reason) in [
+        (
+            Some(RolloutNodeState::Failed("restarted".into())),
+            "lone: restarted",
+        ),
+        (Some(RolloutNodeState::Loading), "lone: has not loaded"),
+        (None, "lone: does not respond"),
+    ] {
+        let cluster = Cluster::rolling().await;
+        cluster.after(0, "pending", "").await;
+        if let Some(state) = state {
+            cluster.report(state);
+        }
+        cluster.after(STAGE_S, "undone", reason).await;
+    }
+}
+
+#[tokio::test]
+async fn too_little_traffic_commits_nothing_unless_it_is_confirmed() {
+    for (action, state, port) in [
+        (Some("confirm"), "confirmed", 81),
+        (Some("undo"), "undone", 80),
+        (None, "undone", 80),
+    ] {
+        let cluster = Cluster::rolling().await;
+        cluster.report(RolloutNodeState::Serving);
+        cluster.after(0, "pending", "").await;
+        cluster
+            .after(STAGE_S, "pending", "waits for a confirmation")
+            .await;
+        if let Some(action) = action {
+            assert_eq!(cluster.act(action).await, 200);
+        }
+        cluster.after(STAGE_S, state, "").await;
+        assert_eq!(cluster.port().await, port);
+    }
+}
+
+#[tokio::test]
+async fn a_write_that_conflicts_is_made_and_ends_the_rollout() {
+    let patch = |port: u16| ("PATCH", "/services/idle", json!({"port": port}));
+    let delete = || ("DELETE", "/services/idle", json!({}));
+    let route = || ("POST", "/services/idle/routes", json!({"paths": ["/idle"]}));
+    let create = || ("POST", "/services", service("new"));
+    for (pending, other, reason) in [
+        (patch(81), patch(82), "changed services/"),
+        (patch(81), delete(), "changed services/"),
+        (create(), create(), "taken a name"),
+        (route(), delete(), "deleted services/"),
+        (delete(), route(), "made routes refer"),
+    ] {
+        for is_confirmed in [false, true] {
+            let mut cluster = Cluster::new().await;
+            cluster.begin(pending.0, pending.1, pending.2.clone()).await;
+            let made = cluster.admin.send(other.0, other.1, Some(other.2.clone())).await;
+            assert!(made.status < 300, "{made:?}");
+            if is_confirmed {
+                assert_eq!(cluster.act("confirm").await, 409);
+            }
+            cluster.after(0, "undone", reason).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_restored_rollout_is_neither_served_nor_committed() {
+    for is_confirmed in [false, true] {
+        let cluster = Cluster::rolling().await;
+        cluster.apply(Op::Emit {
+            channel: RESTORED_CHANNEL.to_owned(),
+            data: Vec::new().into(),
+            not_before_ms: None,
+        });
+        assert_eq!(cluster.served(), None);
+        if is_confirmed {
+            assert_eq!(cluster.act("confirm").await, 409);
+        }
+        cluster.after(0, "undone", "restored").await;
+    }
+}
+
+#[tokio::test]
+async fn every_kind_of_write_is_in_the_history_only_from_its_commit() {
+    let mut cluster = Cluster::new().await;
+    cluster
+        .admin
+        .post("/services/idle/plugins", json!({"name": "cors"}))
+        .await;
+    let batch = json!({"operations": [{"op": "create", "entity": "services", "body": service("new")}]});
+    // More than a log entry.
+    let large = |name: &str| {
+        let plugin = json!({"name": "request-termination", "config": {"body": "x".repeat(300_000)}});
+        json!({"name": name, "host": "h", "plugins": [plugin]})
+    };
+    let services = ["a", "b", "c", "d"].map(large);
+    for (method, path, body) in [
+        ("POST", "/troop/batch", batch),
+        (
+            "POST",
+            "/troop/history/rollback",
+            json!({"to": revision(&cluster.store)}),
+        ),
+        ("DELETE", "/services/idle", json!({})),
+        (
+            "POST",
+            "/config",
+            json!({"_format_version": "3.0", "services": services}),
+        ),
+    ] {
+        let before = cluster.last_change().await;
+        cluster.begin(method, path, body).await;
+        assert_eq!(cluster.last_change().await, before, "{path}");
+        assert_eq!(cluster.act("confirm").await, 200, "{path}");
+        let guard = cluster.after(0, "confirmed", "").await;
+        assert_eq!(cluster.last_change().await["revision"], guard["ended_revision"]);
+    }
+}
+
+#[tokio::test]
+async fn a_change_set_and_a_repeated_request_name_their_rollout() {
+    let Cluster {
+        admin, store, route, ..
+    } = Cluster::new().await;
+    let open = json!({"revision": revision(&store)});
+    let set = admin.post("/troop/changes?rollout=5s", open).await.body;
+    let path = format!("/troop/changes/{}", set["id"].as_str().unwrap());
+    admin
+        .post(
+            &path,
+            json!({"changes": [{"entity": "routes", "id": route["id"], "after": null}]}),
+        )
+        .await;
+    assert_eq!(admin.post(&format!("{path}/commit"), json!({})).await.status, 202);
+    assert_eq!(admin.get("/routes").await.body["data"][0]["id"], route["id"]);
+
+    let (admin, store) = test_admin();
+    assert_eq!(
+        admin
+            .post("/services?rollout=5s&guard=5s", service("s"))
+            .await
+            .status,
+        400
+    );
+    for _ in 0..2 {
+        let key = [("idempotency-key", "k")];
+        let made = admin
+            .send_with("POST", "/services?rollout=5s", &key, Some(service("s")))
+            .await;
+        assert_eq!(made.status, 202);
+        assert_eq!(made.header("x-troop-guard"), revision(&store).to_string());
+    }
+}
+
+#[tokio::test]
+async fn a_rollout_is_committed_only_with_the_rights_that_its_role_has_then() {
+    let teams = Teams::new().await;
+    let token = teams.guarded.token_of(json!({"write": true, "all": true})).await;
+    teams
+        .check(
+            &token,
+            "PATCH /services/a?rollout=5s",
+            json!({"port": 81}),
+            202,
+            "",
+        )
+        .await;
+    let listed = teams
+        .check(&token, "GET /troop/guards", json!({}), 200, "pending")
+        .await;
+    let confirm = format!("POST /troop/guards/{}/confirm", listed["data"][0]["revision"]);
+    teams
+        .check(&teams.b, &confirm, json!({}), 404, "has no guard")
+        .await;
+    teams.set_role("team", json!({})).await;
+    teams
+        .check(
+            &teams.guarded.local,
+            &confirm,
+            json!({}),
+            409,
+            "cannot be committed",
+        )
+        .await;
+}
