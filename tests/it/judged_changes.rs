@@ -95,6 +95,41 @@ fn a_guard_undoes_a_change_that_keeps_the_workers_busy() {
     scene.check(&SPINNING);
 }
 
+#[test]
+fn rollouts_abort_the_harmful_changes_and_no_others_1() {
+    roll_out(0);
+}
+
+#[test]
+fn rollouts_abort_the_harmful_changes_and_no_others_2() {
+    roll_out(1);
+}
+
+#[test]
+fn rollouts_abort_the_harmful_changes_and_no_others_3() {
+    roll_out(2);
+}
+
+#[test]
+fn rollouts_abort_the_harmful_changes_and_no_others_4() {
+    roll_out(3);
+}
+
+/// A cluster has one roll-out at a time, so four nodes share the rows.
+fn roll_out(part: usize) {
+    // It might have caused the incident, so a guard would undo it.
+    let other_path: Row = ("other-path", "PATCH /services/@", r#"{"path": "/b"}"#, Innocent);
+    let rows: Vec<Row> = CHANGES
+        .iter()
+        .copied()
+        .chain([other_path])
+        .skip(part)
+        .step_by(4)
+        .collect();
+    let (_node, scene) = Scene::start(&rows, "rollout");
+    rows.iter().for_each(|row| scene.check(row));
+}
+
 struct Scene {
     /// The argument of the changes: `guard` or `rollout`.
     kind: &'static str,
