@@ -109,6 +109,22 @@ fn without_a_database_the_file_wins_at_each_start_and_at_sighup() {
     });
     assert_eq!(node.fetch("/a").status, 420);
 
+    let wait_until_named = |node: &Node, expected: bool| {
+        eventually(DEADLINE, "the verdict follows the file", || {
+            let verdict = node.admin().status()?["verdict"].to_string();
+            let is_named = verdict.contains("declarative_config is not applied: ");
+            if is_named == expected {
+                Ok(())
+            } else {
+                Err(verdict)
+            }
+        });
+    };
+    wait_until_named(&node, true);
+    fs::write(file.path(), text("/a", 420)).expect("the file");
+    node.signal(Signal::HUP);
+    wait_until_named(&node, false);
+
     let by_hand = json!({"config": text("/a", 421)});
     node.admin().post("/config", &by_hand).expecting(201);
     fs::write(file.path(), text("/a", 422)).expect("the file");

@@ -43,6 +43,7 @@ pub async fn remove_expired(cluster: Arc<Cluster>, store: Arc<dyn Store>, catalo
             Ok(Some(write)) => write,
             Ok(None) => continue,
             Err(error) => {
+                troop_telemetry::background::retrying("expired entities cannot be read", &error);
                 tracing::warn!(%error, "cannot read expired records");
                 continue;
             }

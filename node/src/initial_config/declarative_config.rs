@@ -20,6 +20,7 @@ use troop_runtime::{Reloads, Shutdown, TaskSet};
 use troop_schema::Registry;
 use troop_settings::{Database, Settings};
 use troop_store::{Store, read};
+use troop_telemetry::background;
 use troop_writer::{ChangeError, DocumentResult, DocumentWriter};
 
 /// How long one attempt waits for a leader. Longer than an election; a node with a stored configuration starts
@@ -33,6 +34,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 const ACTOR: &str = "declarative_config";
 /// Has the fingerprint of the text of this node's last start, in the data directory.
 const LAST_FILE: &str = "declarative-config";
+/// What the verdict says until a later attempt succeeds.
+const NOT_APPLIED: &str = "declarative_config is not applied";
 
 pub struct DeclarativeConfig {
     source: StartDocument,
@@ -252,6 +255,7 @@ impl Reloader {
             }
             if let Err(error) = self.apply(&name).await {
                 let error = format!("{error:#}");
+                background::failed(NOT_APPLIED, &error);
                 tracing::error!(
                     error,
                     "declarative_config not applied; keeping the running configuration"
@@ -270,6 +274,12 @@ impl Reloader {
             }
             let source = self.source.clone();
             let found = spawn_blocking(move || version(&source)).await.ok().flatten();
+            if found.is_none() {
+                background::retrying(
+                    "the watched declarative_config cannot be found",
+                    &self.source.name(),
+                );
+            }
             // One that changed since the last look may still be written.
             if found.is_some() && found == seen && found != self.watched {
                 return;
@@ -298,10 +308,12 @@ impl Reloader {
         };
         if let Some(error) = apply_once(&self.writer, name, &text).await? {
             tracing::warn!(%error, "declarative_config not applied yet; will retry");
+            background::retrying(NOT_APPLIED, &error);
             self.pending = Some(text);
             sleep(RETRY_PAUSE).await;
             return Ok(());
         }
+        background::succeeded(NOT_APPLIED);
         remember(&self.last, &text)
     }
 }

@@ -1,11 +1,18 @@
-//! Gives the verdict what the parts of this process have reported as short or stuck.
+//! Gives the verdict what the parts of this process have reported as short, stuck or failing.
 
 use troop_api_types::cluster::ReasonCode;
-use troop_telemetry::incident::{self, IncidentKind};
+use troop_telemetry::{
+    background,
+    incident::{self, IncidentKind},
+};
 
 pub fn current() -> Vec<(ReasonCode, String)> {
     let incidents = incident::current().into_iter();
-    incidents.map(|found| (code(found.kind), found.detail)).collect()
+    let failures = background::current().into_iter();
+    incidents
+        .map(|found| (code(found.kind), found.detail))
+        .chain(failures.map(|line| (ReasonCode::BackgroundFailing, line)))
+        .collect()
 }
 
 fn code(kind: IncidentKind) -> ReasonCode {

@@ -53,10 +53,15 @@ impl AuthorityFiles {
         let setting = self.setting;
         let read = read_authorities(self.system, &self.sources);
         self.applied.store(fingerprint(&read), Relaxed);
+        let what = format!("the files of {setting} cannot be read again");
         match read.map_err(Error::from).and_then(|pem| (self.apply)(&pem)) {
-            Ok(()) => tracing::info!(setting, "certificate authorities were read again"),
+            Ok(()) => {
+                troop_telemetry::background::succeeded(&what);
+                tracing::info!(setting, "certificate authorities were read again");
+            }
             Err(error) => {
                 let error = format!("{error:#}");
+                troop_telemetry::background::failed(&what, &error);
                 tracing::error!(
                     setting,
                     error,

@@ -52,8 +52,12 @@ pub async fn keep_saved(ledger: Arc<Ledger>, mut file: LedgerFile, shutdown: Shu
         };
         if file.is_due() {
             let Ok((saved, same_file)) = spawn_blocking(move || (file.save(is_last), file)).await else {
+                troop_telemetry::background::failed("budgets cannot be saved", &"their task has ended");
                 return tracing::error!("the spending of budgets is no longer written to disk");
             };
+            if let Err(error) = &saved {
+                troop_telemetry::background::retrying("budgets cannot be saved", error);
+            }
             match &saved {
                 Err(error) if !has_failed => {
                     tracing::error!(%error, "the spending of budgets cannot be written to disk")

@@ -58,6 +58,7 @@ impl TaskSet {
         let watched = async move {
             if let Err(panic) = catch_panic(task).await {
                 shared.panics.fetch_add(1, Ordering::Relaxed);
+                troop_telemetry::background::failed(&format!("the task '{name}' has ended"), &"it panicked");
                 tracing::error!(task = name, reason = panic, "task panicked");
             }
         };

@@ -4,11 +4,12 @@
 //! Names are defined here once and imported everywhere else. Above `debug` nothing is logged per request
 //! except failures and the access log, whose line a pure function ([`LineFormat`]) writes into the caller's buffer.
 //!
-//! No clock and no files: time is an argument. Only [`incident`] and logging read the clock, and only logging
-//! has threads ([`LogWriter`], [`WriteWatch`]) and writes to the standard streams ([`init_logging`]).
+//! No clock and no files: time is an argument. Only [`incident`], [`background`] and logging read the clock, and only
+//! logging has threads ([`LogWriter`], [`WriteWatch`]) and writes to the standard streams ([`init_logging`]).
 
 mod access;
 mod audit;
+pub mod background;
 mod calendar;
 pub mod captured;
 mod exposition;

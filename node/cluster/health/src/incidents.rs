@@ -69,6 +69,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Correct that, or stop the node that does not belong to the cluster",
     ),
     (
+        Code::BackgroundFailing,
+        "work in the background fails",
+        "Correct the cause; the log of the node has more",
+    ),
+    (
         Code::RestartNeeded,
         "changed settings are not in effect",
         "Check them with `troop settings`, and restart the node",

@@ -98,6 +98,12 @@ impl Cluster {
                     "cannot update the certificate or the log of this node; retrying"
                 );
             }
+            if let Some(error) = &error {
+                troop_telemetry::background::retrying(
+                    "the certificate or the log of this node cannot be updated",
+                    error,
+                );
+            }
             last_error = error;
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

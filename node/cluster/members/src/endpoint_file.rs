@@ -59,6 +59,7 @@ async fn save(cluster: &Cluster) -> Option<Arc<EndpointSets>> {
     let (sets, confirmed_at_ms) = (Arc::clone(&state.sets), state.confirmed_at_ms?);
     let written = spawn_blocking(move || write_private(&path, &file::encode(&sets, confirmed_at_ms))).await;
     if let Err(error) = written.map_err(io::Error::other).and_then(|written| written) {
+        troop_telemetry::background::retrying("the endpoints cannot be saved", &error);
         tracing::warn!(%error, "the endpoints cannot be saved; a restart would begin with older ones");
         return None;
     }

@@ -94,6 +94,7 @@ async fn run(
         let (stream, from) = match next {
             Ok(next) => next,
             Err(error) => {
+                troop_telemetry::background::retrying("the peer port accepts no connections", &error);
                 tracing::warn!(%error, "cannot accept a connection on the peer port");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;

@@ -29,6 +29,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Attempts that fail are logged this often: without a quorum, they fail for as long as it lasts.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
+const NOT_REGISTERED: &str = "this node cannot register";
+
 impl Cluster {
     /// Bootstraps the cluster or registers with it; retries until it succeeds. The peer port must accept
     /// calls already.
@@ -189,6 +191,12 @@ impl Cluster {
                     let is_silent = self.store.status().leader.is_none();
                     silent_since = is_silent.then(|| silent_since.unwrap_or_else(Instant::now));
                     let is_unreachable = silent_since.is_some_and(|since| since.elapsed() >= SILENCE_MAX);
+                    if is_unreachable {
+                        troop_telemetry::background::retrying(
+                            NOT_REGISTERED,
+                            &"the leader cannot reach the address in advertise",
+                        );
+                    }
                     if is_unreachable && is_to_log(&mut warned) {
                         tracing::warn!(
                             advertise = self.advertise,
@@ -198,6 +206,7 @@ impl Cluster {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 Err(reason) => {
+                    troop_telemetry::background::retrying(NOT_REGISTERED, &reason);
                     if is_to_log(&mut logged) {
                         tracing::info!(reason, "registration failed; retrying");
                     }
@@ -206,6 +215,7 @@ impl Cluster {
                 }
             }
         }
+        troop_telemetry::background::succeeded(NOT_REGISTERED);
         if self.has_departed() {
             return;
         }

@@ -33,6 +33,7 @@ pub async fn run(cluster: Arc<Cluster>, catalog: CurrentCatalog, retention: Rete
         }
         let checked = check(&cluster, &catalog.load(), &mut compactor, retention).await;
         is_behind = checked.unwrap_or_else(|error| {
+            troop_telemetry::background::retrying("the history cannot be limited", &error);
             tracing::warn!(%error, "cannot read the history to limit its size");
             false
         });

@@ -257,6 +257,7 @@ impl AuditLog {
             let (log, now_ms) = (Arc::clone(&self), now_ms());
             let tended = spawn_blocking(move || log.tend(now_ms)).await;
             if let Ok(Err(error)) = tended {
+                troop_telemetry::background::retrying("the audit log cannot be written", &error);
                 tracing::warn!(%error, "the audit log cannot be written; changes through the Admin API are refused");
             }
         }

@@ -123,6 +123,7 @@ fn log_panic(ended: Result<(), JoinError>) {
 
 /// Accepting fails when file descriptors run out; an immediate retry would only burn CPU.
 async fn pause_after(error: &io::Error) {
+    troop_telemetry::background::retrying("an API accepts no connections", error);
     tracing::warn!(%error, "cannot accept a connection");
     sleep(Duration::from_millis(50)).await;
 }

@@ -329,6 +329,7 @@ reason_codes! {
     CountersFull = "counters_full": Warning,
     NotSynchronized = "not_synchronized": Warning,
     LogBlocked = "log_blocked": Warning,
+    BackgroundFailing = "background_failing": Warning,
     RestartNeeded = "restart_needed": Warning,
     KubernetesStarting = "kubernetes_starting": Warning,
     KubernetesRequestFailed = "kubernetes_request_failed": Warning,

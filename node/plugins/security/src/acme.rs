@@ -6,6 +6,7 @@ mod advice;
 mod authority;
 mod connection;
 mod endpoints;
+mod failed_orders;
 mod fields;
 mod handler;
 mod instance;

@@ -229,6 +229,7 @@ impl Revocation {
             reason,
             "revocation of a client certificate cannot be checked"
         );
+        troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
         configured.ok_or(reason)
     }
 

@@ -121,6 +121,7 @@ impl CookieKeys {
             let pause = match self.read(entity, records, now_s() / PERIOD_S).await {
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
+                    troop_telemetry::background::retrying("keys for cookies cannot be made", &error);
                     tracing::warn!(%error, "the keys for cookies cannot be read or made; retrying");
                     RETRY_INTERVAL
                 }

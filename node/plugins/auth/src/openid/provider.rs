@@ -262,6 +262,10 @@ impl ProviderSource {
             Ok(facts) => self.facts.store(Some(Arc::clone(facts))),
             Err(error) => {
                 let issuer = &self.options.issuer;
+                troop_telemetry::background::retrying(
+                    &format!("the identity provider {issuer} fails"),
+                    error,
+                );
                 tracing::warn!(issuer, %error, "an identity provider cannot be used");
             }
         }

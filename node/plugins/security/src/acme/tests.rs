@@ -332,3 +332,22 @@ fn the_key_of_an_external_account_is_read_in_both_alphabets() {
     }
     assert_eq!(authority::external_key("not a key"), None);
 }
+
+#[tokio::test]
+async fn a_failed_order_is_in_the_verdict_until_its_plugin_is_removed() {
+    let cluster = Cluster::start(1);
+    let server = HttpServer::start(|_| response(503, "go away"));
+    let directory = format!("http://{}/directory", server.address());
+    let handlers = cluster.configure_with(&directory, json!(["verdict.test"]));
+    let until = Instant::now() + Duration::from_secs(60);
+    let wait_until_named = async |expected: bool| {
+        let is_it = |line: &String| line.contains("for verdict.test: ") && line.contains("status 503");
+        while troop_telemetry::background::current().iter().any(is_it) != expected {
+            assert!(Instant::now() < until, "named: expected {expected}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    wait_until_named(true).await;
+    drop(handlers);
+    wait_until_named(false).await;
+}

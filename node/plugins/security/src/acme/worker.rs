@@ -167,6 +167,7 @@ impl Worker {
         };
         if let Err(error) = result {
             tracing::warn!(name, %error, "no certificate");
+            super::failed_orders::report(&self.known, name, &error, self.is_due(name, &instance));
             self.known.set_failure(name, Some(&error.to_string()));
         }
         self.next_look_s(name, &instance)

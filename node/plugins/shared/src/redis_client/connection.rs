@@ -87,6 +87,10 @@ impl Connection {
                         None => State::Connecting,
                         Some(Fault::Silent) => {
                             has_failed = true;
+                            troop_telemetry::background::retrying(
+                                &format!("Redis at {} fails", self.name),
+                                &"it does not respond",
+                            );
                             tracing::warn!(server = &*self.name, "Redis does not respond");
                             State::Failed("it does not respond".into())
                         }
@@ -100,6 +104,7 @@ impl Connection {
                     }
                 }
                 Err(error) => {
+                    troop_telemetry::background::retrying(&format!("Redis at {} fails", self.name), &error);
                     if !std::mem::replace(&mut has_failed, true) {
                         tracing::warn!(server = &*self.name, %error, "cannot connect to Redis; retrying");
                     }

@@ -72,7 +72,10 @@ impl Sentinels {
                         self.found.send_replace(Some(Err(reason.into())));
                     }
                 }
-                Err(_) => {}
+                Err(reason) => troop_telemetry::background::retrying(
+                    &format!("no Redis sentinel names the primary {}", self.name),
+                    &reason,
+                ),
             }
             sleep(ASK_INTERVAL).await;
         }

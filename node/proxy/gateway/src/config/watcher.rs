@@ -369,6 +369,7 @@ impl ConfigWatcher {
     }
 
     async fn back_off(&self, error: &(dyn Error + Sync), backoff: &mut Backoff) {
+        troop_telemetry::background::retrying("the proxy cannot read changes", &error);
         tracing::error!(%error, "store cannot be read; serving the last configuration");
         tokio::time::sleep(backoff.next_delay(rand::random())).await;
     }

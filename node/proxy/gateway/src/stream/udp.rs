@@ -65,6 +65,7 @@ pub(crate) async fn serve_until(
     let listener = match UdpListener::new(socket) {
         Ok(listener) => Rc::new(listener),
         Err(error) => {
+            troop_telemetry::background::failed("a UDP listener is not served", &error);
             tracing::error!(%error, "UDP listener cannot be set up; it is not used");
             return;
         }

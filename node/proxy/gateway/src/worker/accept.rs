@@ -80,6 +80,10 @@ pub(super) async fn accept_until(
         match accepted {
             Ok(connection) => (failing, waiting) = (false, Some(connection)),
             Err(error) => {
+                troop_telemetry::background::retrying(
+                    &format!("{listen_addr} accepts no connections"),
+                    &error,
+                );
                 if !failing {
                     tracing::warn!(address = %listen_addr, %error, "accepting connections failed; retrying");
                 }

@@ -92,6 +92,7 @@ pub(crate) async fn serve(
         );
         spawn_local(async move {
             if let Err(error) = serving.await {
+                troop_telemetry::background::failed(&format!("a worker does not serve {address}"), &error);
                 tracing::error!(%address, %error, "a worker cannot use its socket of a listener");
             }
         });

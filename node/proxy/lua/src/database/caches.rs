@@ -79,6 +79,7 @@ impl Database {
                     self.known.send_replace(now);
                 }
                 Err(EventsError::View(error)) => {
+                    troop_telemetry::background::retrying("caches of Lua plugins get no changes", &error);
                     tracing::error!(%error, "changes cannot be read; caches of Lua plugins may be outdated");
                     sleep(RETRY_DELAY).await;
                 }

@@ -158,6 +158,7 @@ impl Feed {
                     continue;
                 }
                 Err(EventsError::View(error)) => {
+                    troop_telemetry::background::retrying("Lua plugins get no events", &error);
                     tracing::error!(%error, "events of Lua plugins cannot be read");
                     sleep(RETRY_DELAY).await;
                     continue;

@@ -239,6 +239,8 @@ async fn call(
         Poll::Pending => call.await,
     };
     if let Err(error) = result {
+        // The error may quote a script, which not every role may read.
+        troop_telemetry::background::retrying("Lua timers fail", &"see 'Lua timer failed' in the log");
         tracing::error!(error = error_text(&error), "Lua timer failed");
     }
 }

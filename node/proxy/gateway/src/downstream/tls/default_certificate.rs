@@ -106,6 +106,10 @@ impl OwnCertificates {
         if let Some(found) = fingerprint(&self.files) {
             self.read.store(found, Relaxed);
         }
+        let what = format!(
+            "the certificate in {} cannot be read again",
+            self.files[0].certificate
+        );
         match default_certified_keys(&self.files, &self.provider) {
             Ok(certified_keys) => {
                 let certified_keys = Arc::new(certified_keys);
@@ -113,9 +117,13 @@ impl OwnCertificates {
                 if self.is_for_upstreams && !before.has_same_certificates(&certified_keys) {
                     TrustGeneration::advance();
                 }
+                troop_telemetry::background::succeeded(&what);
                 tracing::info!("certificates in files were read again");
             }
-            Err(error) => tracing::error!(%error, "certificates not read again; keeping those in use"),
+            Err(error) => {
+                troop_telemetry::background::failed(&what, &error);
+                tracing::error!(%error, "certificates not read again; keeping those in use");
+            }
         }
     }
 

@@ -1,0 +1,134 @@
+//! Work in the background that keeps failing, for the verdict. The caller logs it.
+//!
+//! `what` tells failures apart, and is a clause such as `the audit log cannot be written`. Neither it nor the cause may
+//! have a secret. Beyond [`FAILURES_MAX`], further failures are only in the log.
+
+use crate::incident::HOLD;
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+/// Longer than an election or the restart of a server, which retries are there for.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Enough for the names of a large site whose certificates all fail.
+const FAILURES_MAX: usize = 1_024;
+/// Nodes send them to each other every second. Further ones are counted.
+const NAMED_MAX: usize = 8;
+/// For the same reason. A file may have thousands of errors.
+const CAUSE_MAX_CHARS: usize = 500;
+
+static FAILURES: Mutex<Failures> = Mutex::new(Failures(BTreeMap::new()));
+
+/// For each failed attempt of work that is repeated within [`HOLD`]. It is named once attempts have failed for
+/// [`PATIENCE`], and until [`HOLD`] after the last. It never waits, so a worker may call it.
+#[cold]
+pub fn retrying(what: &str, cause: &dyn Display) {
+    if let Ok(mut failures) = FAILURES.try_lock() {
+        failures.add(what, cause, None, Instant::now());
+    }
+}
+
+/// For work that is not repeated soon. It is named at once, and until [`succeeded`].
+pub fn failed(what: &str, cause: &dyn Display) {
+    failed_while(what, cause, || true);
+}
+
+/// The same, but it also ends when `lasts` is false. That must not call this module.
+pub fn failed_while(what: &str, cause: &dyn Display, lasts: impl Fn() -> bool + Send + 'static) {
+    failures().add(what, cause, Some(Box::new(lasts)), Instant::now());
+}
+
+pub fn succeeded(what: &str) {
+    failures().0.remove(what);
+}
+
+/// A line for each failure, the newest first.
+pub fn current() -> Vec<String> {
+    failures().current(Instant::now())
+}
+
+fn failures() -> MutexGuard<'static, Failures> {
+    FAILURES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+type Condition = Box<dyn Fn() -> bool + Send>;
+
+struct Failures(BTreeMap<String, Failure>);
+
+struct Failure {
+    cause: String,
+    first_at: Instant,
+    last_at: Instant,
+    /// `None` for work that is retried.
+    lasts: Option<Condition>,
+}
+
+impl Failure {
+    fn is_current(&self, now: Instant) -> bool {
+        self.lasts
+            .as_ref()
+            .map_or(now < self.last_at + HOLD, |lasts| lasts())
+    }
+}
+
+impl Failures {
+    fn add(&mut self, what: &str, cause: &dyn Display, lasts: Option<Condition>, now: Instant) {
+        let known = self.0.remove(what).filter(|known| known.is_current(now));
+        if self.0.len() >= FAILURES_MAX {
+            return;
+        }
+        let cause: String = cause.to_string().chars().take(CAUSE_MAX_CHARS).collect();
+        let failure = Failure {
+            cause: cause.split_whitespace().collect::<Vec<_>>().join(" "),
+            first_at: known.map_or(now, |known| known.first_at),
+            last_at: now,
+            lasts,
+        };
+        self.0.insert(what.to_owned(), failure);
+    }
+
+    fn current(&mut self, now: Instant) -> Vec<String> {
+        self.0.retain(|_, failure| failure.is_current(now));
+        let mut lasting: Vec<_> = self.0.iter().collect();
+        lasting.retain(|(_, own)| own.lasts.is_some() || own.last_at >= own.first_at + PATIENCE);
+        lasting.sort_by_key(|(_, own)| now.duration_since(own.first_at));
+        let mut lines = Vec::new();
+        for (what, failure) in lasting.iter().take(NAMED_MAX) {
+            lines.push(troop_stdx::escaped(&format!("{what}: {}", failure.cause)).into_owned());
+        }
+        if lasting.len() > NAMED_MAX {
+            lines.push(format!("{} more, which the log names", lasting.len() - NAMED_MAX));
+        }
+        lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retried_work_is_named_only_while_it_keeps_failing() {
+        let (mut failures, start) = (Failures(BTreeMap::new()), Instant::now());
+        failures.add("a", &"once", None, start);
+        assert!(failures.current(start + PATIENCE).is_empty());
+        failures.add("a", &"once\n  more", None, start + PATIENCE);
+        assert_eq!(failures.current(start + HOLD), ["a: once more"]);
+        failures.add("a", &"much later", None, start + 2 * HOLD);
+        assert!(failures.current(start + 2 * HOLD).is_empty());
+    }
+
+    #[test]
+    fn other_work_is_named_or_counted_for_as_long_as_its_condition_holds() {
+        let (mut failures, start) = (Failures(BTreeMap::new()), Instant::now());
+        for n in 0..NAMED_MAX + 3 {
+            failures.add(&n.to_string(), &"x", Some(Box::new(move || n > 0)), start);
+        }
+        let lines = failures.current(start + 100 * HOLD);
+        assert_eq!(lines[0], "1: x");
+        assert_eq!(lines[NAMED_MAX], "2 more, which the log names");
+    }
+}
