@@ -23,6 +23,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::RouteShed => ReasonCode::RouteShed,
         IncidentKind::ConnectionsShort => ReasonCode::ConnectionsShort,
         IncidentKind::MemoryShort => ReasonCode::MemoryShort,
+        IncidentKind::RouteLost => ReasonCode::RouteLost,
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,

@@ -26,6 +26,7 @@ pub enum IncidentKind {
     RouteShed,
     ConnectionsShort,
     MemoryShort,
+    RouteLost,
     ServiceStuck,
     CountersFull,
     LogBlocked,

@@ -39,6 +39,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "If that load is normal, give the node more memory (memory_limit), or add nodes",
     ),
     (
+        Code::RouteLost,
+        "requests that had a route get 404",
+        "If that is not intended, correct the route, or undo the change with `troop config rollback`",
+    ),
+    (
         Code::ServiceStuck,
         "requests pile up for a service that answers none",
         "Check its targets, or limit it with max_concurrent_requests",

@@ -16,8 +16,6 @@ use uuid::Uuid;
 
 /// Long enough for a few requests of a quiet service, short enough to show soon that a fault is over.
 const WINDOW_S: u64 = 15;
-/// Errors that begin so soon after a change of the configuration are told as following it.
-const AFTER_CHANGE_S: u64 = 5;
 /// Services that are watched at once. With more, a cause that they share shows in those.
 const WATCHED_MAX: usize = 1_000;
 /// Services that a node tells the others of, every second.
@@ -30,13 +28,13 @@ const BACKENDS_MAX: usize = 16;
 pub struct ServiceFacts {
     pub name: Option<String>,
     pub has_one_target: bool,
+    /// The revision that has just touched it. Errors that begin now are told as following that.
+    pub changed_by: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 pub struct Failures {
     services: BTreeMap<Uuid, Watched>,
-    /// The revision that this node serves, and when it came. The one that the node started with has no time.
-    served: Option<(u64, Option<u64>)>,
 }
 
 #[derive(Debug, Default)]
@@ -101,12 +99,6 @@ impl Failures {
         revision: u64,
         facts: impl Fn(Uuid) -> ServiceFacts,
     ) -> Vec<FailingService> {
-        let changed_at = match self.served {
-            Some((known, at)) if known == revision => at,
-            known => known.map(|_| now_s),
-        };
-        self.served = Some((revision, changed_at));
-        let follows_change = changed_at.is_some_and(|at| now_s <= at + AFTER_CHANGE_S);
         let mut failing = Vec::new();
         self.services.retain(|id, watched| {
             watched
@@ -118,13 +110,13 @@ impl Failures {
             };
             let is_frequent = errors.server_errors() as f64 > requests as f64 * FAILING_SHARE;
             let lasting = watched.onset.take().filter(|onset| onset.kind.counts_with(kind));
+            let facts = facts(*id);
             let onset = lasting.unwrap_or_else(|| Onset {
                 kind: kind.clone(),
                 at: now_s,
-                revision,
-                follows_change,
+                revision: facts.changed_by.unwrap_or(revision),
+                follows_change: facts.changed_by.is_some(),
             });
-            let facts = facts(*id);
             failing.push(FailingService {
                 id: *id,
                 requests,
@@ -208,6 +200,7 @@ mod tests {
         failures.judge(now_s, revision, |_| ServiceFacts {
             name: Some("orders".into()),
             has_one_target: true,
+            changed_by: (now_s == 101).then_some(357),
         })
     }
 
@@ -233,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn errors_long_after_a_change_or_right_after_the_start_follow_no_change() {
+    fn errors_follow_no_change_that_has_not_touched_their_service() {
         let mut failures = Failures::default();
         assert!(!run(&mut failures, 100, 356, 3)[0].follows_change);
-        run(&mut failures, 200, 357, 0);
+        run(&mut failures, 298, 357, 0);
         let failing = run(&mut failures, 300, 357, 3);
         assert_eq!((failing[0].revision, failing[0].follows_change), (357, false));
     }

@@ -325,6 +325,7 @@ reason_codes! {
     Draining = "draining": Warning,
     CatchingUp = "catching_up": Warning,
     LoadingSnapshot = "loading_snapshot": Warning,
+    RouteLost = "route_lost": Warning,
     ServiceStuck = "service_stuck": Warning,
     CountersFull = "counters_full": Warning,
     NotSynchronized = "not_synchronized": Warning,

@@ -7,6 +7,7 @@
 mod builder;
 mod certificate_requests;
 mod certificates;
+pub(crate) mod changes;
 pub(crate) mod compile;
 mod first_reads;
 pub(crate) mod listeners;
@@ -75,6 +76,7 @@ pub(crate) struct CompiledConfig {
     /// Routes for TCP, TLS passthrough and UDP.
     pub streams: StreamRoutes,
     pub unusable: UnusableRecords,
+    pub changes: changes::RecentChanges,
     /// For consumers and credentials as the change of a roll-out leaves them.
     pub lookup: Option<ConsumerLookup>,
     /// The percentage of connections that get the change of a roll-out, and their configuration.

@@ -272,6 +272,8 @@ impl Gateway {
         };
         gateway.start_workers(&shared, sockets).await?;
         gateway.config_watcher.follow_endpoints();
+        let recent = gateway.recent_requests.clone();
+        crate::observe::lost_routes::watch(&gateway.config_watcher.config, recent, &gateway.tasks);
         let config_watcher = Arc::clone(&gateway.config_watcher);
         gateway.tasks.spawn(
             "follow events",

@@ -2,6 +2,7 @@
 
 pub(crate) mod access_log;
 mod counter;
+pub(crate) mod lost_routes;
 pub(crate) mod metrics;
 pub(crate) mod response_times;
 pub(crate) mod traffic;

@@ -12,6 +12,8 @@ mod backend_protection;
 mod balancing;
 #[path = "it/balancing_algorithms.rs"]
 mod balancing_algorithms;
+#[path = "it/blamed_changes.rs"]
+mod blamed_changes;
 #[path = "it/bodies.rs"]
 mod bodies;
 #[path = "it/body_memory.rs"]

@@ -62,10 +62,13 @@ impl RecentRequests {
     }
 
     pub(crate) fn entries(&self, now: Instant) -> Vec<Weighted> {
+        self.within(WINDOW, now)
+    }
+
+    /// The entries of the slots that began less than `age` ago.
+    pub fn within(&self, age: Duration, now: Instant) -> Vec<Weighted> {
         let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = slots
-            .iter()
-            .filter(|slot| now.duration_since(slot.began) < WINDOW);
+        let recent = slots.iter().filter(|slot| now.duration_since(slot.began) < age);
         let all: Vec<Weighted> = recent
             .flat_map(|slot| &slot.weights)
             .map(|(request, weight)| (Arc::clone(request), *weight))

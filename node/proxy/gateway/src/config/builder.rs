@@ -4,6 +4,7 @@
 //! however many of their targets changed.
 
 mod rotation;
+mod touched;
 
 use crate::{
     balancing::{
@@ -63,6 +64,11 @@ impl ConfigBuilder {
             changed_certificates: BTreeSet::new(),
             streams_changed: false,
         }
+    }
+
+    /// Says why the previous version of a record stays in use. `None` ends that.
+    pub fn set_outdated(&mut self, id: Uuid, problem: Option<&str>) {
+        self.config.unusable.set("outdated", id, problem);
     }
 
     pub fn vaults(&self) -> &Vaults {
@@ -244,9 +250,13 @@ impl ConfigBuilder {
                 continue;
             }
             match self.compile_service(record, &tls_key) {
-                Ok(service) => self.put_service(service),
+                Ok(service) => {
+                    self.set_outdated(record.id, None);
+                    self.put_service(service);
+                }
                 Err(error) => {
-                    tracing::error!(service = %record.id, %error, "TLS settings of a service cannot be rebuilt; keeping the previous ones");
+                    let problem = format!("service {} keeps its previous TLS settings: {error}", record.id);
+                    self.set_outdated(record.id, Some(&problem));
                 }
             }
         }

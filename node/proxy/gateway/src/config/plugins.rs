@@ -448,6 +448,10 @@ impl PluginInstances {
         self.by_id.is_empty()
     }
 
+    pub fn scope_of(&self, id: Uuid) -> Option<Scope> {
+        self.by_id.get(&id).map(|instance| instance.scope)
+    }
+
     pub fn all(&self) -> impl Iterator<Item = &Arc<PluginInstance>> {
         self.by_id.values()
     }

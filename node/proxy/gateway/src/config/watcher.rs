@@ -401,7 +401,10 @@ impl ConfigWatcher {
             let registry = self.plugin_registry_of(plugins);
             let config = CompiledConfig::clone(&self.committed.load());
             let builder = builder.insert(ConfigBuilder::new(config, registry));
-            plugins.changed().for_each(|name| builder.replace_plugin(name));
+            for name in plugins.changed() {
+                builder.replace_plugin(name);
+                builder.note_new_code(name, page.upto);
+            }
         }
         for event in &page.events {
             self.lookup_cache.invalidate_after(&event.body);
@@ -495,14 +498,12 @@ impl ConfigWatcher {
             let config = CompiledConfig::clone(&self.committed.load());
             ConfigBuilder::new(config, self.plugin_registry.load_full())
         });
-        match (operation, entity) {
+        let id = Uuid::from_slice(id).unwrap_or_default();
+        builder.set_outdated(id, None);
+        builder.noting(schema, id, event.revision, |builder| match (operation, entity) {
             (Operation::Create | Operation::Update, Some(bytes)) => self.put(builder, schema, bytes),
-            _ => {
-                if let Ok(id) = Uuid::from_slice(id) {
-                    builder.remove(schema, id);
-                }
-            }
-        }
+            _ => _ = builder.remove(schema, id),
+        });
     }
 
     fn put(&self, builder: &mut ConfigBuilder, schema: &str, bytes: &[u8]) {
@@ -512,6 +513,10 @@ impl ConfigWatcher {
                 return;
             }
             let record = serde_json::from_slice::<Reference>(bytes);
+            if let Ok(Reference { id }) = &record {
+                let problem = format!("the latest version of {schema}/{id} is not served: {error}");
+                builder.set_outdated(*id, Some(&problem));
+            }
             let id = record.ok().map(|record| tracing::field::display(record.id));
             tracing::error!(schema, id, %error, "record cannot be compiled; keeping its previous version");
         }

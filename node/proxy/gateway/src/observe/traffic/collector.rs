@@ -26,6 +26,8 @@ use troop_traffic::{Failures, NodeCounts, ServiceFacts, Tally};
 const BATCHES_MAX: usize = 16;
 /// An edge whose delivery is refused keeps it for the next one.
 const DELIVERIES_MAX: usize = 64;
+/// Errors that begin so soon after a change of their service are told as following it.
+const AFTER_CHANGE_S: u64 = 5;
 
 pub struct TrafficCollector {
     counts: Mutex<NodeCounts>,
@@ -123,7 +125,10 @@ impl TrafficCollector {
                 counts.age(now);
                 let config = self.config.load();
                 let facts = |id| config.service(id).map(|service| facts(&config, service));
-                let failing = failures.judge(now, config.revision.get(), |id| facts(id).unwrap_or_default());
+                let failing = failures.judge(now, config.revision.get(), |id| ServiceFacts {
+                    changed_by: config.last_change_of(id, now.saturating_sub(AFTER_CHANGE_S)),
+                    ..facts(id).unwrap_or_default()
+                });
                 self.failing.store(Arc::new(failing));
             }
         }
@@ -133,6 +138,7 @@ impl TrafficCollector {
 fn facts(config: &CompiledConfig, service: &Service) -> ServiceFacts {
     ServiceFacts {
         name: service.name.as_deref().map(str::to_owned),
+        changed_by: None,
         has_one_target: match &service.host {
             ServiceHost::Address(_) => true,
             ServiceHost::Name(name) => {

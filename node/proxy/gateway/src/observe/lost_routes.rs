@@ -1,0 +1,172 @@
+//! Reports requests that get 404 since a change: a route has served sampled requests that nothing matches any more,
+//! and requests that it would have matched keep coming. What never had a route, as from scanners, counts for nothing.
+//!
+//! The sample has no values of headers, so a change of only those is not noticed.
+
+use crate::config::{CompiledConfig, changes::Touched, compile::RouteEntry};
+use arc_swap::ArcSwap;
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{task::spawn_blocking, time::sleep};
+use troop_impact::{RecentRequests, SampledRequest, Weighted};
+use troop_router::{Attribute, Router};
+use troop_runtime::TaskSet;
+use troop_stdx::clock::now_s;
+use troop_telemetry::incident::{self, IncidentKind::RouteLost};
+use uuid::Uuid;
+
+/// A look may read the whole sample.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// Two slots of the sample, so that one of them is complete.
+const LATELY: Duration = Duration::from_secs(60);
+/// As long as requests are sampled. A loss without requests for so long is forgotten.
+const MEMORY: Duration = Duration::from_secs(600);
+/// Fewer are somebody who checks that a route is gone.
+const REQUESTS_MIN: u64 = 5;
+/// A route that still serves so many times more was narrowed on purpose, and has lost only strays.
+const KEPT_PER_LOST_MAX: u64 = 10;
+/// The verdict names 8.
+const LOSSES_MAX: usize = 32;
+/// A longer segment of a path may be a token.
+const SEGMENT_MAX_BYTES: usize = 15;
+
+pub(crate) fn watch(
+    config: &Arc<ArcSwap<CompiledConfig>>,
+    recent: Option<Arc<RecentRequests>>,
+    tasks: &TaskSet,
+) {
+    let Some(recent) = recent else { return };
+    let config = Arc::clone(config);
+    tasks.spawn("watch for lost routes", async move {
+        let mut losses = Vec::new();
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let (config, recent) = (config.load_full(), Arc::clone(&recent));
+            let looking = spawn_blocking(move || look(losses, &config, &recent));
+            losses = looking.await.unwrap_or_default();
+        }
+    });
+}
+
+struct Loss {
+    route: Arc<RouteEntry>,
+    /// Has only the route, as it was.
+    former: Router<()>,
+    revision: u64,
+    seen_at: Instant,
+    /// With the revision for which it was made: the search for the nearest route reads all routes.
+    text: Option<(u64, String)>,
+}
+
+fn look(mut losses: Vec<Loss>, config: &CompiledConfig, recent: &RecentRequests) -> Vec<Loss> {
+    let now = Instant::now();
+    let lately = recent.within(LATELY, now);
+    let mut unrouted = lately.clone();
+    unrouted.retain(|(request, _)| request.route.is_none() && !may_match(&config.router, request));
+    if weight(unrouted.iter()) >= REQUESTS_MIN {
+        add_losses(&mut losses, config, recent, now);
+    }
+    for loss in &mut losses {
+        let (id, revision) = (loss.route.settings.id, loss.revision);
+        let is_lost = |own: &mut Weighted| own.0.revision >= revision && may_match(&loss.former, &own.0);
+        let lost: Vec<Weighted> = unrouted.extract_if(.., is_lost).collect();
+        let kept = lately
+            .iter()
+            .filter(|(own, _)| own.route == Some(id) && own.revision >= revision);
+        let is_frequent = weight(lost.iter()) >= REQUESTS_MIN.max(weight(kept) / KEPT_PER_LOST_MAX);
+        let Some((sample, _)) = lost.iter().max_by_key(|own| own.1).filter(|_| is_frequent) else {
+            incident::resolve(RouteLost, (id, revision));
+            continue;
+        };
+        let known = loss.text.take().filter(|(at, _)| *at == config.revision.get());
+        let text = known.map_or_else(|| describe(loss, sample, config), |(_, text)| text);
+        incident::report(RouteLost, (id, revision), || text.clone());
+        (loss.seen_at, loss.text) = (now, Some((config.revision.get(), text)));
+    }
+    losses.retain(|loss| now < loss.seen_at + MEMORY);
+    losses
+}
+
+/// The newest come first: of the versions of a route that match a request, the last one has lost it.
+fn add_losses(losses: &mut Vec<Loss>, config: &CompiledConfig, recent: &RecentRequests, now: Instant) {
+    let mut stranded = None;
+    for change in config.changes.since(now_s().saturating_sub(MEMORY.as_secs())) {
+        let Touched::Route(route) = &change.touched else {
+            continue;
+        };
+        let stranded = stranded.get_or_insert_with(|| without_route_now(config, recent.within(MEMORY, now)));
+        let Some(requests) = stranded.get_mut(&route.settings.id).filter(|own| !own.is_empty()) else {
+            continue;
+        };
+        let former: Router<()> = Router::from_iter([(route.spec.clone(), Arc::new(()))]);
+        let count = requests.len();
+        requests.retain(|request| !may_match(&former, request));
+        let is_same = |own: &Loss| own.revision == change.revision && Arc::ptr_eq(&own.route, route);
+        if requests.len() < count && !losses.iter().any(is_same) {
+            losses.push(Loss {
+                route: Arc::clone(route),
+                former,
+                revision: change.revision,
+                seen_at: now,
+                text: None,
+            });
+        }
+    }
+    losses.sort_by_key(|loss| std::cmp::Reverse(loss.revision));
+    losses.truncate(LOSSES_MAX);
+}
+
+/// By the route that has served them.
+fn without_route_now(
+    config: &CompiledConfig,
+    sample: Vec<Weighted>,
+) -> HashMap<Uuid, Vec<Arc<SampledRequest>>> {
+    let mut by_route: HashMap<Uuid, Vec<_>> = HashMap::new();
+    for (request, _) in sample {
+        if let Some(route) = request.route.filter(|_| !may_match(&config.router, &request)) {
+            by_route.entry(route).or_default().push(request);
+        }
+    }
+    by_route
+}
+
+fn may_match<T>(router: &Router<T>, request: &SampledRequest) -> bool {
+    request.with_partial(&[], |partial| !router.possible_routes(partial).is_empty())
+}
+
+fn weight<'w>(requests: impl Iterator<Item = &'w Weighted>) -> u64 {
+    requests.map(|(_, weight)| weight).sum()
+}
+
+fn describe(loss: &Loss, sample: &SampledRequest, config: &CompiledConfig) -> String {
+    let name = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
+    let nearest = sample.with_partial(&[], |partial| config.router.explain(&partial.head, 1).pop());
+    let nearest = match nearest.filter(|own| own.is_near || own.route == loss.route.settings.id) {
+        None => "no route is near".to_owned(),
+        Some(found) => {
+            // Other hints may quote the path, or the value of a header.
+            let difference = if matches!(found.misses[..], [Attribute::Host]) {
+                found.hints.join("; ")
+            } else {
+                let misses: Vec<_> = found.misses.into_iter().map(Attribute::as_str).collect();
+                format!("it differs in {}", misses.join(", "))
+            };
+            let route = name(found.payload.settings.name.as_deref(), found.route);
+            format!("the nearest route is {route}: {difference}")
+        }
+    };
+    let segments = sample.path.split('/');
+    let path: Vec<_> = segments
+        .map(|own| if own.len() > SEGMENT_MAX_BYTES { "…" } else { own })
+        .collect();
+    let request = format!("{} {}{}", sample.method, sample.host, path.join("/"));
+    let route = name(loss.route.settings.name.as_deref(), loss.route.settings.id);
+    let text = format!(
+        "those of route {route} since revision {}, such as {request}; {nearest}",
+        loss.revision
+    );
+    troop_stdx::escaped(&text).into_owned()
+}
