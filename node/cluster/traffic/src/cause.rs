@@ -99,22 +99,27 @@ impl ErrorKind {
     }
 
     pub fn plugin_failed(status: u16, plugin: &'static str, reason: &str) -> Self {
-        let line = reason.lines().next().unwrap_or_default();
         ErrorKind {
             plugin: Some(plugin.into()),
-            detail: Some(line.chars().take(DETAIL_MAX_CHARS).collect::<String>().into()),
-            ..ErrorKind::new(status, Cause::PluginFailed)
+            ..ErrorKind::new(status, Cause::PluginFailed).because(reason)
         }
+    }
+
+    /// Adds what the log says about it.
+    pub fn because(mut self, reason: &str) -> Self {
+        let line = reason.lines().next().unwrap_or_default();
+        self.detail = Some(line.chars().take(DETAIL_MAX_CHARS).collect::<String>().into());
+        self
     }
 
     pub(crate) fn is_server_error(&self) -> bool {
         self.status >= 500
     }
 
-    /// The reasons of a failing plugin may all differ. The first one stands for the others.
+    /// The reasons of a failure may all differ. The first one stands for the others.
     pub(crate) fn counts_with(&self, other: &ErrorKind) -> bool {
         (self.status, self.cause, &self.plugin) == (other.status, other.cause, &other.plugin)
-            && (self.cause == Cause::PluginFailed || self.detail == other.detail)
+            && (self.cause != Cause::PluginResponse || self.detail == other.detail)
     }
 
     pub(crate) fn is_about_target(&self) -> bool {
@@ -122,11 +127,13 @@ impl ErrorKind {
     }
 
     /// `target` is the subject of the sentence, if that is about a target.
-    pub(crate) fn message(&self, target: &str) -> String {
+    pub fn message(&self, target: &str) -> String {
         let text = self.cause.row().3;
         match (&self.plugin, &self.detail) {
             (Some(plugin), Some(detail)) => format!("the plugin {plugin} {text}: {detail}"),
             (Some(plugin), None) => format!("the plugin {plugin} {text}"),
+            (None, Some(detail)) if self.is_about_target() => format!("{target} {text}: {detail}"),
+            (None, Some(detail)) => format!("{text}: {detail}"),
             (None, _) if self.is_about_target() => format!("{target} {text}"),
             (None, _) => text.to_owned(),
         }

@@ -5,6 +5,7 @@
 //! thousand costs microseconds.
 
 mod builder;
+pub(crate) mod causes;
 mod certificate_requests;
 mod certificates;
 pub(crate) mod changes;

@@ -39,6 +39,7 @@ use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;
 use troop_runtime::Socket;
+use troop_traffic::{Cause, ErrorKind};
 
 /// Sent at once. As many more wait; further ones are refused.
 const TRIALS_MAX: usize = 8;
@@ -158,12 +159,23 @@ impl Trial {
             () = tick(&worker) => Err(format!("there was no complete response within {} seconds", TIME_MAX.as_secs())),
         };
         let took_us = micros(started.elapsed());
-        let Records { mut steps, end } = recorder.take();
-        let attempts = end.attempts.iter();
-        steps.extend(attempts.map(|attempt| service_step(attempt, request_started_us)));
+        let Records {
+            mut steps,
+            end,
+            causes,
+        } = recorder.take();
+        for (at, attempt) in end.attempts.iter().enumerate() {
+            let cause = causes.of_attempt(&end.attempts, at);
+            steps.push(service_step(attempt, cause, request_started_us));
+        }
         steps.sort_by_key(|step| step.started_us);
         if response.is_err() {
-            steps.extend(silent_service(&steps, took_us));
+            steps.extend(silent_service(&steps, took_us, StepResult::Unfinished));
+        } else if let Some(kind) = causes.request.filter(|kind| kind.status >= 500)
+            && !matches!(kind.cause, Cause::PluginFailed | Cause::PluginResponse)
+        {
+            let error = kind.message("the target");
+            steps.extend(silent_service(&steps, took_us, StepResult::Failed { error }));
         }
         let (response, error) = match response {
             Ok(response) => (Some(response), None),
@@ -273,8 +285,8 @@ async fn beginning(mut body: Incoming) -> Result<(Vec<u8>, bool), hyper::Error> 
 }
 
 /// The log phase knows only the attempts for which an address was picked. If there is none, no response and no plugin
-/// at work, the gateway waited for the service.
-fn silent_service(steps: &[Step], took_us: u64) -> Option<Step> {
+/// at work, the gateway waited for the service, or could not call it.
+fn silent_service(steps: &[Step], took_us: u64, result: StepResult) -> Option<Step> {
     let is_explained = steps
         .iter()
         .any(|step| step.phase == "service" || step.result == StepResult::Unfinished);
@@ -286,19 +298,19 @@ fn silent_service(steps: &[Step], took_us: u64) -> Option<Step> {
         address: None,
         started_us: last_end_us,
         took_us: took_us.saturating_sub(last_end_us),
-        result: StepResult::Unfinished,
+        result,
     })
 }
 
-fn service_step(attempt: &Attempt, request_started_us: u64) -> Step {
+fn service_step(attempt: &Attempt, cause: Option<&ErrorKind>, request_started_us: u64) -> Step {
     let result = match (attempt.status, attempt.failed_as) {
         (Some(status), _) => StepResult::Responded { status },
         (None, None) => StepResult::Unfinished,
-        (None, Some(504)) => StepResult::Failed {
-            error: "it took too long".to_owned(),
-        },
         (None, Some(_)) => StepResult::Failed {
-            error: "no connection, or no valid response".to_owned(),
+            error: cause.map_or_else(
+                || "no valid response".to_owned(),
+                |kind| kind.message("the target"),
+            ),
         },
     };
     Step {

@@ -129,7 +129,7 @@ pub(crate) struct PluginInstances {
     /// The routes for `ws` or `wss`.
     websocket_routes: HashSet<Uuid>,
     /// Of the one request that these instances are for.
-    recorder: Option<Recorder>,
+    pub recorder: Option<Recorder>,
 }
 
 #[derive(Clone)]

@@ -1,6 +1,7 @@
 //! Records what plugins do with one request. Their handlers are wrapped while the chain of that request is put
 //! together, so other requests cost nothing more.
 
+use crate::config::causes::Causes;
 use std::{
     error::Error as _,
     mem,
@@ -30,6 +31,7 @@ pub(crate) struct RequestEnd {
 pub(crate) struct Records {
     pub steps: Vec<Step>,
     pub end: RequestEnd,
+    pub causes: Causes,
 }
 
 #[derive(Clone)]
@@ -49,6 +51,10 @@ impl Recorder {
     /// What was recorded until now.
     pub fn take(&self) -> Records {
         mem::take(&mut *self.lock())
+    }
+
+    pub fn set_causes(&self, causes: Causes) {
+        self.lock().causes = causes;
     }
 
     pub fn wrap(&self, plugin: &'static str, id: Uuid, handler: &Arc<dyn Handler>) -> Arc<dyn Handler> {

@@ -106,8 +106,8 @@ impl RequestState<'_> {
         let status = error.status().as_u16();
         // Without one, the backend has responded, and failed while plugins read the body.
         let log = &self.attempt_log;
-        let last_attempt = log.failures.last().filter(|_| log.current_backend().is_none());
-        let last_attempt = last_attempt.map(|(_, kind)| kind.cause);
+        let last_failure = log.failures.last().filter(|_| log.current_backend().is_none());
+        let last_attempt = last_failure.map(|(_, kind)| kind.cause);
         let cause = match error {
             ProxyError::PluginFailed { plugin, reason } => {
                 return ErrorKind::plugin_failed(status, plugin, &shown_reason(plugin, reason));
@@ -139,7 +139,26 @@ impl RequestState<'_> {
             ProxyError::BodyLost => Cause::BodyLost,
             ProxyError::NoClientCertificate => Cause::NoClientCertificate,
         };
-        ErrorKind::new(status, cause)
+        match (error, last_failure) {
+            (ProxyError::NameServer { reason, .. }, _) => ErrorKind::new(status, cause).because(reason),
+            (_, Some((_, kind))) if (kind.status, kind.cause) == (status, cause) => kind.clone(),
+            _ => ErrorKind::new(status, cause),
+        }
+    }
+
+    /// Gives what has failed to the trace, and to the recorder of a test request.
+    #[cold]
+    pub fn keep_causes(&mut self) {
+        let causes = || crate::config::causes::Causes {
+            request: self.error.as_deref().cloned(),
+            attempts: self.attempt_log.failures.clone(),
+        };
+        if let Some(recorder) = &self.client.worker.config().instances.recorder {
+            recorder.set_causes(causes());
+        }
+        if let Some(trace) = &mut self.exchange_trace {
+            trace.causes = causes();
+        }
     }
 }
 

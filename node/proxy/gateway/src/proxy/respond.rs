@@ -571,6 +571,9 @@ impl RequestState<'_> {
         if !logs && !is_logged && !is_sampled {
             return None;
         }
+        if self.error.is_some() || !self.attempt_log.failures.is_empty() {
+            self.keep_causes();
+        }
         let (gateway_ms, upstream_ms) = match parts.origin {
             ResponseOrigin::Upstream {
                 gateway_ms,

@@ -15,6 +15,7 @@ use crate::{
 use http::{Method, Version};
 use std::{borrow::Cow, time::Instant};
 use troop_telemetry::trace::{AttributeValue, Span, SpanKind};
+use troop_traffic::ErrorKind;
 
 impl ExchangeTrace {
     pub fn export_spans(&self, tracing: &Tracing, exchange_log: &ExchangeLog, worker: &Worker) {
@@ -52,6 +53,7 @@ impl ExchangeTrace {
             ("network.protocol.version", version(request.version).into()),
             ("kong.request_id", exchange_log.id.as_str().into()),
         ];
+        attributes.extend(self.causes.request.iter().flat_map(error_attributes));
         let service = exchange_log.service.as_ref().map(MatchedEntity::display_name);
         let consumer = exchange_log
             .identity
@@ -98,6 +100,8 @@ impl ExchangeTrace {
             attributes.push(("http.request.resend_count", AttributeValue::Number(at as i64)));
         }
         attributes.extend(status.map(|status| ("http.response.status_code", status.into())));
+        let cause = self.causes.of_attempt(&exchange_log.attempts, at);
+        attributes.extend(cause.into_iter().flat_map(error_attributes));
         let from_ns = attempt.picked_at_us.saturating_mul(1_000);
         Span {
             trace_id: self.trace.trace_id,
@@ -120,6 +124,13 @@ impl ExchangeTrace {
             failed: attempt.status.is_none_or(|status| status >= 500),
         }
     }
+}
+
+fn error_attributes(kind: &ErrorKind) -> [(&'static str, AttributeValue); 2] {
+    [
+        ("troop.error.cause", kind.cause.as_str().into()),
+        ("troop.error.message", kind.message("the target").into()),
+    ]
 }
 
 /// Clients can invent methods; span names must stay few.

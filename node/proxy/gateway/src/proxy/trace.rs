@@ -1,6 +1,6 @@
 //! The trace that a request belongs to, read from the client's headers and passed on to the upstream.
 
-use crate::{http::header_table::HeaderTable, options::Tracing};
+use crate::{config::causes::Causes, http::header_table::HeaderTable, options::Tracing};
 use http::{HeaderName, HeaderValue};
 use troop_plugin_api::Edits;
 use troop_telemetry::trace::{RequestTrace, TraceContext};
@@ -9,6 +9,7 @@ use troop_telemetry::trace::{RequestTrace, TraceContext};
 pub(crate) struct ExchangeTrace {
     pub trace: RequestTrace,
     pub upstream_span_id: u64,
+    pub causes: Causes,
 }
 
 impl ExchangeTrace {
@@ -18,6 +19,7 @@ impl ExchangeTrace {
         let trace = RequestTrace::begin(received, rand::random(), rand::random(), tracing.sampling_rate);
         Box::new(ExchangeTrace {
             trace,
+            causes: Causes::default(),
             upstream_span_id: rand::random::<u64>().max(1),
         })
     }

@@ -176,3 +176,29 @@ async fn a_service_that_hangs_is_the_step_that_did_not_end() {
     );
     gateway.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_step_has_the_cause_that_the_log_has() {
+    let gateway = TestGateway::plain().await;
+    gateway.upstream(&[], json!({})).await;
+    let plain = troop_test_kit::listener::Listener::start(|mut stream, _| {
+        std::io::Write::write_all(&mut stream, b"HTTP/1.1 400 Bad Request\r\n\r\n")?;
+        std::io::copy(&mut stream, &mut std::io::sink()).map(drop)
+    });
+    let service =
+        json!({"protocol": "https", "host": "127.0.0.1", "port": plain.address().port(), "retries": 1});
+    let service = gateway.insert("services", service).await;
+    gateway.route("/tls", Some(service), json!({})).await;
+    for (url, cause) in [
+        ("http://a.test/x", "has no healthy target"),
+        ("http://a.test/tls", "fails the TLS handshake: "),
+    ] {
+        let tried = try_request(&gateway, url).await.expect("it is sent");
+        let last = tried.steps.last().map(|step| &step.result);
+        assert!(
+            matches!(last, Some(StepResult::Failed { error }) if error.contains(cause)),
+            "{tried:?}"
+        );
+    }
+    gateway.close().await;
+}

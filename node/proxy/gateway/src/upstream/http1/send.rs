@@ -258,7 +258,13 @@ impl FailedAttempt {
             UpstreamError::TimedOut => Cause::ConnectTimeout,
             UpstreamError::Client(_) => return None,
         };
-        Some(ErrorKind::new(self.to_proxy_error().status().as_u16(), cause))
+        let kind = ErrorKind::new(self.to_proxy_error().status().as_u16(), cause);
+        Some(match &self.error {
+            UpstreamError::Connect(_) if cause == Cause::ConnectionRefused => kind,
+            UpstreamError::Connect(error) | UpstreamError::Broken(error) => kind.because(&error.to_string()),
+            UpstreamError::Head(error) => kind.because(&error.to_string()),
+            _ => kind,
+        })
     }
 }
 
