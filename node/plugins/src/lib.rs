@@ -80,6 +80,7 @@ pub fn bundled_with(
         Arc::new(auth::key_auth::KeyAuth),
         Arc::new(observe::loggly::plugin(scripts)),
         Arc::new(auth::mtls_auth::MtlsAuth::default()),
+        Arc::new(security::oas_validation::OasValidation),
         Arc::new(auth::oauth2::OAuth2),
         Arc::new(auth::opa::Opa),
         Arc::new(observe::opentelemetry::OpenTelemetry::with(scripts)),

@@ -9,7 +9,7 @@ use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
 /// Earlier releases did not bundle these, so people may run plugins of their own under these names.
-const BUNDLED_LATER: [&str; 17] = [
+const BUNDLED_LATER: [&str; 18] = [
     "ai-budget",
     "ai-mcp-proxy",
     "ai-proxy-advanced",
@@ -18,6 +18,7 @@ const BUNDLED_LATER: [&str; 17] = [
     "exit-transformer",
     "forward-auth",
     "mtls-auth",
+    "oas-validation",
     "opa",
     "rate-limiting-advanced",
     "request-transformer-advanced",

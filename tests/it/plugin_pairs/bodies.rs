@@ -25,7 +25,9 @@ fn protections(authorizer: SocketAddr, provider: &Provider) -> Value {
     // A target that translates, or has a model of its own, has to read the body anyway.
     let mut target = provider.target("openai", "any", json!({"route_type": "preserve"}));
     target["model"]["name"] = Value::Null;
-    let schema = json!({"properties": {"model": {"enum": ["good"]}}}).to_string();
+    let schema = json!({"properties": {"model": {"enum": ["good"]}}});
+    let operation = json!({"requestBody": {"content": {"application/json": {"schema": schema}}}});
+    let spec = json!({"openapi": "3.1.0", "paths": {"/oas-validation": {"post": operation}}});
     json!({
         "ai-mcp-proxy": {
             "mode": "passthrough-listener",
@@ -38,11 +40,12 @@ fn protections(authorizer: SocketAddr, provider: &Provider) -> Value {
         },
         "forward-auth": {"url": format!("http://{authorizer}/"), "method": "POST", "forward_body": true},
         "hmac-auth": {"clock_skew": 2_000_000_000, "validate_request_body": true},
+        "oas-validation": {"api_spec": spec.to_string()},
         "opa": {
             "opa_host": authorizer.ip(), "opa_port": authorizer.port(), "opa_path": "/opa",
             "include_parsed_json_body_in_opa_input": true,
         },
-        "request-validator": {"version": "draft4", "body_schema": schema},
+        "request-validator": {"version": "draft4", "body_schema": schema.to_string()},
         "standard-webhooks": {"secret_v1": SECRET},
     })
 }

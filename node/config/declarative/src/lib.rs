@@ -36,6 +36,7 @@ mod lua;
 mod match_ids;
 mod memberships;
 mod migrate;
+pub mod openapi;
 mod order;
 mod packed;
 mod packed_document;

@@ -3,6 +3,7 @@
 //!
 //! Nesting depth and the expansion of aliases are limited while parsing, before memory is allocated.
 
+pub(crate) mod core_schema;
 mod events;
 mod json;
 mod packing;

@@ -27,7 +27,7 @@ const REPLACED: &[(&str, &str)] = &[
         "`rate-limiting-advanced`",
     ),
     (
-        "oas-validation json-threat-protection xml-threat-protection",
+        "json-threat-protection xml-threat-protection",
         "`request-validator` and `request-size-limiting`",
     ),
     ("upstream-timeout", "`timeouts` of the route"),

@@ -4,5 +4,6 @@ pub mod acme;
 pub mod bot_detection;
 pub mod cors;
 pub mod ip_restriction;
+pub mod oas_validation;
 pub mod request_validator;
 pub mod standard_webhooks;

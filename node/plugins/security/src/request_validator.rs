@@ -1,10 +1,10 @@
 //! `request-validator`: refuses requests whose body or parameters do not fit a schema.
 
-mod content_types;
+pub(crate) mod content_types;
 mod handler;
-mod json_schema;
+pub(crate) mod json_schema;
 mod kong_schema;
-mod parameter;
+pub(crate) mod parameter;
 mod value_types;
 
 use serde_json::{Value, json};

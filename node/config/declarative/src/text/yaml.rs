@@ -66,7 +66,7 @@ fn no_break_space(text: &str) -> Option<usize> {
     text.lines().position(has_one).map(|at| at + 1)
 }
 
-fn read_events(
+pub(super) fn read_events(
     events: &mut dyn Events,
     damaged: Option<&str>,
     packs: bool,

@@ -1,9 +1,10 @@
 //! Compares the `Content-Type` of a request with an allowed one.
 
+use troop_plugin_api::Exchange;
 use troop_plugins_shared::media_type::essence;
 
-#[derive(Debug)]
-pub(super) struct ContentType {
+#[derive(Debug, PartialEq)]
+pub(crate) struct ContentType {
     kind: String,
     subtype: String,
     /// Sorted. Without `boundary`, which each client chooses anew.
@@ -11,6 +12,16 @@ pub(super) struct ContentType {
 }
 
 impl ContentType {
+    /// As it was sent and parsed, if the request names exactly one.
+    pub fn of_request(exchange: &Exchange<'_>) -> Option<(String, Self)> {
+        let mut sent = Vec::new();
+        exchange.request.each_header("content-type", &mut |value| {
+            sent.push(String::from_utf8_lossy(value).into_owned());
+        });
+        let text = sent.pop().filter(|_| sent.is_empty())?;
+        ContentType::parse(&text).map(|parsed| (text, parsed))
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let essence = essence(text);
         let (kind, subtype) = essence.split_once('/')?;

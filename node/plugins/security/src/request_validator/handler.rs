@@ -76,12 +76,7 @@ impl Validation {
 
     /// The type of the body, if the request names exactly one, and that is allowed.
     fn allowed_type(&self, exchange: &Exchange<'_>) -> Option<String> {
-        let mut sent = Vec::new();
-        exchange.request.each_header("content-type", &mut |value| {
-            sent.push(String::from_utf8_lossy(value).into_owned());
-        });
-        let text = sent.pop().filter(|_| sent.is_empty())?;
-        let parsed = ContentType::parse(&text)?;
+        let (text, parsed) = ContentType::of_request(exchange)?;
         let mut allowed = self.content_types.iter();
         allowed
             .any(|own| own.allows(&parsed, self.compares_type_parameters))
@@ -115,7 +110,7 @@ impl Handler for Validation {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let refused = |reply: Reply| AccessResult::Done(Ok(reply.into()));
         for parameter in &self.parameters {
-            if let Err(reason) = parameter.validate(exchange, self.explains) {
+            if let Err(reason) = parameter.validate(exchange, None, self.explains) {
                 return refused(self.refusal("request param doesn't conform to schema", &reason));
             }
         }

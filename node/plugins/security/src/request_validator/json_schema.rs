@@ -20,7 +20,7 @@ const REASON_MAX_CHARS: usize = 400;
 /// Of the errors that an explanation may collect, as far as that can be estimated. Each has some hundred bytes.
 const ERRORS_MAX: u64 = 100_000;
 
-pub(super) struct Validator {
+pub(crate) struct Validator {
     compiled: jsonschema::Validator,
     /// In how many ways the schema may look at one value; `None` if it has neither `anyOf` nor `oneOf`.
     branches: Option<u64>,
@@ -29,7 +29,7 @@ pub(super) struct Validator {
 }
 
 /// With `counts_elements`, `minLength` and `maxLength` hold for lists too. Kong: that is the default.
-pub(super) fn parse(text: &str, counts_elements: bool) -> Result<Value, String> {
+pub(crate) fn parse(text: &str, counts_elements: bool) -> Result<Value, String> {
     let mut schema = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
     if counts_elements {
         edit_all(&mut schema, copy_lengths);
@@ -75,7 +75,7 @@ fn edit_all(schema: &mut Value, edit: fn(&mut Map<String, Value>)) {
     }
 }
 
-pub(super) fn compile(schema: &Value, version: &str) -> Result<Validator, String> {
+pub(crate) fn compile(schema: &Value, version: &str) -> Result<Validator, String> {
     let draft = match version {
         "kong" => {
             return build(
@@ -156,7 +156,7 @@ fn size(value: &Value) -> (u64, u32) {
 }
 
 /// The error has a reason only if `explains`. That never repeats a value.
-pub(super) fn validate(validator: &Validator, value: &Value, explains: bool) -> Result<(), String> {
+pub(crate) fn validate(validator: &Validator, value: &Value, explains: bool) -> Result<(), String> {
     if validator.compiled.is_valid(value) {
         return Ok(());
     }
@@ -188,7 +188,7 @@ fn located(pointer: &str, reason: &str) -> String {
     }
 }
 
-fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     text.chars().take(REASON_MAX_CHARS).collect()
 }
 

@@ -9,8 +9,8 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use troop_plugin_api::Exchange;
-use troop_plugins_shared::forwarded_request;
-use troop_web::query;
+use troop_plugins_shared::{forwarded_request, unambiguous_json};
+use troop_web::{cookie, query};
 
 pub(super) const STYLES: [&str; 7] = [
     "label",
@@ -23,7 +23,7 @@ pub(super) const STYLES: [&str; 7] = [
 ];
 
 #[derive(Deserialize)]
-pub(super) struct Config {
+pub(crate) struct Config {
     r#in: Place,
     name: String,
     required: bool,
@@ -34,10 +34,11 @@ pub(super) struct Config {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Place {
+pub(crate) enum Place {
     Query,
     Header,
     Path,
+    Cookie,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -50,6 +51,8 @@ enum Style {
     SpaceDelimited,
     PipeDelimited,
     DeepObject,
+    /// What OpenAPI describes by a `content`.
+    Json,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,8 +62,8 @@ enum Shape {
     Object,
 }
 
-pub(super) struct Parameter {
-    place: Place,
+pub(crate) struct Parameter {
+    pub place: Place,
     name: String,
     /// For messages, such as `query parameter 'id'`.
     title: String,
@@ -82,23 +85,29 @@ enum Sent {
 
 impl Parameter {
     pub fn configure(config: Config, counts_elements: bool) -> Result<Self, String> {
+        Parameter::of_draft(config, "draft4", counts_elements)
+    }
+
+    pub fn of_draft(config: Config, draft: &str, counts_elements: bool) -> Result<Self, String> {
         use Style::{DeepObject, Form, Label, Matrix, PipeDelimited, Simple, SpaceDelimited};
         let (place, styles): (_, &[_]) = match config.r#in {
             Place::Query => ("query", &[Form, SpaceDelimited, PipeDelimited, DeepObject]),
             Place::Header => ("header", &[Simple]),
             Place::Path => ("path", &[Simple, Label, Matrix]),
+            Place::Cookie => ("cookie", &[Form]),
         };
         let title = format!("{place} parameter '{}'", config.name);
         let style = config.style.unwrap_or(styles[0]);
-        if !styles.contains(&style) {
+        if style != Style::Json && !styles.contains(&style) {
             return Err(format!("{title}: a {place} parameter cannot have this style"));
         }
         let failed = |reason| format!("{title}: {reason}");
         let schema =
             json_schema::parse(config.schema.as_deref().unwrap_or("{}"), counts_elements).map_err(failed)?;
-        let validator = json_schema::compile(&schema, "draft4").map_err(failed)?;
+        let validator = json_schema::compile(&schema, draft).map_err(failed)?;
         let types = ValueTypes::of(&schema);
         let shape = match (types.has("array"), types.has("object") || style == DeepObject) {
+            _ if style == Style::Json => Shape::Scalar,
             (true, _) => Shape::List,
             (_, true) => Shape::Object,
             _ => Shape::Scalar,
@@ -116,19 +125,47 @@ impl Parameter {
         })
     }
 
-    /// The error says what is wrong only if `explains`.
-    pub fn validate(&self, exchange: &Exchange<'_>, explains: bool) -> Result<(), String> {
+    /// Whether the header or query argument of this name belongs to it.
+    pub fn reads(&self, place: Place, name: &str) -> bool {
+        match (self.place, place) {
+            (Place::Header, Place::Header) => name.eq_ignore_ascii_case(&self.name),
+            (Place::Cookie, Place::Header) => name.eq_ignore_ascii_case("cookie"),
+            (Place::Query, Place::Query) => {
+                let argument = (name.to_owned(), String::new());
+                !self
+                    .among(std::iter::once(argument), &ValueTypes::of(&self.schema))
+                    .is_empty()
+            }
+            _ => false,
+        }
+    }
+
+    /// `segments` are named parts of the path, in place of the route's captures. The error says what is wrong only if
+    /// `explains`.
+    pub fn validate(
+        &self,
+        exchange: &Exchange<'_>,
+        segments: Option<&[(&str, &str)]>,
+        explains: bool,
+    ) -> Result<(), String> {
         let types = ValueTypes::of(&self.schema);
         let all = match self.place {
             Place::Query => self.in_query(exchange.request.query(), &types),
             Place::Header => self.in_headers(exchange),
-            Place::Path => self.in_path(exchange),
+            Place::Path => self.in_path(exchange, segments),
+            Place::Cookie => self.in_cookies(exchange, &types),
         };
         if all.is_empty() && self.is_required {
             return Err(format!("{} is missing", self.title));
         }
         for sent in all {
-            let value = typed(sent, &types).ok_or_else(|| format!("{} is malformed", self.title))?;
+            let value = match sent {
+                Sent::Scalar(text) if self.style == Style::Json => {
+                    unambiguous_json::parse(text.as_bytes()).ok()
+                }
+                sent => typed(sent, &types),
+            };
+            let value = value.ok_or_else(|| format!("{} is malformed", self.title))?;
             let valid = json_schema::validate(&self.validator, &value, explains);
             valid.map_err(|reason| format!("{}: {reason}", self.title))?;
         }
@@ -138,6 +175,23 @@ impl Parameter {
     fn in_query(&self, text: &str, types: &ValueTypes<'_>) -> Vec<Sent> {
         let arguments =
             query::arguments(text).map(|argument| (argument.name, argument.value.unwrap_or_default()));
+        self.among(arguments, types)
+    }
+
+    fn in_cookies(&self, exchange: &Exchange<'_>, types: &ValueTypes<'_>) -> Vec<Sent> {
+        let mut cookies = Vec::new();
+        forwarded_request::each_header(exchange, &mut |header, line| {
+            if header.eq_ignore_ascii_case("cookie") {
+                for (name, value) in cookie::pairs_lossy(line) {
+                    let decoded = percent_decode_str(&value).decode_utf8_lossy().into_owned();
+                    cookies.push((name.into_owned(), decoded));
+                }
+            }
+        });
+        self.among(cookies.into_iter(), types)
+    }
+
+    fn among(&self, arguments: impl Iterator<Item = (String, String)>, types: &ValueTypes<'_>) -> Vec<Sent> {
         let one = |members: Vec<_>| Vec::from_iter((!members.is_empty()).then_some(Sent::Object(members)));
         if self.style == Style::DeepObject {
             let member = |(name, value): (String, String)| {
@@ -182,16 +236,19 @@ impl Parameter {
         values.iter().map(split).collect()
     }
 
-    fn in_path(&self, exchange: &Exchange<'_>) -> Vec<Sent> {
+    fn in_path(&self, exchange: &Exchange<'_>, segments: Option<&[(&str, &str)]>) -> Vec<Sent> {
+        let read = |text: &str| self.of_segment(text).unwrap_or(Sent::Malformed);
+        if let Some(segments) = segments {
+            let found = segments.iter().filter(|(name, _)| *name == self.name);
+            return found.map(|(_, text)| read(text)).collect();
+        }
         // The name of a group cannot have all the characters that a parameter's can.
         let is_named = |name: &str| name == self.name || name == self.name.replace(['-', '.'], "_");
         let captures = (exchange.info.captures)();
         let found = captures
             .iter()
             .filter(|capture| capture.name.as_deref().is_some_and(is_named));
-        found
-            .map(|capture| self.of_segment(&capture.value).unwrap_or(Sent::Malformed))
-            .collect()
+        found.map(|capture| read(&capture.value)).collect()
     }
 
     fn of_segment(&self, text: &str) -> Option<Sent> {

@@ -1,0 +1,39 @@
+//! Reads documents whose format is defined on YAML 1.2, where `NO`, `off` and `10:30` are strings.
+
+use super::{
+    events::{Event, Events, Libyaml, Yaml12},
+    reading::ReadError,
+    yaml::read_events,
+};
+use crate::path::Position;
+use serde_json::Value;
+
+const OLD_BOOLEANS: [&str; 4] = ["yes", "no", "on", "off"];
+
+pub(crate) fn read(text: &str) -> Result<Value, ReadError> {
+    let text = &*troop_text::clean(text, troop_text::Syntax::Yaml)?;
+    if let Ok(value) = serde_json::from_str(text) {
+        return Ok(value);
+    }
+    value_of(Yaml12::new(text), text).or_else(|first| value_of(Libyaml::new(text), text).map_err(|_| first))
+}
+
+fn value_of(events: impl Events, text: &str) -> Result<Value, ReadError> {
+    Ok(read_events(&mut Quoting(events), Some(text), false, &mut |_, _| {})?.value)
+}
+
+/// Marks as quoted what only YAML 1.1 gives a type.
+struct Quoting<E>(E);
+
+impl<E: Events> Events for Quoting<E> {
+    fn next(&mut self) -> Result<(Event, Position), ReadError> {
+        let (mut event, position) = self.0.next()?;
+        if let Event::Scalar(scalar, _) = &mut event {
+            let is_boolean = OLD_BOOLEANS
+                .iter()
+                .any(|own| scalar.word.eq_ignore_ascii_case(own));
+            scalar.is_plain &= !is_boolean && !scalar.word.contains([':', '_']);
+        }
+        Ok((event, position))
+    }
+}

@@ -1,0 +1,123 @@
+//! `oas-validation`: refuses requests that an OpenAPI document does not describe.
+
+mod handler;
+mod operation;
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+use std::sync::Arc;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_plugins_shared::config::{flag, refuse_foreign, wrong};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property, Shape,
+};
+
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .summary("Requests must fit an OpenAPI document.")
+    .level(5)
+    .properties(&[Property::ProtectsByBody]);
+
+pub struct OasValidation;
+
+impl Plugin for OasValidation {
+    fn name(&self) -> &'static str {
+        "oas-validation"
+    }
+
+    fn priority(&self) -> i32 {
+        840
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let config = Shape::new(fields())
+            .leaving_out("validate_response_body", Some(false.into()))
+            .leaving_out("notify_only_response_body_validation_failure", None)
+            .leaving_out("collect_all_errors", Some(false.into()))
+            .leaving_out("structured_errors", Some(false.into()));
+        PluginSchema::with_config(self.name(), config)
+            .config_rule(check_document)
+            .described(DESCRIPTOR)
+    }
+
+    fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        refuse_foreign(setup.config, self)?;
+        let handler = handler::Validation::configure(setup.read(self)?);
+        Ok(Arc::new(handler.map_err(|reason| wrong("api_spec", &reason))?))
+    }
+}
+
+/// Kong's fields and defaults.
+fn fields() -> Vec<(&'static str, Field)> {
+    vec![
+        (
+            "api_spec",
+            Field::string()
+                .required()
+                .masked(Masking::Never)
+                .describe("The text of an OpenAPI 3.0 or 3.1 document, in JSON or YAML."),
+        ),
+        (
+            "api_spec_encoded",
+            flag(true).describe("Whether `api_spec` may be percent-encoded as a whole."),
+        ),
+        (
+            "include_base_path",
+            flag(false).describe("Whether requests have the path of a server before that of the operation."),
+        ),
+        (
+            "custom_base_path",
+            Field::string()
+                .starts_with("/")
+                .describe("With `include_base_path`: a path in place of those of the servers."),
+        ),
+        (
+            "validate_request_body",
+            flag(true).describe("Whether bodies and their types are validated."),
+        ),
+        (
+            "validate_request_header_params",
+            flag(true).describe("Whether headers and cookies are validated."),
+        ),
+        (
+            "validate_request_query_params",
+            flag(true).describe("Whether query arguments are validated."),
+        ),
+        (
+            "validate_request_uri_params",
+            flag(true).describe("Whether parameters in the path are validated."),
+        ),
+        (
+            "query_parameter_check",
+            flag(false).describe("Whether query arguments that the operation lacks are refused."),
+        ),
+        (
+            "header_parameter_check",
+            flag(false).describe("Whether headers that the operation lacks are refused."),
+        ),
+        (
+            "allowed_header_parameters",
+            Field::string()
+                .default("Host,Content-Type,User-Agent,Accept,Content-Length")
+                .masked(Masking::Never)
+                .describe("Headers that `header_parameter_check` lets pass, separated by commas."),
+        ),
+        (
+            "notify_only_request_validation_failure",
+            flag(false).describe("Whether a request that does not fit is logged and passes."),
+        ),
+        (
+            "verbose_response",
+            flag(false).describe("Whether the client is told what does not fit."),
+        ),
+    ]
+}
+
+/// What does not compile is refused when it is written.
+fn check_document(config: &Value) -> Result<(), FieldError> {
+    // The fields report what else is wrong.
+    if let Ok(config) = serde_json::from_value(config.clone()) {
+        handler::Validation::configure(config).map_err(|reason| FieldErrors::of("api_spec", reason))?;
+    }
+    Ok(())
+}

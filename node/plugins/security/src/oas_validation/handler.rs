@@ -1,0 +1,227 @@
+//! Finds the operation by method and normalized path, then validates the parameters and the body.
+
+use super::operation::Operation;
+use crate::request_validator::{content_types::ContentType, json_schema, parameter::Place};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use std::cmp::Reverse;
+use troop_declarative::openapi::{Requests, Spec};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, Reply};
+use troop_plugins_shared::{
+    body::{self, Unreadable},
+    forwarded_request,
+    media_type::is_json,
+    stop::{Stop, finish},
+};
+use troop_schema::typedef;
+use troop_web::query;
+
+const WRONG_PARAMETER: &str = "request param doesn't conform to schema";
+const WRONG_BODY: &str = "request body doesn't conform to schema";
+
+/// Of one operation. It has a copy of their paths, and a request tries them in turn.
+const SERVERS_MAX: usize = 64;
+const BASE_PATHS_MAX_BYTES: usize = 2 << 10;
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    api_spec: String,
+    api_spec_encoded: bool,
+    include_base_path: bool,
+    custom_base_path: Option<String>,
+    validate_request_body: bool,
+    validate_request_header_params: bool,
+    validate_request_query_params: bool,
+    validate_request_uri_params: bool,
+    query_parameter_check: bool,
+    header_parameter_check: bool,
+    allowed_header_parameters: Option<String>,
+    notify_only_request_validation_failure: bool,
+    verbose_response: bool,
+}
+
+pub(super) struct Validation {
+    /// Without the document.
+    config: Config,
+    /// The most specific first.
+    operations: Vec<Operation>,
+    /// What all operations may have.
+    common_headers: Vec<String>,
+    common_arguments: Vec<String>,
+}
+
+impl Validation {
+    pub fn configure(mut config: Config) -> Result<Self, String> {
+        let mut text = std::mem::take(&mut config.api_spec);
+        // Encoding leaves none of these, and decoding a plain text would change its patterns.
+        if config.api_spec_encoded && !text.trim().contains(['{', '\n']) {
+            text = percent_decode_str(&text).decode_utf8_lossy().into_owned();
+        }
+        let spec = Spec::parse(&text)?;
+        let (mut requests, mut operations) = (Requests::of(&spec), Vec::new());
+        for given in spec.operations()? {
+            let paths = match (config.include_base_path, &config.custom_base_path) {
+                (false, _) => vec![String::new()],
+                (true, Some(path)) => vec![path.clone()],
+                (true, None) => given
+                    .servers()
+                    .map(|server| server.path)
+                    .take(SERVERS_MAX + 1)
+                    .collect(),
+            };
+            let place = given.located("");
+            if paths.len() > SERVERS_MAX || paths.concat().len() > BASE_PATHS_MAX_BYTES {
+                return Err(format!(
+                    "{place}more than {SERVERS_MAX} base paths, or {BASE_PATHS_MAX_BYTES} bytes of them"
+                ));
+            }
+            let paths = paths.iter().map(|path| path.trim_end_matches('/').to_owned());
+            let compiled = Operation::compile(given, paths.collect(), &mut requests);
+            operations.push(compiled.map_err(|reason| format!("{place}{reason}"))?);
+        }
+        operations.sort_by_key(|operation| Reverse(operation.template.priority()));
+        let mut common_headers = spec.credentials("header");
+        let allowed = config
+            .allowed_header_parameters
+            .iter()
+            .flat_map(|names| names.split(','));
+        common_headers.extend(allowed.map(|name| name.trim().to_owned()));
+        Ok(Validation {
+            config,
+            operations,
+            common_headers,
+            common_arguments: spec.credentials("query"),
+        })
+    }
+
+    fn explains(&self) -> bool {
+        self.config.verbose_response || self.config.notify_only_request_validation_failure
+    }
+
+    fn failure(&self, exchange: &Exchange<'_>, message: &'static str, reason: &str) -> Action {
+        if self.config.notify_only_request_validation_failure {
+            let (method, path) = (exchange.request.method(), exchange.request.raw_path());
+            tracing::warn!(
+                method,
+                path,
+                reason,
+                "a request does not fit the OpenAPI document"
+            );
+            return Action::Continue;
+        }
+        match self.config.verbose_response {
+            true => Reply::error(400, format!("{message}: {reason}")).into(),
+            false => Reply::error(400, message).into(),
+        }
+    }
+
+    fn validate_head(&self, exchange: &Exchange<'_>) -> Result<&Operation, String> {
+        let path = typedef::normalize(exchange.request.raw_path());
+        let (method, path) = (exchange.request.method(), String::from_utf8_lossy(&path));
+        let found = self
+            .operations
+            .iter()
+            .find_map(|own| Some((own, own.matches(method, &path)?)));
+        let (operation, segments) = found.ok_or("no operation has this method and path")?;
+        for parameter in &operation.parameters {
+            let is_validated = match parameter.place {
+                Place::Query => self.config.validate_request_query_params,
+                Place::Header | Place::Cookie => self.config.validate_request_header_params,
+                Place::Path => self.config.validate_request_uri_params,
+            };
+            if is_validated {
+                parameter.validate(exchange, Some(segments.as_slice()), self.explains())?;
+            }
+        }
+        match self.undeclared(exchange, operation) {
+            Some(what) => Err(format!("the operation has no {}", json_schema::shortened(&what))),
+            None => Ok(operation),
+        }
+    }
+
+    fn undeclared(&self, exchange: &Exchange<'_>, operation: &Operation) -> Option<String> {
+        let lacks = |place: Place, name: &str| !operation.parameters.iter().any(|own| own.reads(place, name));
+        let mut found = None;
+        if self.config.query_parameter_check {
+            found = query::arguments(exchange.request.query())
+                .find(|own| lacks(Place::Query, &own.name) && !self.common_arguments.contains(&own.name))
+                .map(|own| format!("query parameter '{}'", own.name));
+        }
+        if self.config.header_parameter_check {
+            forwarded_request::each_header(exchange, &mut |name, _| {
+                let is_common = self
+                    .common_headers
+                    .iter()
+                    .any(|own| own.eq_ignore_ascii_case(name));
+                if found.is_none() && !is_common && lacks(Place::Header, name) {
+                    // Not those that only earlier plugins have set.
+                    exchange
+                        .request
+                        .arrived()
+                        .each_of(name, &mut |_| found = Some(format!("header '{name}'")));
+                }
+            });
+        }
+        found
+    }
+
+    /// What is wrong with the body. One of an allowed type other than JSON is not read.
+    async fn body_error(
+        &self,
+        exchange: &mut Exchange<'_>,
+        operation: &Operation,
+    ) -> Result<Option<String>, Stop> {
+        let allowed = ContentType::of_request(exchange).and_then(|(text, sent)| {
+            let find = |exactly: bool| {
+                operation.bodies.iter().find(|(own, _)| match exactly {
+                    true => *own == sent,
+                    false => own.allows(&sent, false),
+                })
+            };
+            let (_, validator) = find(true).or_else(|| find(false))?;
+            Some(validator.clone().filter(|_| is_json(&text)))
+        });
+        let is_streamed = matches!(allowed, Some(None));
+        if exchange.request.body().is_known_empty()
+            || (!is_streamed && body::whole(exchange).await?.is_empty())
+        {
+            return Ok(operation.needs_body.then(|| "the body is missing".to_owned()));
+        }
+        let Some(validator) = allowed.flatten() else {
+            return Ok((!is_streamed).then(|| "its Content-Type is not allowed".to_owned()));
+        };
+        let explains = self.explains();
+        match body::json(exchange, move |value| {
+            json_schema::validate(&validator, &value, explains)
+        })
+        .await
+        {
+            Ok(result) => Ok(result.err()),
+            Err(reason @ Unreadable::Malformed(_)) => Ok(Some(reason.to_string())),
+            Err(reason) => Err(reason.into()),
+        }
+    }
+}
+
+impl Handler for Validation {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        let operation = match self.validate_head(exchange) {
+            Ok(operation) => operation,
+            Err(reason) => return AccessResult::Done(Ok(self.failure(exchange, WRONG_PARAMETER, &reason))),
+        };
+        if !self.config.validate_request_body || operation.bodies.is_empty() {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(async move {
+            let error = self.body_error(exchange, operation).await;
+            finish(error.map(|error| match error {
+                Some(reason) => self.failure(exchange, WRONG_BODY, &reason),
+                None => Action::Continue,
+            }))
+        })
+    }
+}
