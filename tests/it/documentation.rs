@@ -101,6 +101,7 @@ pages! {
     guides_lua_plugins_works: "docs/src/guides/lua-plugins.md",
     guides_lua_scripts_works: "docs/src/guides/lua-scripts.md",
     guides_openid_connect_works: "docs/src/guides/openid-connect.md",
+    guides_openapi_works: "docs/src/guides/openapi.md",
     guides_rate_limiting_works: "docs/src/guides/rate-limiting.md",
     guides_rate_limiting_advanced_works: "docs/src/guides/rate-limiting-advanced.md",
     guides_request_errors_works: "docs/src/guides/request-errors.md",

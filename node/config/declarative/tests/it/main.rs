@@ -9,6 +9,7 @@ mod errors;
 mod fixture;
 mod ids;
 mod loading;
+mod openapi;
 mod packed;
 mod properties;
 mod scopes;

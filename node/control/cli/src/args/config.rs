@@ -58,6 +58,20 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         target: Target,
     },
+    /// Print a declarative file with a route for each operation of an OpenAPI document.
+    FromOpenapi {
+        /// OpenAPI 3.0 or 3.1, in YAML or JSON. `-` is standard input.
+        file: PathBuf,
+        /// Where the service is; default: the first of the document's servers. Without a path, that server's stays.
+        #[arg(long)]
+        url: Option<String>,
+        /// Add the plugin oas-validation, which refuses requests that do not fit the document.
+        #[arg(long)]
+        validate_requests: bool,
+        /// Output format.
+        #[arg(long, value_enum, default_value_t)]
+        output: Output,
+    },
     /// List who changed what, and show single revisions.
     History(HistoryArgs),
     /// Restore the configuration of an earlier revision, or undo one change: all at one revision, or nothing.

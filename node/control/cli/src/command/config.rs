@@ -6,6 +6,7 @@ pub(super) mod apply;
 mod export;
 mod file;
 mod folder;
+mod from_openapi;
 pub(super) mod inventory;
 mod messages;
 mod send;
@@ -119,6 +120,12 @@ pub(super) fn run(
             })?;
             Ok(exit::OK)
         }
+        ConfigCommand::FromOpenapi {
+            file,
+            url,
+            validate_requests,
+            output: format,
+        } => from_openapi::run(&file, (url.as_deref(), validate_requests), format, output, errors),
         ConfigCommand::History(_) | ConfigCommand::Rollback(_) => {
             unreachable!("invariant: these have files of their own")
         }

@@ -137,7 +137,7 @@ fn is_stdin(path: &Path) -> bool {
 
 /// `left` is what is left of the limit. The excess is refused here: a text that was cut off could pass the loader once
 /// its variables are filled in.
-fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
+pub(super) fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
     let input: Box<dyn Read> = match is_stdin(path) {
         true => Box::new(io::stdin().lock()),
         false => Box::new(fs::File::open(path)?),

@@ -1,0 +1,182 @@
+//! decK's `x-kong-*` members, and the plugins that they ask for. One that is not understood is an error, because it may
+//! stand for a protection.
+
+use super::{
+    requests::{Draft, Requests},
+    spec::{Operation, Spec, elements, members},
+};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use troop_schema::Record;
+
+const PREFIX: &str = "x-kong-";
+pub(super) const NAME: &str = "x-kong-name";
+pub(super) const TAGS: &str = "x-kong-tags";
+pub(super) const SERVICE: &str = "x-kong-service-defaults";
+pub(super) const UPSTREAM: &str = "x-kong-upstream-defaults";
+pub(super) const ROUTE: &str = "x-kong-route-defaults";
+
+/// The object of the innermost level that has this member; levels are not merged.
+pub(super) fn innermost(spec: &Spec, levels: &[&Value], name: &str) -> Result<Option<Value>, String> {
+    let found = levels.iter().rev().find_map(|level| level.get(name));
+    found.map(|value| object(spec, name, value)).transpose()
+}
+
+fn object(spec: &Spec, name: &str, value: &Value) -> Result<Value, String> {
+    match spec.resolve_whole(value)? {
+        Value::Null => Ok(json!({})),
+        value @ Value::Object(_) => Ok(value.clone()),
+        _ => Err(format!("{name}: expected an object")),
+    }
+}
+
+/// Those of one level, by name. Each has an object as its `config`.
+pub(super) fn plugins(spec: &Spec, level: &Value) -> Result<Record, String> {
+    let is_top = level.get("openapi").is_some();
+    let others = [NAME, SERVICE, UPSTREAM, ROUTE, TAGS];
+    named(
+        spec,
+        level,
+        "x-kong-plugin-",
+        &others[..others.len() - usize::from(!is_top)],
+    )
+}
+
+fn named(spec: &Spec, holder: &Value, prefix: &str, others: &[&str]) -> Result<Record, String> {
+    let mut plugins = Record::new();
+    for (key, value) in members(holder) {
+        if !key.starts_with(PREFIX) || others.contains(&key.as_str()) {
+            continue;
+        }
+        let name = key
+            .strip_prefix(prefix)
+            .ok_or_else(|| format!("{key}: not supported in this place"))?;
+        let mut plugin = object(spec, key, value)?;
+        if plugin.get("name").is_some_and(|own| own != name) {
+            return Err(format!("{key}: its `name` is that of another plugin"));
+        }
+        plugin["name"] = name.into();
+        plugin["config"] = object(spec, &format!("{key}.config"), &plugin["config"])?;
+        plugins.insert(name.to_owned(), plugin);
+    }
+    Ok(plugins)
+}
+
+/// The plugins that the security schemes of an operation name.
+pub(super) fn security(
+    spec: &Spec,
+    operation: &Operation<'_>,
+    warnings: &mut BTreeSet<String>,
+) -> Result<Record, String> {
+    let given = operation
+        .levels
+        .iter()
+        .rev()
+        .find_map(|level| level.get("security"));
+    let alternatives = Vec::from_iter(given.into_iter().flat_map(elements));
+    let mut plugins = Record::new();
+    for (title, scopes) in alternatives.iter().copied().flat_map(members) {
+        let scheme = spec.resolve(&spec.root["components"]["securitySchemes"][title])?;
+        let own = named(spec, scheme, "x-kong-security-", &[])?;
+        if own.is_empty() {
+            warnings.insert(format!("no plugin is made for the security scheme `{title}`; unless the service or another plugin checks it, add `x-kong-security-PLUGIN` to it"));
+        }
+        let scopes = Vec::from_iter(elements(scopes).filter_map(Value::as_str)).join(" ");
+        for (name, mut plugin) in own {
+            apply_scheme(&name, &mut plugin["config"], scheme, &scopes)?;
+            if alternatives.len() > 1 || plugins.insert(name, plugin).is_some() {
+                return Err(
+                    "security: alternatives, and two schemes of one plugin, need `x-kong-plugin-*`"
+                        .to_owned(),
+                );
+            }
+        }
+    }
+    Ok(plugins)
+}
+
+fn apply_scheme(plugin: &str, config: &mut Value, scheme: &Value, scopes: &str) -> Result<(), String> {
+    if plugin == "key-auth" && scheme["name"].is_string() {
+        let others = elements(&config["key_names"]).filter(|name| **name != scheme["name"]);
+        config["key_names"] = others.chain([&scheme["name"]]).cloned().collect();
+    }
+    if plugin == "openid-connect" && config["issuer"].is_null() {
+        config["issuer"] = scheme["openIdConnectUrl"].clone();
+    }
+    if scopes.is_empty() {
+        return Ok(());
+    }
+    if plugin != "openid-connect" {
+        return Err(format!(
+            "security: scopes are converted only for openid-connect, not for {plugin}"
+        ));
+    }
+    // Its entries are alternatives, and the operation needs all of its scopes.
+    let entries = elements(&config["scopes_required"]).filter_map(Value::as_str);
+    let entries = Vec::from_iter(entries.map(|own| format!("{own} {scopes}")));
+    config["scopes_required"] = if entries.is_empty() {
+        json!([scopes])
+    } else {
+        entries.into()
+    };
+    Ok(())
+}
+
+/// Gives a `request-validator` the schemas that it lacks. False if it has none even then.
+pub(super) fn complete_validator<'s>(
+    config: &mut Value,
+    operation: &Operation<'s>,
+    requests: &mut Requests<'s>,
+) -> Result<bool, String> {
+    const TOO_MUCH: &str = "request-validator cannot check cookies, parameters in JSON or two schemas of a body; use oas-validation";
+    if config["parameter_schema"].is_null() {
+        let mut parameters = requests.parameters(operation, Draft::V4)?;
+        for parameter in &mut parameters {
+            if parameter["in"] == "cookie" || parameter["style"] == "json" {
+                return Err(TOO_MUCH.to_owned());
+            }
+            let group = parameter["name"]
+                .as_str()
+                .and_then(|name| operation.template.group(name));
+            if let Some(group) = group.filter(|_| parameter["in"] == "path") {
+                parameter["name"] = group.into();
+            }
+        }
+        if !parameters.is_empty() {
+            config["parameter_schema"] = parameters.into();
+        }
+    }
+    if config["body_schema"].is_null()
+        && let Some(body) = requests.body(operation)?
+    {
+        let schemas = BTreeSet::from_iter(body.types.iter().filter_map(|(_, schema)| schema.as_deref()));
+        if schemas.len() > 1 {
+            return Err(TOO_MUCH.to_owned());
+        }
+        config["body_schema"] = schemas.first().copied().unwrap_or("{}").into();
+        config["version"] = Draft::V202012.name().into();
+        if config["allowed_content_types"].is_null() {
+            config["allowed_content_types"] = body.types.iter().map(|(name, _)| name.as_str()).collect();
+        }
+    }
+    Ok(!config["parameter_schema"].is_null() || !config["body_schema"].is_null())
+}
+
+/// Gives an `oas-validation` the document if it has none: without these members, which may hold secrets.
+pub(super) fn embed_document(config: &mut Value, spec: &Spec) {
+    if config["api_spec"].is_null() {
+        let mut document = spec.root.clone();
+        remove_all(&mut document);
+        // An example in a description must not be taken for a placeholder.
+        config["api_spec"] = document.to_string().replace("${{", r"\u0024{{").into();
+        config["api_spec_encoded"] = false.into();
+    }
+}
+
+fn remove_all(value: &mut Value) {
+    if let Value::Object(members) = value {
+        members.retain(|name, _| name != "x-kong" && !name.starts_with(PREFIX));
+        let inner = members.iter_mut().filter(|(name, _)| *name != "properties");
+        inner.for_each(|(_, member)| remove_all(member));
+    }
+}
