@@ -9,7 +9,7 @@ use crate::{
 use serde_json::Value;
 use troop_schema::{Record, Registry};
 
-const COLLECTIONS: [(&str, &str); 8] = [
+pub(crate) const COLLECTIONS: [(&str, &str); 8] = [
     (
         "cloned_plugins",
         "upload the plugin under a second name with `troop plugin`",

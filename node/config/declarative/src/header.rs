@@ -9,7 +9,7 @@ use serde_json::Value;
 use troop_schema::{FieldError, FieldErrors, Record};
 
 /// Kong: versions of the format.
-const VERSIONS: [&str; 3] = ["1.1", "2.1", "3.0"];
+pub(crate) const VERSIONS: [&str; 3] = ["1.1", "2.1", "3.0"];
 
 /// The version that is written, and the only one that needs no migration.
 pub(crate) const CURRENT_VERSION: &str = "3.0";

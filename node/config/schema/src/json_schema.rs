@@ -323,7 +323,7 @@ fn allow_null(schema: &mut Value) {
 }
 
 /// Adds a rule if JSON Schema can express it exactly.
-fn apply(rule: &Rule, field: &Field, schema: &mut Value) {
+pub(crate) fn apply(rule: &Rule, field: &Field, schema: &mut Value) {
     let is_text = field.kind_is_string();
     // A vault reference has another format than the value.
     let has_fixed_format = is_text && !field.referenceable;

@@ -18,6 +18,7 @@ mod defaults;
 mod deprecation;
 mod descriptor;
 mod document;
+pub mod editor_schema;
 mod enterprise_plugins;
 mod entities;
 mod entity;

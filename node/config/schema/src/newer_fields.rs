@@ -32,6 +32,21 @@ impl Owner {
         ENTITIES.contains(&entity).then(|| Owner(name.to_owned()))
     }
 
+    pub(crate) fn named(name: &str) -> Owner {
+        Owner(name.to_owned())
+    }
+
+    /// The newer fields of the record whose paths begin with `prefix`. A name may have a `*`.
+    pub(crate) fn names_after(&self, prefix: &str) -> Vec<&'static str> {
+        let own = FIELDS.iter().filter(|newer| any_fits(newer.owners, &self.0));
+        let paths = own.flat_map(|newer| newer.paths.split_whitespace());
+        let names = paths.filter_map(|path| {
+            let name = path.rsplit('.').next()?;
+            any_fits(path, &format!("{prefix}{name}")).then_some(name)
+        });
+        names.collect()
+    }
+
     /// Removes the newer fields that have their default.
     pub(crate) fn drop_defaults(&self, layers: Layers<'_>, record: &mut Record) {
         self.drop_below(layers, record, "");
@@ -92,16 +107,19 @@ impl Owner {
     }
 
     fn find(&self, path: &str) -> Option<&'static NewerField> {
-        let fits = |pattern: &str, text: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
-            (Some(end), _) => text.ends_with(end),
-            (None, Some(start)) => text.starts_with(start),
-            (None, None) => text == pattern,
-        };
-        let any_fits = |patterns: &str, text| patterns.split_whitespace().any(|pattern| fits(pattern, text));
         FIELDS
             .iter()
             .find(|newer| any_fits(newer.owners, &self.0) && any_fits(newer.paths, path))
     }
+}
+
+fn any_fits(patterns: &str, text: &str) -> bool {
+    let fits = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(end), _) => text.ends_with(end),
+        (None, Some(start)) => text.starts_with(start),
+        (None, None) => text == pattern,
+    };
+    patterns.split_whitespace().any(fits)
 }
 
 impl Accepts {

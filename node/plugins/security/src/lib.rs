@@ -3,6 +3,8 @@
 pub mod acme;
 pub mod bot_detection;
 pub mod cors;
+#[cfg(test)]
+mod file_schema_tests;
 pub mod ip_restriction;
 pub mod oas_validation;
 pub mod request_validator;

@@ -72,6 +72,12 @@ pub(crate) enum ConfigCommand {
         #[arg(long, value_enum, default_value_t)]
         output: Output,
     },
+    /// Print a JSON Schema of declarative files for editors, with the fields of the bundled plugins.
+    Schema {
+        /// Output format.
+        #[arg(long, value_enum, default_value = "json")]
+        output: Output,
+    },
     /// List who changed what, and show single revisions.
     History(HistoryArgs),
     /// Restore the configuration of an earlier revision, or undo one change: all at one revision, or nothing.

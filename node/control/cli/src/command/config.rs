@@ -126,6 +126,7 @@ pub(super) fn run(
             validate_requests,
             output: format,
         } => from_openapi::run(&file, (url.as_deref(), validate_requests), format, output, errors),
+        ConfigCommand::Schema { output: format } => schema(tables, format, output),
         ConfigCommand::History(_) | ConfigCommand::Rollback(_) => {
             unreachable!("invariant: these have files of their own")
         }
@@ -209,6 +210,13 @@ fn compare(
         records: records.len(),
     };
     Ok((difference, warnings))
+}
+
+fn schema(tables: Tables<'_>, format: Output, output: &mut dyn Write) -> Result<u8, CommandError> {
+    let registry = tables(Flavor::Expressions, KnownPlugins::Bundled).map_err(CommandError::Document)?;
+    let schema = troop_declarative::file_schema(&registry);
+    print(format, &schema, |_| format!("{schema:#}\n"), output)?;
+    Ok(exit::OK)
 }
 
 fn result(id: &str, target: &Target, output: &mut dyn Write) -> Result<u8, CommandError> {

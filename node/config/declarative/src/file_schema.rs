@@ -1,0 +1,78 @@
+//! The JSON Schema of a file, for editors: the entities with their nesting, the header and decK's members. It checks less
+//! than the loader, never more.
+
+use crate::{enterprise::COLLECTIONS, header::VERSIONS};
+use serde_json::{Value, json};
+use troop_schema::{
+    Registry,
+    editor_schema::{definitions, reference},
+};
+
+/// Fields of configurations that have another name or form in files from before 3.0.
+const OLD_FIELDS: [(&str, &str); 7] = [
+    ("acl", "whitelist|blacklist"),
+    ("bot-detection", "whitelist|blacklist"),
+    ("ip-restriction", "whitelist|blacklist"),
+    ("aws-lambda", "proxy_scheme"),
+    ("http-log", "headers"),
+    ("pre-function", "functions"),
+    ("post-function", "functions"),
+];
+
+pub fn file_schema(registry: &Registry) -> Value {
+    let mut all = definitions(registry);
+    let mut top = json!({
+        "_format_version": {"anyOf": [{"enum": VERSIONS}, reference("placeholder")]},
+        "_transform": {"description": "False if passwords and secrets are hashes already."},
+        "_info": {"properties": {
+            "select_tags": {"description": "The file manages only the entities with these tags."},
+            "defaults": {"description": "Fields for each `service`, `route`, `upstream` or `target`."},
+        }},
+        "_plugin_configs": {"description": "Configurations by name, which plugins name in `_config`."},
+    });
+    for entity in registry.entities() {
+        let name = entity.name();
+        top[name] = list(name);
+        all[name]["patternProperties"]["^_(comment|ignore)$"] = json!({});
+        for child in registry.children(name) {
+            all[name]["properties"][child.entity] = list(child.entity);
+        }
+    }
+    all["consumers"]["properties"]["groups"] =
+        json!({"description": "Its consumer groups, each with a `name`."});
+    all["consumer_groups"]["properties"]["consumers"] = list("consumers");
+    all["plugins"]["patternProperties"]["^(_config|partials|run_on)$"] = json!({});
+    // Beside a `url`, these are dropped if they are not valid.
+    let services = &mut all["services"];
+    services["if"] = json!({"required": ["url"]});
+    for name in ["protocol", "host", "port", "path"] {
+        let own = std::mem::replace(&mut services["properties"][name], json!({}));
+        services["else"]["properties"][name] = own;
+    }
+    for (plugin, names) in OLD_FIELDS {
+        if let Some(config) = all.pointer_mut(&format!("/plugins.{plugin}/properties/config/anyOf/0")) {
+            match config["properties"].get_mut(names) {
+                Some(field) => field["anyOf"][0] = json!({"type": "object"}),
+                None => config["patternProperties"][format!("^({names})$")] = json!({}),
+            }
+        }
+    }
+    let lacking = COLLECTIONS.map(|(name, _)| name).join("|");
+    let others = format!(
+        "^(x-.*|_comment|_ignore|_workspace|_konnect|parameters|licenses|(plugins_)?partials|{lacking})$"
+    );
+    json!({
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": "Declarative configuration of troop",
+        "type": "object",
+        "properties": top,
+        "patternProperties": {others: {}},
+        "additionalProperties": false,
+        "definitions": all,
+    })
+}
+
+fn list(entity: &str) -> Value {
+    let usual = json!({"type": ["array", "null"], "items": reference(entity)});
+    json!({"anyOf": [usual, reference("empty"), reference("placeholder")]})
+}
