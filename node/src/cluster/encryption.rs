@@ -56,6 +56,14 @@ impl Node for EncryptionNode {
                 self.cluster.status().await
             };
             let status = status.map_err(|error| error.to_string())?;
+            let listed = status.edges.iter().map(|edge| edge.id).collect();
+            let now_ms = troop_stdx::clock::now_ms();
+            let stopped = self.cluster.recently_stopped_edges(&listed, now_ms);
+            let stopped = stopped.map_err(|error| error.to_string())?;
+            let stopped = stopped.into_iter().map(|edge| {
+                let name = format!("{} (stopped less than 5 minutes ago)", edge.name);
+                (name, edge.encryption_keys)
+            });
             let members = status.members.into_iter().map(|member| {
                 let keys = member.report.map(|report| report.encryption_keys);
                 (member.name, keys.unwrap_or_default())
@@ -65,7 +73,7 @@ impl Node for EncryptionNode {
                 let keys = edge.report.map(|report| report.encryption_keys);
                 (edge.name, keys.unwrap_or_default())
             });
-            Ok(members.chain(edges).collect())
+            Ok(members.chain(edges).chain(stopped).collect())
         }
         .boxed()
     }

@@ -1,14 +1,16 @@
 //! Edges that are off the list because they were stopped or did not respond. They may start again, or be cut off and still
 //! serve clients, so they get no tombstone: their record is put aside, and the member that one follows again lists it.
 //!
-//! An absent edge counts for nothing, such as the feature level or the number of nodes.
+//! An absent edge counts for nothing, such as the number of nodes, except as [`crate::stopped_edges`] says.
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster},
     member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
+    stopped_edges::StoppedEdge,
 };
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
+use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, Outcome, Store, read};
 
 /// An edge reports this often.
@@ -85,6 +87,10 @@ impl Cluster {
                     founder: Some(edge.id),
                     ..edge.row.clone()
                 };
+                if let Some(last) = self.edges.report_of_stopped(edge.id) {
+                    let stopped = StoppedEdge::new(row.name.clone(), &last, now_ms());
+                    ops.push(stopped.put().map_err(|e| e.to_string())?);
+                }
                 guards.push(Guard::Present(edge.key.clone()));
                 ops.push(Op::Put {
                     key: member_records::absent_key(edge.id),

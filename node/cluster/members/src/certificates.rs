@@ -267,7 +267,20 @@ impl Cluster {
             .iter()
             .filter(|node| !is_listed(node) && now.saturating_sub(node.row.admitted_at_ms) < JOINING_MS);
         let joining = joining.map(|node| Some(format!("node {} ({}) is joining", node.id, node.row.name)));
-        Ok(known.chain(joining).flatten().collect())
+        let stopped = self
+            .recently_stopped_edges(&listed, now)?
+            .into_iter()
+            .map(|edge| {
+                let node = NodeCertificateStatus {
+                    id: edge.id,
+                    certificate: Some(edge.certificate()),
+                    name: edge.name,
+                    responds: true,
+                };
+                reason_to_wait(authorities, replacement, &node)?;
+                Some(format!("node {} ({}) {MAY_RESTART}", node.id, node.name))
+            });
+        Ok(known.chain(joining).chain(stopped).flatten().collect())
     }
 
     /// The certificates of all nodes and the state of a replacement.
@@ -316,6 +329,8 @@ impl Cluster {
     }
 }
 
+const MAY_RESTART: &str =
+    "was stopped less than 5 minutes ago: start it, wait, or remove it with `troop node remove`";
 const OLDER_VERSION: &str = "runs a version that cannot do this: upgrade it";
 
 /// The trusted authorities besides the active one.

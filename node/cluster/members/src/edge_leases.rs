@@ -24,7 +24,7 @@ pub(crate) struct Edges {
     /// The numbers of the other processes that this edge names in its report.
     pub(crate) has_seen: watch::Sender<Vec<u64>>,
     /// The edges that have reported their stop and may still be listed. They outlast their leases.
-    stopped: Mutex<BTreeSet<u64>>,
+    stopped: Mutex<BTreeMap<u64, wire::EdgeReport>>,
     /// This edge serves no clients any more.
     pub(crate) is_stopping: watch::Sender<bool>,
     /// An edge has come or goes. Then an edge reports at once, and a member updates the list.
@@ -132,7 +132,7 @@ impl Edges {
             if !edge.is_stopping {
                 stopped.remove(&edge.node_id);
             } else if stopped.len() < MEMBER_RECORDS_MAX {
-                is_news |= stopped.insert(edge.node_id);
+                is_news |= stopped.insert(edge.node_id, edge.clone()).is_none();
             }
         }
         let lease = Lease {
@@ -195,11 +195,15 @@ impl Edges {
     }
 
     pub(crate) fn stopped(&self) -> BTreeSet<u64> {
-        locked(&self.stopped).clone()
+        locked(&self.stopped).keys().copied().collect()
+    }
+
+    pub(crate) fn report_of_stopped(&self, id: u64) -> Option<wire::EdgeReport> {
+        locked(&self.stopped).get(&id).cloned()
     }
 
     pub(crate) fn forget_stopped(&self, ids: &BTreeSet<u64>) {
-        locked(&self.stopped).retain(|id| !ids.contains(id));
+        locked(&self.stopped).retain(|id, _| !ids.contains(id));
     }
 
     pub(crate) fn reported(&self) -> watch::Receiver<u64> {

@@ -11,7 +11,7 @@
 //! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
-//! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
+//! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`stopped_edges`], `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
 //! | [`edges`], `duplicate_edges`, `edge_leases`, `edge_service`, `follow`, `source`, `replace_state`, `start_anew` | nodes that follow the log without being members |
 //! | `endpoint_feed`, `endpoint_relay`, [`endpoint_file`] | endpoints, which are not in the log, on their way to other nodes and to the disk |
 //! | [`backup_duty`], [`flavor_check`] | settings that nodes ask each other for |
@@ -86,6 +86,7 @@ mod source;
 mod start_anew;
 mod start_files;
 mod state_log;
+pub mod stopped_edges;
 #[cfg(test)]
 mod testing;
 pub mod tls;

@@ -23,6 +23,7 @@ pub const MEMBER_RECORDS_MAX: usize = 4_096;
 const NODES: &str = "node";
 const REMOVED: &str = "removed";
 const ABSENT: &str = "absent";
+pub(crate) const STOPPED: &str = "stopped";
 const RECOVERY: &str = "recovery";
 pub(crate) const ADDRESSES: &str = "address";
 const TOKENS: &str = "token";
@@ -189,9 +190,11 @@ pub fn is_of_this_cluster(key: &Key) -> bool {
     let system = Key::space(Space::System);
     let rest = key.strip_prefix(&system).unwrap_or_default();
     let table = rest.split(|byte| *byte == 0).next().unwrap_or_default();
-    [NODES, REMOVED, ABSENT, RECOVERY, ADDRESSES, TOKENS, AUTHORITY]
-        .iter()
-        .any(|own| own.as_bytes() == table)
+    [
+        NODES, REMOVED, ABSENT, STOPPED, RECOVERY, ADDRESSES, TOKENS, AUTHORITY,
+    ]
+    .iter()
+    .any(|own| own.as_bytes() == table)
 }
 
 /// All admitted nodes, ordered by id.

@@ -124,3 +124,50 @@ async fn stopped_edges_leave_the_list_and_no_earlier_report_brings_one_back() {
     }
     cluster.store.stop().await;
 }
+
+/// Lists an edge, which then stops with the certificate of the member.
+async fn stop_edge(cluster: &Cluster, node_id: u64) {
+    let mut row = member_records::NodeRow::joined("edge".into(), crate::token::Role::Edge, 0);
+    row.founder = Some(node_id);
+    let put = Op::Put {
+        key: member_records::returned_key(node_id),
+        value: row.to_bytes().unwrap(),
+    };
+    cluster.writer.write(Vec::new(), vec![put]).await.unwrap();
+    let report = wire::EdgeReport {
+        node_id,
+        is_stopping: true,
+        certificate: Some(cluster.certificate_report()),
+        encryption_keys: vec!["key".into()],
+        ..wire::EdgeReport::default()
+    };
+    cluster.edges.record(node_id, 1, vec![report]);
+    cluster.edges.end(node_id, 1);
+    cluster.update_edge_list().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rotation_waits_some_time_for_a_stopped_edge_that_it_would_lock_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    let (guards, ops) = crate::authority_records::introduce(&testing::cluster(1));
+    cluster.writer.write(guards, ops).await.unwrap();
+    cluster.refresh_identity(false).unwrap();
+    stop_edge(&cluster, 101).await;
+    let replacement = cluster.certificates().await.unwrap().replacement.unwrap();
+    let reasons = replacement.waits_for.join("; ");
+    assert!(
+        reasons.contains("node 100") && !reasons.contains("node 101"),
+        "{reasons}"
+    );
+    let stopped = |at_ms| {
+        cluster
+            .recently_stopped_edges(&BTreeSet::from([100]), at_ms)
+            .unwrap()
+    };
+    assert_eq!(stopped(now_ms()).len(), 1);
+    assert_eq!(stopped(now_ms())[0].encryption_keys, ["key"]);
+    assert!(stopped(now_ms() + crate::stopped_edges::GRACE_MS).is_empty());
+    cluster.store.stop().await;
+}
