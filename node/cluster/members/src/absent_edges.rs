@@ -5,13 +5,16 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster},
-    member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
-    stopped_edges::StoppedEdge,
+    member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
+    stopped_edges::{self, ROWS_PER_READ, StoppedEdge},
+    token::Role,
 };
+use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
+use troop_proto::peer as wire;
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, Store, read};
+use troop_store::{Guard, Key, Op, Outcome, ReadView, Store, read, scan_all};
 
 /// An edge reports this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,12 +24,15 @@ const BATCH_PAUSE: Duration = Duration::from_millis(100);
 const BATCH_MAX: usize = 64;
 /// How long an edge delays its exit: enough to find another source if its own stops too.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(3);
+/// A purge reads all rows of absent edges.
+const PURGE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Updates the list for the edges that follow this member. Runs until Raft stops or this node leaves the cluster.
 pub(crate) async fn run(cluster: &Cluster) {
     if cluster.is_edge() {
         return;
     }
+    let mut purged_at = Instant::now();
     while cluster.store.status().stopped.is_none() && !cluster.has_departed() {
         // In either case the list is checked.
         let _ = timeout(CHECK_INTERVAL, cluster.edges.came_or_went.notified()).await;
@@ -34,6 +40,12 @@ pub(crate) async fn run(cluster: &Cluster) {
             && let Err(error) = cluster.update_edge_list().await
         {
             tracing::debug!(error, "cannot update the list of edges; retrying");
+        }
+        if purged_at.elapsed() >= PURGE_INTERVAL && cluster.store.status().leader == Some(cluster.node_id()) {
+            purged_at = Instant::now();
+            if let Err(error) = cluster.purge_absent(MEMBER_RECORDS_MAX, now_ms()).await {
+                tracing::debug!(error, "cannot purge the records of absent edges; retrying");
+            }
         }
         sleep(BATCH_PAUSE).await;
     }
@@ -107,18 +119,9 @@ impl Cluster {
 
     /// Lists absent edges that follow this member.
     async fn list_again(&self) -> Result<(), String> {
-        let mut returned = Vec::new();
-        for edge in self.edges.live() {
-            let key = member_records::absent_key(edge.node_id);
-            let row = read(&*self.store, |view| view.get(&key)).map_err(|e| e.to_string())?;
-            // An older report may be from before the stop, at a node that the edge has followed earlier.
-            if let Some(row) = row
-                && !edge.is_stopping
-                && edge.applied_index >= row.created.get()
-            {
-                returned.push((edge.node_id, key, row.value));
-            }
-        }
+        let live = self.edges.live();
+        let mut returned =
+            read(&*self.store, |view| returned_edges(view, &live)).map_err(|e| e.to_string())?;
         if returned.is_empty() {
             return Ok(());
         }
@@ -129,19 +132,61 @@ impl Cluster {
         returned.dedup_by_key(|(id, ..)| *id);
         returned.truncate(BATCH_MAX.min(MEMBER_RECORDS_MAX - nodes));
         let (mut ids, mut guards, mut ops) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, key, value) in returned {
+        for (id, guard, value) in returned {
             ids.push(id);
-            guards.push(Guard::Present(key.clone()));
+            guards.push(guard);
+            guards.push(Guard::Absent(member_records::returned_key(id)));
             guards.push(Guard::Absent(member_records::tombstone_key(id)));
             ops.push(Op::Put {
                 key: member_records::returned_key(id),
                 value,
             });
-            ops.push(Op::Delete { key });
+            ops.push(Op::Delete {
+                key: member_records::absent_key(id),
+            });
         }
         self.move_records(guards, ops).await?;
         for node_id in ids {
             tracing::info!(node_id, "an absent edge has connected and is listed again");
+        }
+        Ok(())
+    }
+
+    /// Deletes the rows of all absent edges but the `kept` that left last, and those of stops that no longer count.
+    pub(crate) async fn purge_absent(&self, kept: usize, now_ms: u64) -> Result<(), String> {
+        let (prefix, marker) = (Key::system(ABSENT, b""), member_records::purge_key());
+        let found = read(&*self.store, |view| {
+            let mut rows = Vec::new();
+            for found in scan_all(view, &prefix, ROWS_PER_READ) {
+                let (key, row) = found?;
+                if key != marker {
+                    rows.push((row.modified, key));
+                }
+            }
+            Ok::<_, MemberRecordsError>((rows, stopped_edges::rows(view)?))
+        });
+        let (mut rows, mut stops) = found.map_err(|e| e.to_string())?;
+        rows.sort();
+        rows.truncate(rows.len().saturating_sub(kept));
+        let forgets_edges = !rows.is_empty();
+        stops.retain(|(_, _, edge)| !edge.is_recent(now_ms));
+        rows.extend(stops.into_iter().map(|(revision, key, _)| (revision, key)));
+        for batch in rows.chunks(BATCH_MAX) {
+            let (mut guards, mut ops) = (Vec::new(), Vec::new());
+            for (revision, key) in batch {
+                guards.push(Guard::RevisionIs {
+                    key: key.clone(),
+                    revision: *revision,
+                });
+                ops.push(Op::Delete { key: key.clone() });
+            }
+            if forgets_edges {
+                ops.push(Op::Put {
+                    key: marker.clone(),
+                    value: Bytes::copy_from_slice(&now_ms.to_le_bytes()),
+                });
+            }
+            self.move_records(guards, ops).await?;
         }
         Ok(())
     }
@@ -152,4 +197,35 @@ impl Cluster {
             Outcome::Refused { .. } => Err("somebody else has changed the record of an edge".into()),
         }
     }
+}
+
+/// The live edges that are off the list, each with the guard that it still is, and its row.
+fn returned_edges(
+    view: &dyn ReadView,
+    live: &[wire::EdgeReport],
+) -> Result<Vec<(u64, Guard, Bytes)>, MemberRecordsError> {
+    let last_purge = member_records::last_purge(view)?;
+    let mut listed = BTreeSet::new();
+    if last_purge > 0 {
+        listed.extend(member_records::nodes(view)?.into_iter().map(|node| node.id));
+    }
+    let mut returned = Vec::new();
+    for edge in live.iter().filter(|edge| !edge.is_stopping) {
+        let (id, key) = (edge.node_id, member_records::absent_key(edge.node_id));
+        match view.get(&key)? {
+            // An older report may be from before the stop, at a node that the edge has followed earlier.
+            Some(row) if edge.applied_index >= row.created.get() => {
+                returned.push((id, Guard::Present(key), row.value))
+            }
+            None if id < last_purge && !listed.contains(&id) && !member_records::is_removed(view, id)? => {
+                let row = NodeRow {
+                    founder: Some(id),
+                    ..NodeRow::joined(format!("edge-{id}"), Role::Edge, 0)
+                };
+                returned.push((id, Guard::Absent(key), row.to_bytes()?));
+            }
+            _ => {}
+        }
+    }
+    Ok(returned)
 }

@@ -22,7 +22,7 @@ pub const MEMBER_RECORDS_MAX: usize = 4_096;
 
 const NODES: &str = "node";
 const REMOVED: &str = "removed";
-const ABSENT: &str = "absent";
+pub(crate) const ABSENT: &str = "absent";
 pub(crate) const STOPPED: &str = "stopped";
 const RECOVERY: &str = "recovery";
 pub(crate) const ADDRESSES: &str = "address";
@@ -102,7 +102,17 @@ pub(crate) fn absent_key(id: u64) -> Key {
     Key::system(ABSENT, &id.to_be_bytes())
 }
 
-/// The key of its row after that.
+/// Written whenever rows of absent edges are purged.
+pub(crate) fn purge_key() -> Key {
+    Key::system(ABSENT, b"purged")
+}
+
+/// An edge with a lower id may have no row although it was not removed. Zero before the first purge.
+pub(crate) fn last_purge(view: &dyn ReadView) -> Result<u64, ViewError> {
+    Ok(view.get(&purge_key())?.map_or(0, |row| row.modified.get()))
+}
+
+/// The key of the row of an edge that was absent.
 pub(crate) fn returned_key(id: u64) -> Key {
     node_key(&u128::from(id).to_be_bytes())
 }

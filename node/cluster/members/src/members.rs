@@ -360,7 +360,9 @@ impl Cluster {
             .map(|member| member.address.clone());
         let absent = read(&*self.store, |view| view.get(&member_records::absent_key(id)))
             .map_err(|e| MemberChangeError::Unavailable(e.to_string()))?;
-        if row.is_none() && address.is_none() && absent.is_none() {
+        let last_purge = read(&*self.store, member_records::last_purge)
+            .map_err(|e| MemberChangeError::Unavailable(e.to_string()))?;
+        if row.is_none() && address.is_none() && absent.is_none() && id >= last_purge {
             return Err(MemberChangeError::Unknown(id));
         }
         if members.iter().all(|member| !member.voter || member.id == id) {

@@ -171,3 +171,31 @@ async fn a_rotation_waits_some_time_for_a_stopped_edge_that_it_would_lock_out() 
     assert!(stopped(now_ms() + crate::stopped_edges::GRACE_MS).is_empty());
     cluster.store.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_return() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    for id in [3, 2] {
+        stop_edge(&cluster, id).await;
+    }
+    cluster.purge_absent(1, u64::MAX).await.unwrap();
+    assert!(
+        read(&*cluster.store, crate::stopped_edges::rows)
+            .unwrap()
+            .is_empty()
+    );
+    for node_id in [2, 3] {
+        let report = wire::EdgeReport {
+            node_id,
+            applied_index: u64::MAX,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(node_id, 1, vec![report]);
+        cluster.update_edge_list().await.unwrap();
+    }
+    let edges = cluster.admitted_edges().unwrap();
+    let names: Vec<String> = edges.into_iter().map(|edge| edge.row.name).collect();
+    assert_eq!(names, ["edge", "edge-3"]);
+    cluster.store.stop().await;
+}
