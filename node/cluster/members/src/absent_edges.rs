@@ -63,7 +63,7 @@ impl Cluster {
         self.edges.came_or_went.notify_one();
         let key = member_records::absent_key(self.node_id());
         let until = Instant::now() + STOP_WAIT_MAX;
-        while Instant::now() < until {
+        while Instant::now() < until && self.edges.expects_stop_confirmed(self.store.status().quorum) {
             // First, so that the report is sent: a member may be about to list this edge again.
             sleep(BATCH_PAUSE).await;
             if matches!(read(&*self.store, |view| view.get(&key)), Ok(Some(_))) {

@@ -27,6 +27,8 @@ pub(crate) struct Edges {
     stopped: Mutex<BTreeMap<u64, wire::EdgeReport>>,
     /// This edge serves no clients any more.
     pub(crate) is_stopping: watch::Sender<bool>,
+    /// The last source of this edge is of a release that takes no stopped edge off the list.
+    pub(crate) source_ignores_stops: watch::Sender<bool>,
     /// An edge has come or goes. Then an edge reports at once, and a member updates the list.
     pub(crate) came_or_went: Notify,
     /// Changes with each report.
@@ -108,6 +110,7 @@ impl Default for Edges {
             has_seen: watch::Sender::new(Vec::new()),
             stopped: Mutex::default(),
             is_stopping: watch::Sender::new(false),
+            source_ignores_stops: watch::Sender::new(false),
             came_or_went: Notify::new(),
             reported: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
@@ -200,6 +203,12 @@ impl Edges {
 
     pub(crate) fn report_of_stopped(&self, id: u64) -> Option<wire::EdgeReport> {
         locked(&self.stopped).get(&id).cloned()
+    }
+
+    /// Whether it is worth waiting for the cluster to take this edge off the list. One that has heard of a quorum a moment
+    /// ago may be changing its source.
+    pub(crate) fn expects_stop_confirmed(&self, has_quorum: bool) -> bool {
+        !*self.source_ignores_stops.borrow() && (has_quorum || !self.path().is_empty())
     }
 
     pub(crate) fn forget_stopped(&self, ids: &BTreeSet<u64>) {
@@ -309,6 +318,17 @@ mod tests {
             .iter()
             .map(|edge| (edge.node_id, edge.served_revision))
             .collect()
+    }
+
+    #[test]
+    fn a_stop_waits_only_for_a_source_that_can_confirm_it() {
+        let edges = Edges::default();
+        assert!(!edges.expects_stop_confirmed(false));
+        assert!(edges.expects_stop_confirmed(true));
+        edges.set_path(vec![1]);
+        assert!(edges.expects_stop_confirmed(false));
+        edges.source_ignores_stops.send_replace(true);
+        assert!(!edges.expects_stop_confirmed(true));
     }
 
     #[test]

@@ -422,6 +422,10 @@ impl Cluster {
             self.store.record_leader_contact();
             self.edges.confirm_index(status.applied_index);
         }
+        // Both came with the same release.
+        self.edges
+            .source_ignores_stops
+            .send_replace(!status.compares_content);
         self.take_duplicates(&status.duplicates);
         let has_path = !status.path.is_empty();
         self.edges.set_path(status.path.clone());
