@@ -16,6 +16,7 @@ use troop_store::{
     feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FIRST_LEVEL, FeatureLevel, level_guard},
     read,
 };
+use troop_writer::retention::{floor_without_archive, removal};
 
 /// From this level on, all nodes know edges and can trust two authorities.
 pub(crate) const SECOND_LEVEL: u32 = 2;
@@ -124,9 +125,29 @@ impl Cluster {
             return Err(FeatureLevelError::Refused(reason));
         }
         if is_allowed {
+            self.erase_archive().await?;
             self.wait_until_prepared().await?;
         }
         Ok(next)
+    }
+
+    /// The archive of the history has earlier secrets, which a purge by an older version would leave.
+    async fn erase_archive(&self) -> Result<(), FeatureLevelError> {
+        const UNFINISHED: &str = "the level was lowered, but the archive of the history is not erased yet: run `troop downgrade` again";
+        let until = Instant::now() + PREPARE_TIMEOUT;
+        loop {
+            let step = read(&*self.store, |view| removal(view, floor_without_archive(view)?));
+            let Some(step) = step.map_err(MemberRecordsError::from)? else {
+                return Ok(());
+            };
+            if Instant::now() >= until {
+                return Err(FeatureLevelError::Unavailable(UNFINISHED.into()));
+            }
+            // It is refused if the leader was faster.
+            self.writer.write(vec![step.guard], step.ops).await?;
+            let applied = self.store.linearize(PREPARE_TIMEOUT).await;
+            applied.map_err(|error| FeatureLevelError::Unavailable(error.to_string()))?;
+        }
     }
 
     /// What is in use and not known to the version before this one.

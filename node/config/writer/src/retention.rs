@@ -7,12 +7,15 @@ mod counted;
 mod steps;
 
 pub use counted::Retention;
-pub use steps::{Step, removal};
+pub use steps::{Step, floor_without_archive, removal};
 
 use crate::guards::StoredGuard;
 use counted::Counted;
 use troop_schema::Registry;
-use troop_store::{Event, ReadView, Revision, ViewError};
+use troop_store::{
+    Event, ReadView, Revision, ViewError,
+    feature_level::{LEVEL_BEFORE, read_level},
+};
 
 /// What a leader knows of the history. Views are the state as it is stored, so that copies stay encrypted.
 #[derive(Debug, Default)]
@@ -54,7 +57,13 @@ impl Compactor {
             .into_iter()
             .map(|guard| guard.revision);
         let below = guarded.fold(self.counted.floor(retention, now_ms), Revision::min);
-        let below = below.max(self.counted.outdated_below).max(history.floor()?);
+        let mut below = below.max(self.counted.outdated_below).max(history.floor()?);
+        // Older versions could not purge an archive. No guard is pending during a downgrade.
+        if read_level(view)?.at_most == Some(LEVEL_BEFORE) {
+            below = below
+                .max(floor_without_archive(view)?)
+                .max(self.counted.floor_of_clients(retention));
+        }
         let floors = Some((below, history.archive()?.map(|archive| archive.from)));
         if self.removed != floors {
             if let Some(step) = removal(view, below)? {

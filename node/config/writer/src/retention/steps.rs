@@ -56,6 +56,13 @@ pub fn removal(view: &dyn ReadView, below: Revision) -> Result<Option<Step>, Vie
     compaction(view, below)
 }
 
+/// The lowest revision for which [`removal`] leaves nothing of the archive.
+pub fn floor_without_archive(view: &dyn ReadView) -> Result<Revision, ViewError> {
+    let history = view.history();
+    let after_first = history.archive()?.map_or(0, |archive| archive.from.get() + 1);
+    Ok(history.complete_floor()?.max(Revision::new(after_first)))
+}
+
 /// The next write that removes what clients caused before `below`. [`removal`] must have nothing left to do.
 pub(super) fn archiving(
     registry: &Registry,
