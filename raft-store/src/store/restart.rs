@@ -10,8 +10,12 @@ use futures_util::future::BoxFuture;
 use std::{
     error::Error,
     sync::{Arc, PoisonError},
+    time::Duration,
 };
 use tokio::{task::block_in_place, time::timeout};
+
+/// For each of the two steps, which take milliseconds unless the disk hangs. A stop of the node waits for them.
+const STEP_MAX: Duration = Duration::from_secs(60);
 
 impl RaftStore {
     /// The whole log must be applied. To be called on the runtime of Raft.
@@ -21,8 +25,13 @@ impl RaftStore {
         Box::pin(async move {
             let mut successor = self.successor.lock().await;
             // A store that has stopped stays so.
-            self.vote_now().await?;
-            let raft = self.start_successor(state).await.map_err(|error| {
+            limited(self.vote_now()).await?;
+            let starting = async {
+                self.start_successor(state)
+                    .await
+                    .map_err(|error| error.to_string())
+            };
+            let raft = limited(starting).await.map_err(|error| {
                 let reason = || format!("the state was not replaced: {error}");
                 self.own_reason.get_or_init(reason).clone()
             })?;
@@ -34,7 +43,7 @@ impl RaftStore {
 
     async fn start_successor(&self, state: OpenState) -> Result<Raft, Box<dyn Error + Send + Sync>> {
         self.raft().shutdown().await?;
-        // It may still take a snapshot. Only a hanging disk delays that, which the watchdog reports.
+        // It may still take a snapshot.
         self.progress.state_machines.closed().await;
         let log = self.log.store();
         let state_machine = block_in_place(|| {
@@ -54,5 +63,23 @@ impl RaftStore {
         let reported = waiting.metrics(|now| now.last_applied.is_some(), "started");
         let _ = timeout(INSTALL_WAIT, reported).await;
         Ok(raft)
+    }
+}
+
+async fn limited<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {
+    match timeout(STEP_MAX, step).await {
+        Ok(outcome) => outcome.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("Raft did not respond within {STEP_MAX:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_that_hangs_ends_with_an_error() {
+        let outcome = limited(std::future::pending::<Result<(), String>>()).await;
+        assert_eq!(outcome.unwrap_err(), "Raft did not respond within 60s");
     }
 }
