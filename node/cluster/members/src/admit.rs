@@ -2,6 +2,7 @@
 //!
 //! One transaction redeems the token and writes the record of the new node, so that a token for one node
 //! admits one node even when two present it to two members at once. The certificate is signed after that.
+//! A repeated request finds that record, and gets the same id.
 
 use crate::{
     address_claims::Refusal,
@@ -16,12 +17,13 @@ use crate::{
     writer::{self, WRITE_DEADLINE},
 };
 use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response, Status};
 use troop_proto::peer::{self as wire, admit_server, join_reply, probe_reply};
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, ProposeError, ReadError, Revision, Store, read};
+use troop_store::{Guard, Key, Op, Outcome, ProposeError, ReadError, Revision, Store, read};
 
 /// The clock of a joining node may differ by this much: certificates and expiry dates must mean the same
 /// everywhere.
@@ -98,7 +100,7 @@ impl Cluster {
             .ok_or("this member has another cluster_secret: set the same one on all nodes")
     }
 
-    async fn admit(
+    pub(crate) async fn admit(
         &self,
         request: wire::JoinRequest,
         redeeming: &Mutex<()>,
@@ -107,7 +109,8 @@ impl Cluster {
         let wanted = wanted_role(&request)?;
         self.store.linearize(WRITE_DEADLINE).await.map_err(not_read)?;
         let nodes = read(&*self.store, |view| member_records::nodes(view)).map_err(|e| e.to_string())?;
-        if nodes.len() >= MEMBER_RECORDS_MAX {
+        let key = record_key(&request);
+        if nodes.len() >= MEMBER_RECORDS_MAX && nodes.iter().all(|node| node.key != key) {
             return Err(format!(
                 "the cluster has {MEMBER_RECORDS_MAX} nodes, which is the most: remove those that are gone with `troop node remove`, or let the cluster do it (dead_node_timeout)"
             ).into());
@@ -124,7 +127,7 @@ impl Cluster {
             Some(_) => Some(redeeming.lock().await),
             None => None,
         };
-        let (node_id, role) = self.add_node(token, name, &request.address, wanted).await?;
+        let (node_id, role) = self.add_node(&key, token, name, &request.address, wanted).await?;
         drop(turn);
         let subject = PeerIdentity {
             cluster_id: self.identity.cluster_id(),
@@ -201,17 +204,25 @@ impl Cluster {
     /// and claims the address.
     async fn add_node(
         &self,
+        key: &Key,
         token: Option<&JoinToken>,
         name: String,
         address: &str,
         wanted: Option<Role>,
     ) -> Result<(u64, Role), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            let redeemed = token.map(|token| self.redeem(token, wanted)).transpose()?;
+            let redeemed = token.map(|token| self.redeem(token, wanted)).transpose();
+            // After the token was read: an earlier attempt may use it up at any moment.
+            if let Some(row) = read(&*self.store, |view| view.get(key)).map_err(|e| e.to_string())? {
+                let node = member_records::admitted(key.clone(), &row).map_err(|e| e.to_string())?;
+                return Ok((node.id, node.row.role));
+            }
+            let redeemed = redeemed?;
             let role = redeemed
                 .as_ref()
                 .map_or(wanted.unwrap_or(Role::Voter), |(role, ..)| *role);
             let (mut guards, mut ops) = self.claim_address(address, role).await?;
+            guards.push(Guard::Absent(key.clone()));
             guards.extend(self.role_guards(role)?);
             if let Some((_, guard, op)) = redeemed {
                 guards.push(guard);
@@ -219,7 +230,7 @@ impl Cluster {
             }
             let node = NodeRow::joined(name.clone(), role, now_ms());
             ops.push(Op::Put {
-                key: member_records::node_key(&rand::random()),
+                key: key.clone(),
                 value: node.to_bytes().map_err(|e| e.to_string())?,
             });
             match self.writer.write(guards, ops).await.map_err(not_written)? {
@@ -282,6 +293,15 @@ impl Cluster {
     }
 }
 
+/// The same for each attempt of one process. Whoever repeats a request gets a certificate only for the key in it.
+fn record_key(request: &wire::JoinRequest) -> Key {
+    let digest = Sha256::new()
+        .chain_update(Sha256::digest(&request.token))
+        .chain_update(&request.signing_request)
+        .finalize();
+    member_records::node_key(&std::array::from_fn(|at| digest[at]))
+}
+
 fn not_read(error: ReadError) -> Refusal {
     match error {
         ReadError::Stopped(_) => Refusal::Final(error.to_string()),
@@ -289,10 +309,9 @@ fn not_read(error: ReadError) -> Refusal {
     }
 }
 
-/// After an unknown outcome the token may be used, and a second attempt could list the node twice.
 fn not_written(error: ProposeError) -> Refusal {
     match error {
-        ProposeError::Unavailable(_) => Refusal::NotYet(error.to_string()),
+        ProposeError::Unavailable(_) | ProposeError::Unknown { .. } => Refusal::NotYet(error.to_string()),
         _ => Refusal::Final(error.to_string()),
     }
 }

@@ -41,6 +41,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const UNREACHABLE_MAX: Duration = Duration::from_secs(15);
 /// How long it is repeated while the members have no quorum or are busy with joins of others, such as hundreds of edges.
 const BUSY_MAX: Duration = Duration::from_secs(300);
+/// How long it is repeated while calls stall. An address that drops all packets looks the same.
+const STALLED_MAX: Duration = Duration::from_secs(60);
+/// A call that fails later than this has stalled. A wrong port or authority fails within a few round trips.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// Pauses between attempts to find a cluster or to join it. The longest is what a start may take longer than
 /// needed.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
@@ -118,6 +122,8 @@ pub enum BootstrapError {
     NoIdentity { path: PathBuf },
     #[error("could not join through {address}, which has to be the peer port of a member: {reason}")]
     NoReply { address: String, reason: String },
+    #[error("could not join through {address}, which does not respond in time: {reason}")]
+    Stalled { address: String, reason: String },
     #[error("{address} is busy: {reason}")]
     Busy { address: String, reason: String },
     #[error("{address} refused: {reason}")]
@@ -218,7 +224,17 @@ async fn attach_to_restored(
     if former.joined_with(token.ca()) {
         return Ok(None);
     }
-    let (identity, seeds) = match be_admitted(options, &addresses, &token, Some(&former), runtime).await {
+    let key = NodeKey::generate()?;
+    let admitted = be_admitted(
+        options,
+        &addresses,
+        &token,
+        &key.csr_der()?,
+        Some(&former),
+        runtime,
+    )
+    .await;
+    let (identity, seeds) = match admitted.and_then(|admission| identity_from(options, admission, key)) {
         Ok(admitted) => admitted,
         // With a token, the start is refused like that of any node of another cluster.
         Err(error) => {
@@ -270,6 +286,8 @@ async fn find_or_create_cluster(
         runtime,
     };
     tracing::info!(join = ?options.join, advertise = options.advertise, "looking for the cluster");
+    let key = NodeKey::generate()?;
+    let csr = key.csr_der()?;
     let listening_since = Instant::now();
     let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
     let mut logged: Option<(String, Instant)> = None;
@@ -278,13 +296,14 @@ async fn find_or_create_cluster(
         let reason = match discovery.probe().await {
             Decision::Join { members, authority } => {
                 tracing::info!(?members, "joining the cluster");
-                match join(dir, options, &members, &secret.token(authority), runtime).await {
+                match be_admitted(options, &members, &secret.token(authority), &csr, None, runtime).await {
                     Err(
                         error @ (BootstrapError::NoReply { .. }
+                        | BootstrapError::Stalled { .. }
                         | BootstrapError::Busy { .. }
                         | BootstrapError::Refused { .. }),
                     ) => error.to_string(),
-                    finished => return finished,
+                    finished => return save_admission(dir, options, finished?, key),
                 }
             }
             Decision::Refused { address, reason } => return Err(BootstrapError::Refused { address, reason }),
@@ -354,33 +373,35 @@ async fn join_with_token(
     token: &JoinToken,
     runtime: &Handle,
 ) -> Result<Bootstrapped, BootstrapError> {
+    let key = NodeKey::generate()?;
+    let csr = key.csr_der()?;
     let since = Instant::now();
     let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
     loop {
         tracing::info!(join = ?options.join, "joining the cluster");
-        let outcome = join(dir, options, &options.join, token, runtime).await;
+        let outcome = be_admitted(options, &options.join, token, &csr, None, runtime).await;
         let error = match &outcome {
             Err(error @ BootstrapError::Busy { .. }) if since.elapsed() < BUSY_MAX => error,
+            Err(error @ BootstrapError::Stalled { .. }) if since.elapsed() < STALLED_MAX => error,
             Err(error @ BootstrapError::NoReply { .. })
                 if since.elapsed() < UNREACHABLE_MAX && !discovery::is_any_reachable(&options.join).await =>
             {
                 error
             }
-            _ => return outcome,
+            _ => return save_admission(dir, options, outcome?, key),
         };
         tracing::info!(%error, "no member admits this node yet; retrying");
         tokio::time::sleep(backoff.next_delay(rand::random())).await;
     }
 }
 
-async fn join(
+fn save_admission(
     dir: &DataDir,
     options: &JoinOptions,
-    addresses: &[String],
-    token: &JoinToken,
-    runtime: &Handle,
+    admission: wire::Admission,
+    key: NodeKey,
 ) -> Result<Bootstrapped, BootstrapError> {
-    let (identity, seeds) = be_admitted(options, addresses, token, None, runtime).await?;
+    let (identity, seeds) = identity_from(options, admission, key)?;
     start_files::save_seeds(dir, SEEDS_FILE, &seeds)?;
     dir.save_identity(&identity)?;
     Ok(Bootstrapped {
@@ -390,19 +411,19 @@ async fn join(
     })
 }
 
-/// Returns the new identity, and the members to register with. `former`: what an edge has been until now.
+/// Members recognize a repeated join by its `csr`. `former`: what an edge has been until now.
 async fn be_admitted(
     options: &JoinOptions,
     addresses: &[String],
     token: &JoinToken,
+    csr: &[u8],
     former: Option<&NodeIdentity>,
     runtime: &Handle,
-) -> Result<(NodeIdentity, Vec<Seed>), BootstrapError> {
-    let key = NodeKey::generate()?;
+) -> Result<wire::Admission, BootstrapError> {
     let role = former.map(|_| Role::Edge).or(options.role);
     let request = wire::JoinRequest {
         token: token.to_text().into_inner(),
-        signing_request: key.csr_der()?.into(),
+        signing_request: csr.to_vec().into(),
         address: options.advertise.clone(),
         name: options.name.clone(),
         clock_ms: now_ms(),
@@ -419,6 +440,15 @@ async fn be_admitted(
             reason: "its version cannot tell whether it was restored from the cluster of this edge".into(),
         });
     }
+    Ok(admission)
+}
+
+/// Returns the new identity, and the members to register with.
+fn identity_from(
+    options: &JoinOptions,
+    admission: wire::Admission,
+    key: NodeKey,
+) -> Result<(NodeIdentity, Vec<Seed>), BootstrapError> {
     let certificate = NodeCertificate {
         certificate_pem: admission.certificate,
         ca_pem: admission.authority,
@@ -452,7 +482,14 @@ async fn join_through_any(
         if next.is_ok() {
             return next;
         }
-        if !matches!(outcome, Err(BootstrapError::Busy { .. })) {
+        if !matches!(
+            (&outcome, &next),
+            (Err(BootstrapError::Busy { .. }), _)
+                | (
+                    Err(BootstrapError::Stalled { .. }),
+                    Err(BootstrapError::NoReply { .. })
+                )
+        ) {
             outcome = next;
         }
     }
@@ -467,9 +504,14 @@ async fn join_through(
 ) -> Result<wire::Admission, BootstrapError> {
     // A long connect timeout: a joining node may be far away, and no election waits for it.
     let channel = connect::channel(runtime, address, tls::join_config(token.ca())?, JOIN_TIMEOUT);
-    let no_reply = |reason: String| BootstrapError::NoReply {
-        address: address.to_owned(),
-        reason,
+    let began = Instant::now();
+    let no_reply = |reason: String| {
+        let address = address.to_owned();
+        if began.elapsed() < STALLED_AFTER {
+            BootstrapError::NoReply { address, reason }
+        } else {
+            BootstrapError::Stalled { address, reason }
+        }
     };
     let mut client = AdmitClient::new(channel);
     let reply = tokio::time::timeout(JOIN_TIMEOUT, client.join(request))

@@ -88,7 +88,7 @@ impl NodeRow {
     }
 }
 
-/// The key of a node's row. `request` is random, because the id is not known before the row is written.
+/// The key of a node's row. `request` stands for the join, because the id is not known before the row is written.
 pub fn node_key(request: &[u8; 16]) -> Key {
     Key::system(NODES, request)
 }
@@ -218,7 +218,7 @@ pub fn nodes(view: &dyn ReadView) -> Result<Vec<Admitted>, MemberRecordsError> {
     Ok(out)
 }
 
-fn admitted(key: Key, row: &Row) -> Result<Admitted, MemberRecordsError> {
+pub(crate) fn admitted(key: Key, row: &Row) -> Result<Admitted, MemberRecordsError> {
     let node: NodeRow = codec::unpack(&row.value)?;
     Ok(Admitted {
         id: node.founder.unwrap_or(row.created.get()),

@@ -199,3 +199,30 @@ async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_retu
     assert_eq!(names, ["edge", "edge-3"]);
     cluster.store.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_join_gets_the_same_id_and_the_token_admits_no_other_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let creating = cluster.create_token(crate::token::Role::Learner, Duration::from_secs(3_600), 1);
+    let (token, _) = creating.await.unwrap();
+    let csr = || crate::authority::NodeKey::generate().unwrap().csr_der().unwrap();
+    let (own, turn, mut ids) = (csr(), tokio::sync::Mutex::new(()), Vec::new());
+    for signing_request in [own.clone(), own, csr()] {
+        let request = wire::JoinRequest {
+            token: token.to_text().into_inner(),
+            signing_request: signing_request.into(),
+            address: "127.0.0.2:0".into(),
+            name: "new".into(),
+            clock_ms: now_ms(),
+            feature_level: troop_store::feature_level::KNOWN_LEVEL,
+            ..wire::JoinRequest::default()
+        };
+        let admission = cluster.admit(request, &turn).await.ok();
+        ids.push(admission.map(|admission| admission.node_id));
+    }
+    assert!(ids[0].is_some());
+    assert_eq!(ids, [ids[0], ids[0], None]);
+    assert_eq!(cluster.admitted().unwrap().len(), 2);
+    cluster.store.stop().await;
+}
