@@ -7,9 +7,12 @@ use std::{
 };
 use troop_health::clocks::DIFFERENCE_MAX_MS;
 use troop_stdx::clock::{Origin, correct, corrected, now_ms, system_ms};
+use troop_topics::{Reach, Topic};
 
-/// Subject of the query for the time: milliseconds since 1970 in eight bytes, and whether voters agree on it in one.
-pub(crate) const TIME: &str = "time";
+/// The time of the source: milliseconds since 1970 in eight bytes, and whether voters agree on it in one.
+pub(crate) const TIME: Topic = Topic::new("time")
+    .reaching(Reach::Source)
+    .with_extra_time(ROUND_TRIP_MAX);
 /// A smaller change of the correction is an error of measurement, and would make the clock step back and forth.
 const STEP_MIN_MS: u64 = 500;
 /// A reply that took longer, as after a pause of the process, says too little about the clock in it.

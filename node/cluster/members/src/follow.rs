@@ -266,7 +266,7 @@ impl Cluster {
     async fn try_follow(&self, source: &Seed, has_quorum: &watch::Sender<bool>) -> Result<Infallible, Lost> {
         let authority = self.identity.load().ca_fingerprint();
         let (node_id, mut client, asking) = self.open(&source.address).await?;
-        let mut comparing = pin!(self.compare_clocks(asking.clone()));
+        let mut comparing = pin!(self.compare_clocks());
         let (reports, requests) = mpsc::channel(REPORTS_AHEAD);
         let send = |part| {
             // A source that does not read has no use for more reports.
@@ -339,16 +339,12 @@ impl Cluster {
         }
     }
 
-    async fn compare_clocks(&self, mut source: ClusterPeer) -> Infallible {
+    async fn compare_clocks(&self) -> Infallible {
         loop {
-            let request = wire::AskRequest {
-                subject: TIME.to_owned(),
-                ..wire::AskRequest::default()
-            };
             let asked = Instant::now();
-            // An earlier release does not know the subject. Other failures end the stream of the log, too.
-            if let Ok(reply) = within(OPEN_TIMEOUT, source.ask(request)).await {
-                self.time.record_source(&reply.answer, asked.elapsed());
+            // An earlier release does not know the topic. Other failures end the stream of the log, too.
+            if let Ok(reply) = self.channel().ask(0, TIME, ()).await {
+                self.time.record_source(&reply, asked.elapsed());
             }
             sleep(TIME_INTERVAL).await;
         }

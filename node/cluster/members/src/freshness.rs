@@ -3,16 +3,18 @@
 //!
 //! With a staleness limit, it must also serve all that the cluster had that long ago, and is never ready alone.
 
-use crate::cluster::{Cluster, within};
+use crate::cluster::Cluster;
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
-use troop_proto::peer as wire;
+use tonic::Status;
 use troop_store::{ReadError, Store};
+use troop_topics::{Failure, Payload, Reach, Topic};
 
-/// The subject with which an edge asks its source for the latest index of the cluster.
-pub(crate) const LATEST_INDEX: &str = "latest-index";
+/// With it an edge asks its source for the latest index of the cluster.
+pub(crate) const LATEST_INDEX: Topic<(), LogIndex> = Topic::new("latest-index")
+    .reaching(Reach::Source)
+    .with_extra_time(READ_TIMEOUT);
 /// A node that hears of no leader for this long has nobody to catch up with. Longer than an election.
 const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// For one question to the leader.
@@ -23,6 +25,18 @@ const ASK_PAUSE: Duration = Duration::from_millis(200);
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 /// Pause between two confirmations: a fifth of the shortest limit.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct LogIndex(u64);
+
+impl Payload for LogIndex {
+    fn encode(self) -> Bytes {
+        Bytes::copy_from_slice(&self.0.to_be_bytes())
+    }
+
+    fn decode(bytes: Bytes) -> Option<Self> {
+        Some(LogIndex(u64::from_be_bytes(bytes[..].try_into().ok()?)))
+    }
+}
 
 impl Cluster {
     /// How recent the configuration is that this node serves.
@@ -129,22 +143,18 @@ impl Cluster {
     /// The statuses in the stream of the log would not do: their sender may lag, and they may have waited in a buffer.
     async fn latest_index_of_source(&self) -> Option<(Instant, u64)> {
         let mut source = self.freshness.source.subscribe();
-        let mut client = source.borrow_and_update().clone()?;
-        let request = wire::AskRequest {
-            subject: LATEST_INDEX.to_owned(),
-            ..wire::AskRequest::default()
-        };
+        source.borrow_and_update().as_ref()?;
         let at = Instant::now();
         let reply = tokio::select! {
-            reply = within(READ_TIMEOUT * 2, client.ask(request)) => reply,
+            reply = self.channel().ask(0, LATEST_INDEX, ()) => reply,
             _ = source.changed() => return None,
         };
         let latest = match reply {
-            Ok(reply) => <[u8; 8]>::try_from(&reply.answer[..])
-                .ok()
-                .map(|index| (at, u64::from_be_bytes(index))),
+            Ok(LogIndex(index)) => Some((at, index)),
             // An earlier release has nothing better than its statuses.
-            Err(status) if status.code() == Code::NotFound => self.edges.confirmed_index(),
+            Err(Failure::Refused) if matches!(source.has_changed(), Ok(false)) => {
+                self.edges.confirmed_index()
+            }
             Err(_) => None,
         };
         if latest.is_none() {
@@ -157,7 +167,7 @@ impl Cluster {
     pub(crate) async fn tell_latest_index(&self) -> Result<Bytes, Status> {
         let latest = self.latest_index().await;
         let (_, index) = latest.ok_or_else(|| Status::unavailable("this node does not reach the leader"))?;
-        Ok(Bytes::copy_from_slice(&index.to_be_bytes()))
+        Ok(LogIndex(index).encode())
     }
 
     /// Completes when there has been neither a leader nor progress for [`ALONE_AFTER`].

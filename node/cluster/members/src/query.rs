@@ -4,6 +4,7 @@ use crate::{
     callers::CALLERS,
     cluster::{Cluster, within},
     cluster_time::TIME,
+    freshness::LATEST_INDEX,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -46,7 +47,10 @@ impl Cluster {
         if subject == CALLERS.name {
             return Ok(self.callers.to_reply().into());
         }
-        if subject == TIME {
+        if subject == LATEST_INDEX.name {
+            return self.tell_latest_index().await;
+        }
+        if subject == TIME.name {
             return Ok(self.time.to_reply().into());
         }
         let reply = self.channel().answer(caller, subject, payload).await;

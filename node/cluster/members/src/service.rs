@@ -1,7 +1,7 @@
 //! The gRPC service for cluster management calls between members.
 
 use crate::{
-    cluster::Cluster, endpoint_feed, former_members::RECOVERED, freshness, leadership::TransferError,
+    cluster::Cluster, endpoint_feed, former_members::RECOVERED, leadership::TransferError,
     members::MemberChangeError, voters::VoterChange,
 };
 use std::{sync::Arc, time::Duration};
@@ -201,10 +201,10 @@ impl cluster_server::Cluster for ClusterService {
     async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskReply>, Status> {
         let from = self.admit(&request)?.node_id;
         let request = request.into_inner();
-        let answer = match request.subject.as_str() {
-            freshness::LATEST_INDEX => self.cluster.tell_latest_index().await?,
-            subject => self.cluster.answer_query(from, subject, request.question).await?,
-        };
+        let answer = self
+            .cluster
+            .answer_query(from, &request.subject, request.question)
+            .await?;
         Ok(Response::new(wire::AskReply { answer }))
     }
 }

@@ -226,3 +226,15 @@ async fn a_repeated_join_gets_the_same_id_and_the_token_admits_no_other_node() {
     assert_eq!(cluster.admitted().unwrap().len(), 2);
     cluster.store.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_topics_of_a_source_keep_their_released_names_and_encodings() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let ask = |name: &'static str| cluster.answer_query(2, name, bytes::Bytes::new());
+    assert_eq!(ask("time").await.unwrap().len(), 9);
+    let reply = ask("latest-index").await.unwrap();
+    let index = u64::from_be_bytes(reply[..].try_into().unwrap());
+    assert!((1..1_000).contains(&index), "{index}");
+    cluster.store.stop().await;
+}
