@@ -12,6 +12,7 @@ mod duties;
 mod identity;
 mod installed_plugins;
 mod member;
+mod open_store;
 mod process;
 mod proxy;
 mod reload;
@@ -33,6 +34,7 @@ use control::Control;
 use identity::Identity;
 use installed_plugins::InstalledPlugins;
 use member::Member;
+use open_store::OpenStore;
 use process::{ExitReason, Process};
 use proxy::Proxy;
 use reload::Reloader;
@@ -100,10 +102,19 @@ fn run(loaded: &Loaded, prepared: Prepared) -> Result<ExitReason> {
     let raft = runtime("raft", troop_raft_store::options::RUNTIME_THREADS)?;
     let control = runtime("control", CONTROL_THREADS)?;
     let declarative_config = DeclarativeConfig::read(&loaded.settings)?;
-    let running = run_parts(loaded, log_level_handle, prepared, declarative_config, &raft);
+    let store = OpenStore::default();
+    let running = run_parts(
+        loaded,
+        log_level_handle,
+        prepared,
+        declarative_config,
+        &raft,
+        &store,
+    );
     let exit_reason = control.block_on(running);
     raft.shutdown_timeout(STOP_TIMEOUT);
     control.shutdown_timeout(STOP_TIMEOUT);
+    store.end_background_work();
     let (exit_reason, held) = exit_reason?;
     held.leave_to_the_kernel();
     Ok(exit_reason)
@@ -163,8 +174,9 @@ async fn run_parts(
     prepared: Prepared,
     declarative_config: Option<DeclarativeConfig>,
     raft: &Runtime,
+    open_store: &OpenStore,
 ) -> Result<(ExitReason, HeldSockets)> {
-    let process = &Process::new(loaded, raft)?;
+    let process = &Process::new(loaded, raft, open_store)?;
     let settings = process.settings;
     // A signal that comes during the start is followed after it.
     let reloads = Reloads::listen()?;

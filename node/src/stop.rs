@@ -5,7 +5,7 @@
 //! The rest takes milliseconds. A task that takes longer is cancelled and logged.
 
 use crate::admin::api_servers::{ApiServers, HeldSockets};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use troop_cluster::cluster::Cluster;
 use troop_gateway::Gateway;
 use troop_raft_store::RaftStore;
@@ -36,7 +36,7 @@ pub struct DrainTimes {
 pub async fn stop(
     times: DrainTimes,
     cluster: &Cluster,
-    store: &Arc<RaftStore>,
+    store: &RaftStore,
     gateway: Gateway,
     api_servers: ApiServers,
     background: Background,
@@ -87,7 +87,7 @@ pub async fn stop(
 }
 
 /// Stops Raft and the background tasks.
-pub async fn end(cluster: &Cluster, store: &Arc<RaftStore>, background: Background, shutdown: &Shutdown) {
+pub async fn end(cluster: &Cluster, store: &RaftStore, background: Background, shutdown: &Shutdown) {
     tokio::select! {
         () = cluster.report_stop() => {}
         () = shutdown.stopping() => {}
@@ -99,10 +99,5 @@ pub async fn end(cluster: &Cluster, store: &Arc<RaftStore>, background: Backgrou
     let unfinished = background.tasks.finish(STOP_TIMEOUT).await;
     if !unfinished.is_empty() {
         tracing::warn!(?unfinished, "tasks did not end in time");
-    }
-    let store = Arc::clone(store);
-    let ending = tokio::task::spawn_blocking(move || store.end_background_work());
-    if tokio::time::timeout(STOP_TIMEOUT, ending).await.is_err() {
-        tracing::warn!("compactions of the store did not end in time");
     }
 }

@@ -97,6 +97,11 @@ fn a_process_that_stalls_while_it_exits_does_not_crash() {
     node.start_with_env(&[("LD_PRELOAD", &preload::compile(STALL, directory.path()))]);
     node.wait_answering();
     assert_eq!(node.stop(), Some(0));
+
+    // This start fails when the store is open.
+    node.set("declarative_config_string", "services: 7");
+    node.start_with_env(&[("LD_PRELOAD", &preload::compile(STALL, directory.path()))]);
+    assert_eq!(node.wait_exit(), Some(1), "{}", node.log());
 }
 
 #[test]

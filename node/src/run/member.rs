@@ -168,5 +168,6 @@ async fn open_store(
     let connector = Arc::new(PeerConnector::new(identity, process.raft.handle().clone()));
     let opening = RaftStore::open(options, cluster_id, connector.clone());
     let store = process.raft.spawn(opening).await.context("opening the store")??;
+    process.open_store.set(&store);
     Ok((store, connector))
 }

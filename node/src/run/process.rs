@@ -1,5 +1,6 @@
 //! What all parts of a running node share: settings, background tasks and the signal to stop.
 
+use super::open_store::OpenStore;
 use anyhow::Result;
 use tokio::{runtime::Runtime, sync::watch};
 use troop_runtime::{Shutdown, TaskSet, hostname, listen_to_signals};
@@ -15,6 +16,7 @@ pub struct Process<'a> {
     pub tasks: TaskSet,
     /// The runtime of Raft and the peer port.
     pub raft: &'a Runtime,
+    pub open_store: &'a OpenStore,
 }
 
 pub enum ExitReason {
@@ -24,7 +26,7 @@ pub enum ExitReason {
 }
 
 impl<'a> Process<'a> {
-    pub fn new(loaded: &'a Loaded, raft: &'a Runtime) -> Result<Self> {
+    pub fn new(loaded: &'a Loaded, raft: &'a Runtime, open_store: &'a OpenStore) -> Result<Self> {
         let shutdown = Shutdown::new();
         listen_to_signals(shutdown.clone())?;
         Ok(Process {
@@ -35,6 +37,7 @@ impl<'a> Process<'a> {
             shutdown,
             tasks: TaskSet::new(),
             raft,
+            open_store,
         })
     }
 
