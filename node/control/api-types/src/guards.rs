@@ -61,6 +61,21 @@ pub struct RolloutStage {
     pub percent: u8,
 }
 
+impl RolloutStage {
+    /// For people: "a, b", "a and 3 more nodes" or "10 % of the connections of a".
+    pub fn scope(&self) -> String {
+        let names: Vec<&str> = self.nodes.iter().map(|node| node.name.as_str()).collect();
+        let nodes = match names.len() {
+            ..=3 => names.join(", "),
+            count => format!("{} and {} more nodes", names[0], count - 1),
+        };
+        match self.percent {
+            100.. => nodes,
+            percent => format!("{percent} % of the connections of {nodes}"),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutNode {
     pub id: NodeId,

@@ -163,9 +163,14 @@ impl Target {
     }
 
     fn document(&self, request: Request<'_>) -> Result<Value, CommandError> {
+        self.read(&self.successful(request)?.body)
+    }
+
+    /// The response, if its status is 2xx.
+    pub(crate) fn successful(&self, request: Request<'_>) -> Result<Response, CommandError> {
         let response = self.ask(request)?;
         if (200..300).contains(&response.status) {
-            return self.read(&response.body);
+            return Ok(response);
         }
         if response.status == 504 && request.changes() {
             return Err(CommandError::NotConfirmed {

@@ -23,9 +23,9 @@ pub const NOT_READY: u8 = 5;
 /// `health`: the process must be restarted. A node whose configuration cannot be changed at the moment ends
 /// with [`FAILED`] instead: a restart would not help.
 pub const NOT_LIVE: u8 = 6;
-/// A guarded change was undone.
+/// A guarded change was undone, or a roll-out aborted.
 pub const UNDONE: u8 = 10;
 /// A guarded change should have been undone, and is still in effect.
 pub const UNDO_FAILED: u8 = 11;
-/// A guarded change stays, but nothing is known about its effect: there was too little traffic.
+/// A change could not be judged. A guarded one stays, and a roll-out waits for a confirmation.
 pub const INCONCLUSIVE: u8 = 12;

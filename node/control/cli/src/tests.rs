@@ -7,6 +7,7 @@ mod help;
 mod history;
 mod packaging;
 mod reference;
+mod rollouts;
 mod snapshots;
 
 use std::io::{Read, Write};

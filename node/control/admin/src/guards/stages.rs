@@ -87,15 +87,7 @@ pub(super) fn next_stage(
 
 /// "stage 2 on a and 3 more nodes"
 pub(super) fn describe(number: usize, stage: &RolloutStage) -> String {
-    let names: Vec<&str> = stage.nodes.iter().map(|node| node.name.as_str()).collect();
-    let nodes = match names.len() {
-        ..=3 => names.join(", "),
-        count => format!("{} and {} more nodes", names[0], count - 1),
-    };
-    match stage.percent {
-        WHOLE_NODE => format!("stage {number} on {nodes}"),
-        percent => format!("stage {number} on {percent} % of the connections of {nodes}"),
-    }
+    format!("stage {number} on {}", stage.scope())
 }
 
 #[cfg(test)]

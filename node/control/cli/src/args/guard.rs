@@ -1,4 +1,4 @@
-//! The arguments of `troop guard`, and the flags that make a change a guarded one.
+//! The arguments of `troop guard`, and the flags that make a change a guarded one or a roll-out.
 
 use std::time::Duration;
 
@@ -13,17 +13,47 @@ pub(crate) struct GuardArgs {
     /// waits for the result.
     #[arg(long, value_name = "TIME", group = "guarded", value_parser = troop_stdx::parse_duration)]
     pub(crate) guard: Option<Duration>,
+    /// Serve the change on one node, then on up to half, each for this time from 5s to 30m, and commit it if it does no
+    /// harm. The command waits for the result.
+    #[arg(long, value_name = "TIME", group = "guarded", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
+    pub(crate) rollout: Option<Duration>,
     /// Have the cluster undo the change unless `troop guard confirm` is run within this time, up to 24h.
     #[arg(long, value_name = "TIME", group = "guarded", value_parser = troop_stdx::parse_duration)]
     pub(crate) confirm_within: Option<Duration>,
-    /// Do not wait for the result of --guard.
+    /// Do not wait for the result of --guard or --rollout.
     #[arg(long, requires = "guarded")]
     pub(crate) detach: bool,
 }
 
+// For uploads. Code is never undone, so they have no `--guard`.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct RolloutArgs {
+    /// Run the new version on one node, then on up to half, each for this time from 5s to 30m, and commit it if it does
+    /// no harm. The command waits for the result.
+    #[arg(long, value_name = "TIME", value_parser = troop_stdx::parse_duration)]
+    rollout: Option<Duration>,
+    /// Commit the roll-out only if `troop guard confirm` is run within this time, up to 24h.
+    #[arg(long, value_name = "TIME", requires = "rollout", conflicts_with = "all", value_parser = troop_stdx::parse_duration)]
+    confirm_within: Option<Duration>,
+    /// Do not wait for the result of --rollout.
+    #[arg(long, requires = "rollout", conflicts_with = "all")]
+    detach: bool,
+}
+
+impl From<RolloutArgs> for GuardArgs {
+    fn from(args: RolloutArgs) -> Self {
+        GuardArgs {
+            guard: None,
+            rollout: args.rollout,
+            confirm_within: args.confirm_within,
+            detach: args.detach,
+        }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum GuardCommand {
-    /// List the pending guarded changes, and the last that have ended.
+    /// List the pending guarded changes and roll-outs, and the last that have ended.
     List {
         /// List only pending ones.
         #[arg(long)]
@@ -31,14 +61,14 @@ pub(crate) enum GuardCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Show the state of a guarded change.
+    /// Show the state of a guarded change or a roll-out.
     Show(OneGuard),
-    /// Wait until the guard of a change has ended. Exit code 0: the change stays; 10: it was undone; 11: it cannot be
-    /// undone; 12: it stays, but there was too little traffic to judge it.
+    /// Wait for the result of a guard or a roll-out. Exit code 0: the change stays; 10: it was undone or aborted; 11: it
+    /// cannot be undone; 12: it could not be judged.
     Follow(OneGuard),
-    /// Keep a guarded change, and end its guard.
+    /// Keep a guarded change and end its guard, or commit a roll-out now.
     Confirm(OneGuard),
-    /// Undo a guarded change now.
+    /// Undo a guarded change now, or abort a roll-out.
     Undo(OneGuard),
 }
 

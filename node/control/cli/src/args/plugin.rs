@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::guard::RolloutArgs;
 use super::id::id;
 use crate::start::StartArgs;
 use crate::target_args::{Output, Target};
@@ -21,6 +22,8 @@ pub(crate) enum PluginCommand {
         /// Upload each of the plugins that are there.
         #[arg(long, conflicts_with = "name")]
         all: bool,
+        #[command(flatten)]
+        rollout: RolloutArgs,
         #[command(flatten)]
         target: Target,
     },

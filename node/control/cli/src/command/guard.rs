@@ -1,12 +1,13 @@
-//! `troop guard`, and the wait for the result of a guarded change. The cluster decides, also if the command ends
-//! before. While it waits, it asks any of the nodes in `--admin`, so it outlives the one that took the change.
+//! `troop guard`, and the wait for the result of a guarded change or a roll-out. The cluster decides, also if the
+//! command ends before. While it waits, it asks any of the nodes in `--admin`, so it outlives the one that took the
+//! change.
 
 use std::io::{self, IsTerminal, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use troop_api_types::guards::{GuardList, GuardState, GuardedChange};
+use troop_api_types::guards::{GuardList, GuardState, GuardedChange, Rollout};
 
 use super::wait::is_temporary;
 use crate::args::{GuardArgs, GuardCommand, Output, Target};
@@ -42,7 +43,7 @@ pub(super) fn run(
             return target.print(&target.get(&format!("{PATH}{query}"))?, table, output);
         }
         GuardCommand::Follow(one) => {
-            let is_over = |guard: &GuardedChange| guard.state != GuardState::Pending;
+            let is_over = |guard: &GuardedChange| guard.state != GuardState::Pending || lacks_traffic(guard);
             let document = follow(&one.target, one.revision, is_over, errors)?;
             return conclude(&one.target, &document, &document, output);
         }
@@ -61,7 +62,11 @@ pub(super) fn run(
 /// The query that makes a write a guarded one; empty without the flags. Fails at a node of an older version, which
 /// would ignore it.
 pub(super) fn query(args: GuardArgs, target: &Target) -> Result<String, CommandError> {
-    let times = [("guard", args.guard), ("confirm_within", args.confirm_within)];
+    let times = [
+        ("guard", args.guard),
+        ("rollout", args.rollout),
+        ("confirm_within", args.confirm_within),
+    ];
     let argument = |(name, time): (&str, Option<Duration>)| {
         time.map(|time| match time.subsec_millis() {
             0 => format!("{name}={}s", time.as_secs()),
@@ -72,13 +77,26 @@ pub(super) fn query(args: GuardArgs, target: &Target) -> Result<String, CommandE
     if arguments.is_empty() {
         return Ok(String::new());
     }
-    match target.get(&format!("{PATH}?state=pending")) {
-        Err(CommandError::Refused { status: 404, .. }) => Err(CommandError::Inapplicable(format!(
-            "the node at {} does not know guarded changes: upgrade it",
+    let (feature, probe) = match args.rollout {
+        None => ("guarded changes", ""),
+        // Only a node that knows the argument refuses this value. Not every role may read the node's feature level.
+        Some(_) => ("roll-outs", "&rollout=0s"),
+    };
+    let is_known = match target.get(&format!("{PATH}?state=pending{probe}")) {
+        Ok(_) => args.rollout.is_none(),
+        Err(CommandError::Refused { status: 404, .. }) => false,
+        Err(CommandError::Refused {
+            status: 400, message, ..
+        }) if message.contains("rollout") => true,
+        Err(error) => return Err(error),
+    };
+    if !is_known {
+        return Err(CommandError::Inapplicable(format!(
+            "the node at {} does not know {feature}: upgrade it",
             target.admin()
-        ))),
-        listed => listed.map(|_| format!("?{}", arguments.join("&"))),
+        )));
     }
+    Ok(format!("?{}", arguments.join("&")))
 }
 
 /// Prints the report of a change that was made at `revision`, as a document or as text. If the change is guarded, waits
@@ -91,16 +109,20 @@ pub(super) fn finish(
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    if args.guard.or(args.confirm_within).is_none() {
+    if args.guard.or(args.rollout).or(args.confirm_within).is_none() {
         return print(target.output, &report, |_| text, output);
     }
     if target.output == Output::Text {
+        // The caller's text says that the change is made.
+        let text = args
+            .rollout
+            .map_or(text, |_| format!("roll-out {revision} has begun\n"));
         print(target.output, &report, |_| text, output)?;
     }
     let guard = follow(
         target,
         revision,
-        |guard| args.detach || !guard.is_comparing,
+        |guard| args.detach || !guard.is_comparing || needs_confirmation(guard),
         errors,
     )?;
     report["guard"] = guard.clone();
@@ -118,10 +140,17 @@ fn follow(
     let mut nodes: Vec<Target> = target.each().map(|node| Target { timeout, ..node }).collect();
     let mut progress = Progress::start();
     let (mut last_contact, mut last_line) = (Instant::now(), Instant::now());
+    let mut told = Rollout::default();
     loop {
         let state = match nodes[0].get(&format!("{PATH}/{revision}")) {
             Ok(document) => {
                 let guard: GuardedChange = target.parse(&document)?;
+                if let Some(rollout) = guard.rollout.as_ref().filter(|rollout| **rollout != told) {
+                    // Erases the line of the former one.
+                    progress = Progress::start();
+                    tell_stages(rollout, &told, errors)?;
+                    told.clone_from(rollout);
+                }
                 if is_over(&guard) {
                     return Ok(document);
                 }
@@ -148,12 +177,44 @@ fn follow(
     }
 }
 
+/// A line for each stage that has begun since `told`, and for a new warning.
+fn tell_stages(rollout: &Rollout, told: &Rollout, errors: &mut dyn Write) -> io::Result<()> {
+    if let Some(warning) = rollout
+        .warning
+        .as_ref()
+        .filter(|_| rollout.warning != told.warning)
+    {
+        writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
+    }
+    for (at, stage) in rollout.stages.iter().enumerate().skip(told.stages.len()) {
+        writeln!(
+            errors,
+            "stage {}: {}",
+            at + 1,
+            troop_stdx::escaped(&stage.scope())
+        )?;
+    }
+    Ok(())
+}
+
+fn needs_confirmation(guard: &GuardedChange) -> bool {
+    guard
+        .rollout
+        .as_ref()
+        .is_some_and(|rollout| rollout.needs_confirmation)
+}
+
+/// Whether a roll-out waits for a confirmation that its author has not asked for.
+fn lacks_traffic(guard: &GuardedChange) -> bool {
+    needs_confirmation(guard) && guard.confirm_within_seconds.is_none()
+}
+
 fn is_lost(error: &CommandError) -> bool {
     matches!(error, CommandError::CutOff { .. } | CommandError::Unknown { .. })
 }
 
 /// Prints the result: `report` for programs, and the state of `guard` for people. It is an error unless the change
-/// was approved or is still pending.
+/// was approved or is pending as its author has asked.
 fn conclude(
     target: &Target,
     guard: &Value,
@@ -163,6 +224,7 @@ fn conclude(
     let guard: GuardedChange = target.parse(guard)?;
     let message = sentence(&guard);
     let code = match guard.state {
+        GuardState::Pending if lacks_traffic(&guard) => exit::INCONCLUSIVE,
         GuardState::Pending | GuardState::Passed | GuardState::Confirmed => {
             let text = |_: &Value| format!("{}\n", troop_stdx::escaped(&message));
             return print(target.output, report, text, output);
@@ -178,7 +240,19 @@ fn conclude(
 fn sentence(guard: &GuardedChange) -> String {
     let GuardedChange { revision, reason, .. } = guard;
     let (ended, left) = (guard.ended_revision.unwrap_or_default(), left(guard));
+    let is_rollout = guard.rollout.is_some();
     match guard.state {
+        GuardState::Pending if lacks_traffic(guard) => format!(
+            "roll-out {revision} is not committed, and is aborted in {left} unless traffic comes or you run `troop guard confirm {revision}`: {reason}"
+        ),
+        GuardState::Pending if needs_confirmation(guard) => format!(
+            "roll-out {revision} is aborted in {left} unless you run `troop guard confirm {revision}`: {reason}"
+        ),
+        GuardState::Pending if is_rollout => format!("roll-out {revision} is not committed yet: {reason}"),
+        GuardState::Passed | GuardState::Confirmed if is_rollout => {
+            format!("roll-out {revision} was committed at revision {ended}: {reason}")
+        }
+        GuardState::Undone if is_rollout => format!("roll-out {revision} was aborted: {reason}"),
         GuardState::Pending if guard.confirm_within_seconds.is_some() => format!(
             "revision {revision} is undone in {left} unless you run `troop guard confirm {revision}`: {reason}"
         ),

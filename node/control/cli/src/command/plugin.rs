@@ -15,9 +15,11 @@ use troop_api_types::plugins::{Plugin, PluginList, PluginWithCode, UploadedPlugi
 pub use self::check::{Inspect, Need, PluginCheck, PluginNeeds};
 pub use self::files::FoundPlugin;
 use self::files::Repository;
-use crate::args::{PluginCommand, Target};
+use super::guard;
+use crate::args::{GuardArgs, PluginCommand, Target};
 use crate::columns::{Column, print, render, with_escaped_strings};
 use crate::error::CommandError;
+use crate::http::Request;
 
 const SENT: &str = "only .lua files are uploaded, without hidden ones and links in archives";
 
@@ -39,11 +41,12 @@ pub(super) fn run(
             path,
             name,
             all,
+            rollout,
             target,
         } => {
             let plugins = find(&path, name.as_deref(), all, errors)?;
             let mut plugins = plugins.iter();
-            plugins.try_for_each(|plugin| add(plugin, &target, output, errors))
+            plugins.try_for_each(|plugin| add(plugin, rollout.into(), &target, output, errors))
         }
         PluginCommand::Check(_) => unreachable!("invariant: the program runs the check"),
         PluginCommand::List(target) => {
@@ -94,6 +97,7 @@ fn find(
 
 fn add(
     plugin: &FoundPlugin,
+    rollout: GuardArgs,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
@@ -102,10 +106,22 @@ fn add(
         writeln!(errors, "troop: warning: skipped {path}: {SENT}")?;
     }
     let body = json!({"files": plugin.files});
-    let stored = target.put(&format!("/troop/plugins/{}?wait=all", plugin.name), &body)?;
+    let query = guard::query(rollout, target)?;
+    let query = if query.is_empty() { "?wait=all" } else { &query };
+    let response = target.successful(Request {
+        method: "PUT",
+        path: &format!("/troop/plugins/{}{query}", plugin.name),
+        body: Some(&body.to_string()),
+    })?;
+    let stored = target.read(&response.body)?;
     let uploaded: UploadedPlugin = target.parse(&with_escaped_strings(&stored))?;
     for missing in &uploaded.missing {
         writeln!(errors, "troop: warning: {missing}")?;
+    }
+    // The same files again begin no roll-out.
+    if response.status == 202 {
+        let report = (stored, String::new());
+        return guard::finish(rollout, target, uploaded.revision, report, output, errors);
     }
     target.print(&stored, added, output)
 }
