@@ -90,6 +90,7 @@ pages! {
     guides_external_authorization_works: "docs/src/guides/external-authorization.md",
     guides_grpc_works: "docs/src/guides/grpc.md",
     guides_guarded_changes_works: "docs/src/guides/guarded-changes.md",
+    guides_rollouts_works: "docs/src/guides/rollouts.md",
     guides_health_checks_works: "docs/src/guides/health-checks.md",
     guides_history_works: "docs/src/guides/history.md",
     guides_impact_works: "docs/src/guides/impact.md",
