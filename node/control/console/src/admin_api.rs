@@ -32,6 +32,7 @@ pub(crate) struct AdminApi {
     changed: AtomicU64,
     /// Of the first change that had some.
     warnings: OnceLock<Vec<String>>,
+    began_rollout: AtomicBool,
     needs_login: AtomicBool,
     lacks_quorum: AtomicBool,
 }
@@ -112,6 +113,7 @@ impl AdminApi {
             caller: OnceLock::new(),
             changed: AtomicU64::new(0),
             warnings: OnceLock::new(),
+            began_rollout: AtomicBool::new(false),
             needs_login: AtomicBool::new(false),
             lacks_quorum: AtomicBool::new(false),
         }
@@ -269,7 +271,14 @@ impl AdminApi {
         Err(Refused::new(status, parsed(path, response).await?))
     }
 
+    pub(crate) fn began_rollout(&self) -> bool {
+        self.began_rollout.load(Ordering::Relaxed)
+    }
+
     fn note(&self, response: &Response) {
+        if response.status() == StatusCode::ACCEPTED && response.headers().contains_key("x-troop-guard") {
+            self.began_rollout.store(true, Ordering::Relaxed);
+        }
         let info = response.extensions().get::<ResponseInfo>();
         if let Some(info) = info.filter(|_| response.status().is_success()) {
             self.changed.store(info.revision.get(), Ordering::Relaxed);
@@ -373,6 +382,7 @@ impl AdminApi {
     /// The same API for code that blocks its thread.
     pub(crate) fn blocking(&self) -> OwnAdminApi {
         let api = AdminApi {
+            began_rollout: AtomicBool::new(false),
             service: Arc::clone(&self.service),
             headers: self.headers.clone(),
             extensions: self.extensions.clone(),

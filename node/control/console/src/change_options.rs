@@ -1,5 +1,5 @@
-//! What every form of a change offers beside its subject: a comment for the history, a guard, and a time within which
-//! the change has to be confirmed.
+//! What every form of a change offers beside its subject: a comment for the history, a roll-out or a guard, and a time
+//! within which the change has to be confirmed.
 
 use crate::{
     admin_api::{escape, with_query},
@@ -21,17 +21,25 @@ struct Period {
     choices: [(&'static str, &'static str); 4],
 }
 
-const PERIODS: [Period; 2] = [
+const WATCH_TIMES: [(&str, &str); 4] = [
+    ("30s", "30 seconds"),
+    ("2m", "2 minutes"),
+    ("10m", "10 minutes"),
+    ("30m", "30 minutes"),
+];
+
+const PERIODS: [Period; 3] = [
+    Period {
+        name: "rollout",
+        label: "Try it on one node first",
+        before: "stages of",
+        choices: WATCH_TIMES,
+    },
     Period {
         name: "guard",
-        label: "Undo it if errors rise",
+        label: "Or undo it if errors rise",
         before: "watch for",
-        choices: [
-            ("30s", "30 seconds"),
-            ("2m", "2 minutes"),
-            ("10m", "10 minutes"),
-            ("30m", "30 minutes"),
-        ],
+        choices: WATCH_TIMES,
     },
     Period {
         name: "confirm_within",
@@ -49,7 +57,7 @@ const PERIODS: [Period; 2] = [
 pub(crate) fn inputs(typed: &Form) -> Markup {
     html! {
         fieldset.part.options {
-            legend { "This change" (manual_link("guides/guarded-changes")) }
+            legend { "This change" (manual_link("guides/safe-changes")) }
             div {
                 label for="comment" { "Comment" }
                 input #comment name=(COMMENT) value=[typed.get(COMMENT)] placeholder="Why, for the history" autocomplete="off";

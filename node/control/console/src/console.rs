@@ -86,7 +86,11 @@ impl Console {
     async fn show(&self, request: &PageRequest, is_logged_in: bool) -> Response {
         let frame = Frame::read(request, is_logged_in).await;
         let error = |status, message: &str| layout::error(status, message, &frame);
-        let reply = pages::reply(request).await;
+        let mut reply = pages::reply(request).await;
+        if request.api.began_rollout() {
+            // Neither the entity nor the history has the change yet.
+            reply = Ok(Reply::Changed("/guards".to_owned()));
+        }
         if request.api.needs_login() {
             // What was typed is sent after the login. A page that has made its change needs no form again.
             return if request.method == Method::POST && request.api.changed().is_none() {

@@ -1,15 +1,18 @@
-//! Changes under guard. Every page shows those that are pending, with buttons to confirm and undo them, and for some
-//! minutes how they ended.
+//! Changes under guard, and roll-outs. Every page shows those that are pending, with buttons to confirm and undo them,
+//! and for some minutes how they ended.
 
 use crate::{admin_api::AdminApi, badges::time_at, icons::Icon};
 use maud::{Markup, html};
-use troop_api_types::guards::{GuardState, GuardedChange};
+use troop_api_types::guards::{GuardState, GuardedChange, Rollout};
 use troop_stdx::clock::now_ms;
 
 /// For so long after its time is over, the end of a guard is shown on every page.
 const END_SHOWN_S: u64 = 120;
 /// A guard may end long before its time is over. That is shown for so long after the change.
 const EARLY_END_SHOWN_S: u64 = 600;
+/// When a roll-out ended is not known: it may have waited ten minutes for traffic. It is shown for so long after the
+/// time of its stages.
+const ROLLOUT_SHOWN_S: u64 = 600 + END_SHOWN_S;
 const BANNERS_MAX: usize = 3;
 
 pub(crate) fn banners(guards: &[GuardedChange], api: &AdminApi) -> Markup {
@@ -32,9 +35,12 @@ fn is_news(guard: &GuardedChange, now: u64) -> bool {
         .guard_seconds
         .max(guard.confirm_within_seconds)
         .unwrap_or_default();
-    match guard.state {
-        GuardState::Pending => true,
-        GuardState::Confirmed => false,
+    match (guard.state, &guard.rollout) {
+        (GuardState::Pending, _) => true,
+        (GuardState::Confirmed, _) => false,
+        (_, Some(rollout)) if age < rollout.stage_seconds * rollout.stages.len() as u64 + ROLLOUT_SHOWN_S => {
+            true
+        }
         _ => age < period + END_SHOWN_S && (age < EARLY_END_SHOWN_S || age >= period),
     }
 }
@@ -43,7 +49,23 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi) -> Markup {
     let revision = guard.revision;
     let is_own = api.caller().is_some_and(|caller| caller.role.name == guard.role);
     let may_end = api.is_admin() || is_own && api.may_write();
+    let is_rollout = guard.rollout.is_some();
+    let is_waiting = guard
+        .rollout
+        .as_ref()
+        .is_some_and(|rollout| rollout.needs_confirmation);
+    // The history has a roll-out only as its commit.
+    let committed = guard.ended_revision.filter(|_| guard.state != GuardState::Undone);
+    let (kind, in_history, confirm, undo) = match is_rollout {
+        true => ("Roll-out", committed, "Commit now", "Abort"),
+        false => ("Revision", Some(revision), "Confirm", "Undo now"),
+    };
+    let in_history = in_history.filter(|_| api.sees_all());
     let (class, news) = match guard.state {
+        GuardState::Pending if is_waiting => ("warn", "needs a confirmation"),
+        GuardState::Pending if is_rollout => ("info", "is not committed yet"),
+        GuardState::Passed | GuardState::Confirmed if is_rollout => ("good", "was committed"),
+        GuardState::Undone if is_rollout => ("bad", "was aborted"),
         GuardState::Pending => ("info", "is guarded"),
         GuardState::Passed => ("good", "passed its guard"),
         GuardState::Confirmed => ("good", "was confirmed"),
@@ -63,16 +85,28 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi) -> Markup {
             (Icon::Guard)
             div {
                 strong {
-                    @if api.sees_all() { a href=(format!("/history/{revision}")) { "Revision " (revision) } } @else { "Revision " (revision) }
+                    @if let Some(made) = in_history { a href=(format!("/history/{made}")) { (kind) " " (revision) } } @else { (kind) " " (revision) }
                     " " (news)
                     @if let Some(seconds) = guard.remaining_seconds { " (" (seconds / 60) ":" (format!("{:02}", seconds % 60)) " left)" }
                 }
                 ": " (guard.reason)
+                @if let Some(rollout) = &guard.rollout { (stages(rollout, guard.state)) }
                 div.hint { (time_at(guard.at as u64)) " by " (guard.actor) @if let Some(comment) = &guard.comment { ": " (comment) } }
             }
             @if guard.state == GuardState::Pending && may_end {
-                div.row { (button("confirm", "Confirm")) (button("undo", "Undo now")) }
+                div.row { (button("confirm", confirm)) (button("undo", undo)) }
             }
         }
+    }
+}
+
+fn stages(rollout: &Rollout, state: GuardState) -> Markup {
+    let warning = rollout.warning.as_ref().filter(|_| state == GuardState::Pending);
+    html! {
+        @for (at, stage) in rollout.stages.iter().enumerate() {
+            @let has_passed = at + 1 < rollout.stages.len() || state == GuardState::Passed;
+            div { "Stage " (at + 1) ": " (stage.scope()) @if has_passed { " (passed)" } }
+        }
+        @if let Some(warning) = warning { div { "Warning: " (warning) } }
     }
 }

@@ -26,12 +26,12 @@ pub(super) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResul
 async fn list(request: &PageRequest) -> PageResult {
     let guards: GuardList = request.api.get_as("/troop/guards").await?;
     let about = html! {
-        "Changes that the cluster undoes by itself if errors rise, or if nobody confirms them." (manual_link("guides/guarded-changes"))
+        "Changes that the cluster tries on some nodes first, or undoes by itself if errors rise, or if nobody confirms them." (manual_link("guides/safe-changes"))
     };
     let content = html! {
         (heading("Guarded changes", &about, &html! {}))
         section #guarded data-live data-every="2" {
-            @if guards.data.is_empty() { p.empty { "There are none yet. Every form offers a guard beside its comment." } }
+            @if guards.data.is_empty() { p.empty { "There are none yet. Every form offers a roll-out and a guard beside its comment." } }
             @for guard in &guards.data { (banner(guard, &request.api)) }
         }
     };

@@ -478,6 +478,41 @@ mod tests {
         assert_eq!(send(&format!("name=a&{seen}")).status(), 303);
     }
 
+    fn with_rollout(request: &Request<Bytes>) -> Response {
+        let stage = |percent: u8| json!({ "nodes": [{ "id": 1, "name": "blue" }], "percent": percent });
+        let guard = json!({
+            "revision": 8, "state": "pending", "reason": "r", "actor": "ann", "at": 1, "is_comparing": true,
+            "rollout": { "stages": [stage(10), stage(50)], "warning": "one process" },
+        });
+        match (request.uri().path(), request.uri().query()) {
+            ("/troop/guards", _) => json_response(200, &json!({ "data": [guard] })),
+            (_, Some("rollout=30s")) => {
+                let mut response = json_response(202, &json!({ "id": "7" }));
+                response.headers_mut().insert("x-troop-guard", 8_u64.into());
+                response
+            }
+            _ => with_requests(request),
+        }
+    }
+
+    #[test]
+    fn a_rollout_leads_to_its_stages_because_no_entity_has_changed_yet() {
+        let send = |form: &str| response_to(with_rollout, "/entities/routes/7/edit", Some(form));
+        let page = text(&send("name=a"));
+        let (_, seen) = page.split_once("name=\"change:seen\" value=\"").unwrap();
+        let saved = send(&format!("name=a&change:rollout=30s&change:seen={}", &seen[..16]));
+        assert_eq!(saved.headers()["location"], "/guards");
+        let page = text(&response_to(with_rollout, "/guards", None));
+        for part in [
+            "Roll-out 8 is not committed yet",
+            "Stage 1: 10 % of the connections of blue (passed)",
+            "Stage 2: 50 % of the connections of blue<",
+            "one process",
+        ] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+    }
+
     #[test]
     fn a_form_is_kept_when_the_cluster_cannot_save_it() {
         let refused = response_to(without_leader, "/entities/consumers/new", Some("username=ann"));
