@@ -110,6 +110,7 @@ mod response_settings;
 mod returning_edges;
 mod roles;
 mod rolling_restart;
+mod rollouts;
 mod route_by_header;
 mod route_transformer;
 mod router_flavors;
