@@ -10,6 +10,7 @@ pub mod order;
 pub mod restored;
 pub mod revisions;
 pub mod rollbacks;
+pub mod rollouts;
 pub mod set_full;
 pub mod wgl;
 

@@ -1,6 +1,9 @@
 //! Guarded changes. In each round a client creates a route that answers by itself (`request-termination`), changes its
 //! status with a guard, and follows the guard to its end. Meanwhile it may confirm the change, or write the same or
 //! another field. In the workload `guard` it sends traffic, and half of the changes fail it. In `confirm` time decides.
+//! `guard` has one more client, which makes roll-outs.
+
+mod rollout_client;
 
 use super::{
     client::{Client, Effect},
@@ -8,7 +11,10 @@ use super::{
     interface::{OperationOutcome, OperationSample, Task, Workload, WorkloadResult},
 };
 use crate::{
-    check::guards::{self, Change, Round, Write},
+    check::{
+        guards::{self, Change, Round, Write},
+        rollouts::Rollout,
+    },
     connection::{AdminRequest, Connection, Reply},
     history::{End, Nanos, nanos},
 };
@@ -58,6 +64,8 @@ struct Results {
     /// How often guards have ended in each state.
     states: BTreeMap<String, u64>,
     harmful: u64,
+    /// Their routes stay until the end of the run.
+    rollouts: Vec<Rollout>,
 }
 
 /// The route of a round.
@@ -101,16 +109,21 @@ impl Workload for Guards {
     }
 
     fn clients(&self, context: &RunContext) -> Vec<Task> {
+        let clients = CLIENTS + u64::from(self.shared.has_traffic);
         let task = |number: u64| -> Task {
-            let mut client = Client::new(context, self.shared.name, number, CLIENTS);
+            let mut client = Client::new(context, self.shared.name, number, clients);
             let shared = Arc::clone(&self.shared);
             Box::pin(async move {
                 while client.pause().await {
-                    shared.run_round(&mut client).await;
+                    if number < CLIENTS {
+                        shared.run_round(&mut client).await;
+                    } else {
+                        shared.run_rollout(&mut client).await;
+                    }
                 }
             })
         };
-        (0..CLIENTS).map(task).collect()
+        (0..clients).map(task).collect()
     }
 
     fn settle(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
@@ -118,7 +131,7 @@ impl Workload for Guards {
     }
 
     fn finish<'a>(&'a self, _: &'a RunContext) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>> {
-        Box::pin(async {})
+        Box::pin(self.shared.check_rollouts_everywhere())
     }
 
     fn evaluate(&self) -> WorkloadResult {
@@ -231,32 +244,12 @@ impl Shared {
         route: &TestRoute,
         revision: u64,
     ) -> Option<(Option<(String, u64)>, Nanos, Option<bool>)> {
-        let rivals = [Rival::Confirm, Rival::SameField, Rival::OtherField];
-        let mut rival = rivals
-            .get(client.random.random_range(0..rivals.len() + 2))
-            .copied();
-        let due = Instant::now() + RIVAL_DELAY_MAX.mul_f64(client.random.random_range(0.0..1.0));
+        let (mut rival, due) = Rival::choose(client, RIVAL_DELAY_MAX);
         let (path, mut confirmation) = (format!("/troop/guards/{revision}"), None);
         loop {
             self.send_traffic(client, route, REQUESTS.1).await;
-            match rival.take_if(|_| Instant::now() >= due) {
-                Some(Rival::Confirm) => {
-                    let request = AdminRequest::new(Method::POST, format!("{path}/confirm"));
-                    confirmation = match self.send(client, request, &[200, 409]).await {
-                        End::Ok(reply) => (reply.status == 200).then_some(true),
-                        End::Info(_) => Some(false),
-                        End::Fail(_) => None,
-                    };
-                }
-                Some(Rival::SameField) => {
-                    let request = route.patch("", "same field", json!({"status_code": RIVAL_STATUS}));
-                    self.send(client, request, &[200]).await;
-                }
-                Some(Rival::OtherField) => {
-                    let request = route.patch("", "other field", json!({"message": "other"}));
-                    self.send(client, request, &[200]).await;
-                }
-                None => {}
+            if let Some(rival) = rival.take_if(|_| Instant::now() >= due) {
+                confirmation = self.interfere(client, route, &path, rival).await;
             }
             let reply = self.read(client, &path).await?;
             let (guard, seen) = (reply.json(), self.context.clock.now());
@@ -272,6 +265,30 @@ impl Shared {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns the member `confirmation` of a [`Round`].
+    async fn interfere(
+        &self,
+        client: &mut Client,
+        route: &TestRoute,
+        guard: &str,
+        rival: Rival,
+    ) -> Option<bool> {
+        let request = match rival {
+            Rival::Confirm => {
+                let request = AdminRequest::new(Method::POST, format!("{guard}/confirm"));
+                return match self.send(client, request, &[200, 409]).await {
+                    End::Ok(reply) => (reply.status == 200).then_some(true),
+                    End::Info(_) => Some(false),
+                    End::Fail(_) => None,
+                };
+            }
+            Rival::SameField => route.patch("", "same field", json!({"status_code": RIVAL_STATUS})),
+            Rival::OtherField => route.patch("", "other field", json!({"message": "other"})),
+        };
+        self.send(client, request, &[200]).await;
+        None
     }
 
     /// The writes of the plugin after its creation, oldest first.
@@ -364,6 +381,9 @@ impl Shared {
             if last.as_array().is_some_and(Vec::is_empty) {
                 return;
             }
+            for guard in last.as_array().cloned().unwrap_or_default() {
+                self.abort_if_waiting(&mut client, &guard).await;
+            }
             sleep(POLL_INTERVAL).await;
         }
         let text = format!("guards do not end in a healthy cluster: {last}");
@@ -371,6 +391,16 @@ impl Shared {
             .workload
             .findings
             .violated("guards", "end of the run", 0, text);
+    }
+}
+
+impl Rival {
+    /// Perhaps one, and its time.
+    fn choose(client: &mut Client, delay_max: Duration) -> (Option<Rival>, Instant) {
+        let rivals = [Rival::Confirm, Rival::SameField, Rival::OtherField];
+        let rival = rivals.get(client.random.random_range(0..rivals.len() + 2));
+        let delay = delay_max.mul_f64(client.random.random_range(0.0..1.0));
+        (rival.copied(), Instant::now() + delay)
     }
 }
 
