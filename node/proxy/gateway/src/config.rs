@@ -62,6 +62,8 @@ pub(crate) struct CompiledConfig {
     pub revision: Revision,
     /// The roll-out whose pending change is laid over that revision.
     pub rollout: Option<u64>,
+    /// The [`troop_store::Store::generation`] of its state. Revisions of different ones cannot be compared.
+    pub generation: u64,
     /// Nothing was loaded yet, so a request without a route may have one in the store.
     pub is_missing: bool,
     /// Routes without listeners whose service exists and is enabled.

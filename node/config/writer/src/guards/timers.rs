@@ -8,18 +8,18 @@ use std::{
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
-use troop_store::Revision;
+use uuid::Uuid;
 
-/// For each change, a moment and the time that had passed by then.
+/// For each change, a moment and the time that had passed by then. By id: a replaced state uses revisions again.
 #[derive(Default)]
-pub struct GuardTimers(Mutex<HashMap<Revision, (Instant, Duration)>>);
+pub struct GuardTimers(Mutex<HashMap<Uuid, (Instant, Duration)>>);
 
 impl GuardTimers {
     /// `now` must be taken after the guard was read.
     pub fn elapsed(&self, guard: &StoredGuard, now: Instant) -> Duration {
         let stored = Duration::from_millis(guard.row.elapsed_ms);
         let mut timers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let timer = timers.entry(guard.revision).or_insert((now, stored));
+        let timer = timers.entry(guard.row.id).or_insert((now, stored));
         let own = timer.1 + now.saturating_duration_since(timer.0);
         if own < stored {
             *timer = (now, stored);
@@ -30,7 +30,7 @@ impl GuardTimers {
     /// Forgets all other guards.
     pub fn retain(&self, pending: &[StoredGuard]) {
         let mut timers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        timers.retain(|revision, _| pending.iter().any(|guard| guard.revision == *revision));
+        timers.retain(|id, _| pending.iter().any(|guard| guard.row.id == *id));
     }
 }
 
@@ -38,10 +38,11 @@ impl GuardTimers {
 mod tests {
     use super::*;
     use serde_json::json;
+    use troop_store::Revision;
 
     fn guard(elapsed_s: u64) -> StoredGuard {
         let row = json!({
-            "version": 1, "id": uuid::Uuid::nil(), "actor": "", "role": "", "at_ms": 0,
+            "version": 1, "id": Uuid::nil(), "actor": "", "role": "", "at_ms": 0,
             "elapsed_ms": elapsed_s * 1_000, "is_comparing": false, "state": "pending", "reason": "",
         });
         StoredGuard {
@@ -49,6 +50,14 @@ mod tests {
             modified: Revision::new(5),
             row: serde_json::from_value(row).expect("a row"),
         }
+    }
+
+    #[test]
+    fn another_guard_with_the_same_revision_has_its_own_timer() {
+        let (timers, now, mut other) = (GuardTimers::default(), Instant::now(), guard(0));
+        other.row.id = Uuid::from_u128(1);
+        assert_eq!(timers.elapsed(&guard(10), now).as_secs(), 10);
+        assert_eq!(timers.elapsed(&other, now), Duration::ZERO);
     }
 
     #[test]

@@ -108,7 +108,11 @@ impl RolloutContext {
                 return Ok(());
             }
             // The events of the commit may be still to come. Clients must not get the old configuration until then.
-            if !is_overwritten && page.upto < *attempt.gone_at.get_or_insert(view.revision()) {
+            // Only a served change waits: a failed one may be of a replaced state, whose revision never comes.
+            if attempt.overlay().is_some()
+                && !is_overwritten
+                && page.upto < *attempt.gone_at.get_or_insert(view.revision())
+            {
                 return Ok(());
             }
         }

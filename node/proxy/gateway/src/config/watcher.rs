@@ -150,14 +150,19 @@ impl ConfigWatcher {
     /// revision of the state. Blocks, so it must run on a blocking thread of the control runtime.
     pub fn load_all(&self) -> Result<Revision, ViewError> {
         let started = Instant::now();
-        let mut with_secrets = Vec::new();
+        let (mut with_secrets, generation) = (Vec::new(), self.store.generation());
         let (builder, plugins, revision) = read(&*self.store, |view| {
             let plugins = self.plugins.load(view)?;
             if !self.guard.begin_load(view)? {
                 return Ok((None, plugins, view.revision()));
             }
-            let mut builder =
-                ConfigBuilder::new(CompiledConfig::default(), self.plugin_registry_of(&plugins));
+            let mut builder = ConfigBuilder::new(
+                CompiledConfig {
+                    generation,
+                    ..CompiledConfig::default()
+                },
+                self.plugin_registry_of(&plugins),
+            );
             for schema in CONFIG_ENTITIES {
                 for row in scan_all(view, &Key::record(schema, &[]), SCAN_ROWS) {
                     let bytes = row?.1.value;

@@ -56,6 +56,7 @@ struct Loss {
     /// Has only the route, as it was.
     former: Router<()>,
     revision: u64,
+    generation: u64,
     seen_at: Instant,
     /// With the revision for which it was made: the search for the nearest route reads all routes.
     text: Option<(u64, String)>,
@@ -63,6 +64,9 @@ struct Loss {
 
 fn look(mut losses: Vec<Loss>, config: &CompiledConfig, recent: &RecentRequests) -> Vec<Loss> {
     let now = Instant::now();
+    for loss in losses.extract_if(.., |loss| loss.generation != config.generation) {
+        incident::resolve(RouteLost, (loss.route.settings.id, loss.revision));
+    }
     let lately = recent.within(LATELY, now);
     let mut unrouted = lately.clone();
     unrouted.retain(|(request, _)| request.route.is_none() && !may_match(&config.router, request));
@@ -110,6 +114,7 @@ fn add_losses(losses: &mut Vec<Loss>, config: &CompiledConfig, recent: &RecentRe
                 route: Arc::clone(route),
                 former,
                 revision: change.revision,
+                generation: config.generation,
                 seen_at: now,
                 text: None,
             });

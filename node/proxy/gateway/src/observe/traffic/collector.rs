@@ -89,13 +89,17 @@ impl TrafficCollector {
     ) {
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut failures = Failures::default();
+        let (mut failures, mut generation) = (Failures::default(), 0);
         loop {
             let work = tokio::select! {
                 Some(tallies) = batches.recv() => Work::Tallies(tallies),
                 Some(json) = deliveries.recv() => Work::Delivery(json),
                 _ = seconds.tick() => Work::Second,
             };
+            let current = self.config.load().generation;
+            if std::mem::replace(&mut generation, current) != current {
+                failures = Failures::default();
+            }
             let collector = Arc::clone(&self);
             let working = spawn_blocking(move || {
                 collector.work(work, &mut failures);
