@@ -33,6 +33,8 @@ const LOADING_MAX_MS: u64 = 120_000;
 const OVERTIME_MAX_MS: u64 = 600_000;
 /// The nodes of the stage tell by these writes that an abort would reach them.
 const STORED_EVERY_MS: u64 = 2_000;
+/// After so long without such a write, the nodes of the stage have dropped the change.
+const UNDECIDED_MAX_MS: u64 = 30_000;
 /// The traffic by which nodes are chosen.
 const RECENT_S: u64 = 60;
 /// With more routes than this, the query asks for all, so that it stays small.
@@ -67,18 +69,43 @@ pub(crate) fn deadline_ms(row: &GuardRow, rollout: &RolloutRow) -> u64 {
     }
 }
 
+/// A roll-out that the leader cannot decide on is aborted, because it keeps all others from starting.
 pub(super) async fn check_rollout(
     api: &ApiContext,
     watch: &mut Option<RolloutWatch>,
+    guard: StoredGuard,
+    elapsed: Duration,
+) -> Result<(), ApiError> {
+    let watch = match watch.take().filter(|known| known.revision == guard.revision) {
+        Some(known) => watch.insert(known),
+        None => match RolloutWatch::new(api, guard.clone()).await {
+            Ok(new) => watch.insert(new),
+            Err(error) => {
+                return abort(
+                    api,
+                    &guard,
+                    &format!("the leader cannot read the change: {error}"),
+                )
+                .await;
+            }
+        },
+    };
+    match take_step(api, watch, guard.clone(), elapsed).await {
+        Err(error) if elapsed >= Duration::from_millis(guard.row.elapsed_ms + UNDECIDED_MAX_MS) => {
+            abort(api, &guard, &format!("the leader cannot decide on it: {error}")).await
+        }
+        result => result,
+    }
+}
+
+async fn take_step(
+    api: &ApiContext,
+    watch: &mut RolloutWatch,
     mut guard: StoredGuard,
     elapsed: Duration,
 ) -> Result<(), ApiError> {
     let Some(mut rollout) = guard.row.rollout.clone() else {
         return Ok(());
-    };
-    let watch = match watch.take().filter(|known| known.revision == guard.revision) {
-        Some(known) => watch.insert(known),
-        None => watch.insert(RolloutWatch::new(api, guard.clone()).await?),
     };
     let stored_ms = std::mem::replace(&mut guard.row.elapsed_ms, elapsed.as_millis() as u64);
     let step = watch.decide(api, &mut guard, &mut rollout).await?;
@@ -115,7 +142,12 @@ pub(super) async fn check_rollout(
         },
         Step::Abort(_) => reason,
     };
-    if let Some(revision) = keep(api, &guard, (GuardState::Undone, &reason), ACTOR).await? {
+    abort(api, &guard, &reason).await
+}
+
+async fn abort(api: &ApiContext, guard: &StoredGuard, reason: &str) -> Result<(), ApiError> {
+    let name = guard.revision.get();
+    if let Some(revision) = keep(api, guard, (GuardState::Undone, reason), ACTOR).await? {
         tracing::warn!(rollout = name, reason, "a roll-out was aborted");
         audit(api, (name, "undo"), revision);
     }

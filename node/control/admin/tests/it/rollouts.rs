@@ -376,3 +376,15 @@ async fn a_rollout_is_committed_only_with_the_rights_that_its_role_has_then() {
         )
         .await;
 }
+
+#[tokio::test]
+async fn a_rollout_whose_change_cannot_be_read_is_aborted() {
+    let mut cluster = Cluster::new().await;
+    cluster.begin("PATCH", "/services/s", json!({"port": 81})).await;
+    cluster.apply(Op::Put {
+        key: Key::system(ROLLOUT_TABLE, &[0; 4]),
+        value: Vec::new().into(),
+    });
+    cluster.after(0, "undone", "cannot read the change").await;
+    cluster.begin("PATCH", "/services/s", json!({"port": 82})).await;
+}
