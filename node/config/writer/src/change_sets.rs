@@ -2,8 +2,8 @@
 //! validated without adding defaults. Abandoned change sets are removed when a new one is opened.
 
 use crate::{
-    author::Author, error::ChangeError, idempotency::applied_rows, roles::Approval, staging::Staging,
-    writer::Writer,
+    author::Author, error::ChangeError, guards::GuardRequest, idempotency::applied_rows, roles::Approval,
+    staging::Staging, writer::Writer,
 };
 use serde_json::Value;
 use std::{
@@ -125,8 +125,13 @@ impl ChangeSets {
         Ok(work.count)
     }
 
-    /// Applies a change set if the configuration is as it was read. Returns the revision, and the number of changes.
-    pub async fn commit(&self, writer: &Writer, id: &str) -> Result<(Revision, usize), ChangeError> {
+    /// Applies a change set if the configuration is as it was read. Returns the revision, the number of changes, and
+    /// the guard that has begun.
+    pub async fn commit(
+        &self,
+        writer: &Writer,
+        id: &str,
+    ) -> Result<(Revision, usize, Option<GuardRequest>), ChangeError> {
         let Writer {
             store, catalog, role, ..
         } = writer;
@@ -156,8 +161,9 @@ impl ChangeSets {
             staging.discard().await;
             return Err(error);
         }
+        let guard = staging.guard();
         let revision = staging.commit(open.since).await?;
-        Ok((revision.ok_or_else(|| open.changed_meanwhile())?, count))
+        Ok((revision.ok_or_else(|| open.changed_meanwhile())?, count, guard))
     }
 
     pub async fn discard(&self, id: &str) -> Result<(), ChangeError> {

@@ -11,7 +11,7 @@ use crate::{
     error::ChangeError,
     feature_level::{highest_mark, raise_before_chunks},
     growth::Growth,
-    guards::PENDING_MAX_BYTES,
+    guards::{GuardRequest, PENDING_MAX_BYTES},
     request_ids::RequestIds,
     roles::Role,
 };
@@ -118,6 +118,11 @@ impl Staging {
     /// Applies the change set only if this holds. For system rows, whose changes it would not notice otherwise.
     pub fn require(&mut self, condition: Guard) {
         self.required.push(condition);
+    }
+
+    /// The guard that the commit will begin.
+    pub(crate) fn guard(&self) -> Option<GuardRequest> {
+        self.author.guard.clone().filter(|_| !self.written.is_empty())
     }
 
     /// Adds the guard that the author has asked for, after all changes. If that fails, the chunks are deleted.

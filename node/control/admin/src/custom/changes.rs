@@ -7,7 +7,7 @@ use crate::{
     access::Needs,
     context::ApiContext,
     custom::{
-        guards::announce,
+        guards::mark,
         row::{Content, EndpointDef, handler},
     },
     endpoint::ApiRequest,
@@ -131,7 +131,7 @@ async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let (revision, count) = api.change_sets.commit(&api.writer(), request.param(0)).await?;
+    let (revision, count, guard) = api.change_sets.commit(&api.writer(), request.param(0)).await?;
     let info = api.wait_served(request, revision).await?;
     let document = json!(CommittedChangeSet {
         revision: revision.get(),
@@ -139,7 +139,9 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         warnings: warnings_of(api, revision),
     });
     let mut response = info.on(response::ok(&document));
-    announce(api, &mut response, revision, |_| true);
+    if let Some(guard) = guard {
+        mark(&mut response, revision, guard.rollout.is_some());
+    }
     Ok(response)
 }
 

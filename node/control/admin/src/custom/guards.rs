@@ -68,24 +68,15 @@ pub(crate) async fn guarded(
         // Only its own write can be ahead of this node.
         mark(&mut response, revision, true);
     }
-    announce(api, &mut response, revision, is_own);
+    let stored = read(&*api.whole_store, |view| StoredGuard::find(view, revision));
+    if let Some(stored) = stored.ok().flatten().filter(is_own) {
+        mark(&mut response, revision, stored.row.rollout.is_some());
+    }
     Ok(response)
 }
 
-/// Names the guard of this revision in the response, if `is_own`. A roll-out is only accepted: no entity has changed.
-pub(super) fn announce(
-    api: &ApiContext,
-    response: &mut Response,
-    revision: Revision,
-    is_own: impl FnOnce(&StoredGuard) -> bool,
-) {
-    let stored = read(&*api.whole_store, |view| StoredGuard::find(view, revision));
-    if let Some(stored) = stored.ok().flatten().filter(is_own) {
-        mark(response, revision, stored.row.rollout.is_some());
-    }
-}
-
-fn mark(response: &mut Response, revision: Revision, is_rollout: bool) {
+/// Names the guard of this revision in the response. A roll-out is only accepted: no entity has changed.
+pub(super) fn mark(response: &mut Response, revision: Revision, is_rollout: bool) {
     response.headers_mut().insert(GUARD_HEADER, revision.get().into());
     if is_rollout {
         *response.status_mut() = StatusCode::ACCEPTED;

@@ -7,7 +7,7 @@ use crate::{
     writes::{revision, service, test_admin},
 };
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use troop_api_types::{
     guards::{RolloutNodeState, RolloutReport},
     traffic::{TrafficEntity, TrafficReport, TrafficRow, TrafficStats},
@@ -387,4 +387,23 @@ async fn a_rollout_whose_change_cannot_be_read_is_aborted() {
     });
     cluster.after(0, "undone", "cannot read the change").await;
     cluster.begin("PATCH", "/services/s", json!({"port": 82})).await;
+}
+
+#[tokio::test]
+async fn a_node_that_lags_names_the_rollout_of_a_change_set() {
+    let (admin, store) = TestAdmin::behind();
+    let made = admin.post("/services", service("s")).await.body;
+    let open = json!({"revision": read(&*store, |view| view.revision().get())});
+    let set = admin.post("/troop/changes?rollout=5s", open).await.body;
+    let path = format!("/troop/changes/{}", set["id"].as_str().unwrap());
+    let changes = json!({"changes": [{"entity": "services", "id": made["id"], "after": null}]});
+    admin.post(&path, changes).await;
+    store.slow.store(true, Ordering::SeqCst);
+    let path = format!("{path}/commit?wait=local&timeout=0");
+    let response = admin.post(&path, json!({})).await;
+    assert_eq!(response.status, 202, "{response:?}");
+    assert_eq!(
+        response.header("x-troop-guard"),
+        response.body["revision"].to_string()
+    );
 }
