@@ -7,6 +7,7 @@ mod ending;
 mod judge;
 mod measures;
 mod observation;
+mod plugin_secrets;
 mod rollout;
 mod stages;
 mod touched_routes;

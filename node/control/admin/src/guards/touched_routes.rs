@@ -1,7 +1,10 @@
 //! The routes whose requests a change may affect, and by which ways. What belongs to no route, service
 //! or upstream, such as a global plugin or a credential, touches all routes that the role of the author sees.
 
-use super::ways::{Versions, Ways, changed_fields, is_about_callers, revokes};
+use super::{
+    plugin_secrets::PluginSecrets,
+    ways::{Versions, Ways, changed_fields, is_about_callers, revokes},
+};
 use crate::{
     error::ApiError,
     history::{ChangedRecords, RecordFilter},
@@ -9,7 +12,7 @@ use crate::{
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_catalog::{Catalog, parent_id};
-use troop_schema::{Descriptors, Effect, Record, backend_services};
+use troop_schema::{Descriptors, Effect, Record, Registry, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision};
 use troop_writer::{
@@ -94,6 +97,7 @@ struct Parents {
     upstreams: HashMap<Uuid, Ways>,
     upstream_names: HashMap<String, Ways>,
     certificates: HashSet<Uuid>,
+    secrets: PluginSecrets,
 }
 
 impl TouchedRoutes {
@@ -106,13 +110,7 @@ impl TouchedRoutes {
         let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
         for record in ChangedRecords::between(history, registry, range, &RecordFilter::default())?.records {
             let versions = [record.before(history)?, record.after(history)?];
-            touched.add(
-                &mut parents,
-                registry.descriptors(),
-                record.entity,
-                record.id,
-                &versions,
-            );
+            touched.add(&mut parents, registry, record.entity, record.id, &versions);
         }
         touched.finish(parents, catalog, view, guard)
     }
@@ -133,13 +131,7 @@ impl TouchedRoutes {
             } else {
                 let stored = |view: &dyn ReadView| catalog.stored(view, entity, id, now_ms());
                 let versions = [stored(view)?, stored(&changed)?];
-                touched.add(
-                    &mut parents,
-                    catalog.registry().descriptors(),
-                    entity,
-                    id,
-                    &versions,
-                );
+                touched.add(&mut parents, catalog.registry(), entity, id, &versions);
             }
         }
         touched.finish(parents, catalog, &changed, guard)
@@ -168,6 +160,7 @@ impl TouchedRoutes {
         view: &dyn ReadView,
         guard: &StoredGuard,
     ) -> Result<Self, ApiError> {
+        self.revokes |= parents.secrets.is_any_revoked();
         // The reason of an undo names a route, and the author reads it.
         let role = Role::find(view, &guard.row.role)?.unwrap_or_else(Role::none);
         if let Some(rights) = role.limits().filter(|rights| !rights.all) {
@@ -190,11 +183,12 @@ impl TouchedRoutes {
     fn add(
         &mut self,
         parents: &mut Parents,
-        plugins: &Descriptors,
+        registry: &Registry,
         entity: &str,
         id: Uuid,
         versions: &Versions,
     ) {
+        let plugins = registry.descriptors();
         let ways = Ways::of_change(plugins, entity, versions);
         self.is_compiled |= COMPILED.contains(&entity);
         for record in versions.iter().flatten() {
@@ -246,7 +240,10 @@ impl TouchedRoutes {
             }
             ("certificates", _) => parents.certificates.extend([id]),
             ("listeners", [Some(_), _]) => self.narrows_all = true,
-            ("plugins", _) => self.add_plugin(plugins, versions),
+            ("plugins", _) => {
+                parents.secrets.add(registry, versions);
+                self.add_plugin(plugins, versions);
+            }
             _ => {}
         }
     }

@@ -407,3 +407,22 @@ async fn a_node_that_lags_names_the_rollout_of_a_change_set() {
         response.body["revision"].to_string()
     );
 }
+
+#[tokio::test]
+async fn errors_do_not_bring_the_secret_of_a_plugin_back() {
+    for (config, state, secret) in [
+        (json!({"secret_v1": "new"}), "undo_failed", "new"),
+        (json!({"tolerance_second": 1}), "undone", "old"),
+    ] {
+        let mut cluster = Cluster::new().await;
+        let plugin = json!({"name": "standard-webhooks", "config": {"secret_v1": "old"}});
+        let made = cluster.admin.post("/services/s/plugins", plugin).await.body;
+        let path = format!("/plugins/{}", made["id"].as_str().unwrap());
+        let (guarded, body) = (format!("{path}?guard=30m"), json!({"config": config}));
+        let response = cluster.admin.send("PATCH", &guarded, Some(body)).await;
+        cluster.rollout = response.header("x-troop-guard").parse().unwrap();
+        cluster.serve([10, 530]);
+        cluster.after(0, state, "5xx").await;
+        assert_eq!(cluster.admin.get(&path).await.body["config"]["secret_v1"], secret);
+    }
+}

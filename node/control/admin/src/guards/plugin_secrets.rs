@@ -1,0 +1,70 @@
+//! Whether a change revokes a credential in the configuration of a plugin that may decide who gets in. Such a credential
+//! is whatever readers see as asterisks, or a reference to a vault.
+
+use super::ways::Versions;
+use serde_json::Value;
+use std::collections::{BTreeSet, HashMap};
+use troop_schema::{Effect, Record, Registry};
+
+type Secrets = BTreeSet<String>;
+
+#[derive(Default)]
+pub(super) struct PluginSecrets {
+    is_replaced: bool,
+    /// By the name of the plugin. A deletion alone shuts nobody out, but one instance may take the place of another.
+    deleted: HashMap<String, Secrets>,
+    created: HashMap<String, Secrets>,
+}
+
+impl PluginSecrets {
+    /// Takes a changed instance.
+    pub(super) fn add(&mut self, registry: &Registry, versions: &Versions) {
+        match versions.each_ref().map(|own| secrets_of(registry, own.as_ref()?)) {
+            [Some((_, old)), Some((_, new))] => self.is_replaced |= !old.is_subset(&new),
+            [Some((name, old)), None] => self.deleted.entry(name).or_default().extend(old),
+            [None, Some((name, new))] => self.created.entry(name).or_default().extend(new),
+            [None, None] => {}
+        }
+    }
+
+    pub(super) fn is_any_revoked(&self) -> bool {
+        let mut deleted = self.deleted.iter();
+        self.is_replaced
+            || deleted.any(|(name, old)| self.created.get(name).is_some_and(|new| !old.is_subset(new)))
+    }
+}
+
+/// With the name of the plugin.
+fn secrets_of(registry: &Registry, plugin: &Record) -> Option<(String, Secrets)> {
+    let name = plugin.get("name")?.as_str()?;
+    let effect = registry.descriptors().of_instance(plugin).effect;
+    // The secret of `session` signs cookies, which other plugins accept.
+    if !effect.controls_access() && effect != Effect::Unknown && name != "session" {
+        return None;
+    }
+    let shown = registry.redacted(registry.entity("plugins")?, plugin.clone());
+    let mut found = Secrets::new();
+    collect(plugin.get("config")?, shown.get("config")?, &mut found);
+    Some((name.to_owned(), found))
+}
+
+fn collect(value: &Value, shown: &Value, found: &mut Secrets) {
+    match value {
+        Value::Object(members) => {
+            // No client gets in with the password of Redis.
+            for (name, inner) in members.iter().filter(|(name, _)| !name.contains("redis")) {
+                collect(inner, shown.get(name).unwrap_or(shown), found);
+            }
+        }
+        Value::Array(list) => {
+            for (at, inner) in list.iter().enumerate() {
+                collect(inner, shown.get(at).unwrap_or(shown), found);
+            }
+        }
+        // By lines, so that a further user in a file of passwords revokes nothing.
+        Value::String(text) if value != shown || text.starts_with("{vault://") => {
+            found.extend(text.lines().map(str::to_owned));
+        }
+        _ => {}
+    }
+}
