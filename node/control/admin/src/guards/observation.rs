@@ -3,7 +3,7 @@
 //! revision, so there the time decides.
 
 use super::{
-    comparison::{Evidence, Finding, RouteCounts, compare, sum},
+    comparison::{Evidence, Finding, REQUESTS_MIN, RouteCounts, compare, sum},
     measures::Side,
     touched_routes::TouchedRoutes,
     ways::Ways,
@@ -132,6 +132,15 @@ fn judge(
         traffic,
     };
     let mut text = wording.result(finding, doubt);
+    if let Some(routes) = touched.with_code.as_ref().filter(|_| finding == Finding::Steady) {
+        let tried = sum(evidence.routes.iter().filter(|route| routes.contains(&route.id)));
+        let requests = tried.after.requests;
+        if requests < REQUESTS_MIN {
+            finding = Finding::TooLittleTraffic;
+            text =
+                format!("too little traffic: {requests} requests ran the new code, and {REQUESTS_MIN} must");
+        }
+    }
     if touched.revokes && !matches!(finding, Finding::Steady | Finding::TooLittleTraffic) {
         text += if touched.goes_beyond_callers && before_s.is_none() {
             "; the credentials that it was to revoke are still valid"

@@ -248,10 +248,12 @@ impl RolloutWatch {
         rollout: &mut RolloutRow,
         now_ms: u64,
     ) -> Result<Option<Step>, ApiError> {
-        let is_listed = !self.touched.is_all && self.touched.routes.len() <= LISTED_ROUTES_MAX;
+        let with_code = self.touched.with_code.as_ref();
+        let routes = with_code.unwrap_or(&self.touched.routes);
+        let is_listed = (with_code.is_some() || !self.touched.is_all) && routes.len() <= LISTED_ROUTES_MAX;
         let query = |is_listed: bool| TrafficQuery {
             group: TrafficGroup::Routes,
-            routes: is_listed.then(|| self.touched.routes.iter().copied().collect()),
+            routes: is_listed.then(|| routes.iter().copied().collect()),
             window_s: RECENT_S,
             ..TrafficQuery::default()
         };

@@ -11,7 +11,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use troop_catalog::{Catalog, parent_id};
+use troop_catalog::{Catalog, PLUGIN_CODE, PluginCode, parent_id};
 use troop_schema::{Descriptors, Effect, Record, Registry, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision};
@@ -80,6 +80,8 @@ pub(super) struct TouchedRoutes {
     pub(super) revokes: bool,
     /// It can also do harm by other records than consumers and their credentials.
     pub(super) goes_beyond_callers: bool,
+    /// The routes that run changed code. `None` if all do, or the plugin has no instance.
+    pub(super) with_code: Option<HashSet<Uuid>>,
     /// The author does not see all routes.
     is_limited: bool,
     ways: HashMap<Uuid, Ways>,
@@ -125,7 +127,8 @@ impl TouchedRoutes {
         let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
         let changed = change.over(view);
         for (entity, id, _) in change.records() {
-            if entity == "lua_plugins" {
+            if entity == PLUGIN_CODE {
+                touched.with_code = Self::with_plugin(catalog, &changed, id)?;
                 (touched.is_all, touched.ways_to_all, touched.goes_beyond_callers) = (true, Ways::ALL, true);
                 (touched.changes_global_plugins, touched.affects_handshakes) = (true, true);
             } else {
@@ -151,6 +154,30 @@ impl TouchedRoutes {
 
     pub(super) fn moves_requests(&self) -> bool {
         !self.narrowed.is_empty() || !self.widened.is_empty()
+    }
+
+    fn with_plugin(
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        code: Uuid,
+    ) -> Result<Option<HashSet<Uuid>>, ApiError> {
+        let (mut users, mut parents) = (TouchedRoutes::default(), Parents::default());
+        catalog.each(view, "plugins", now_ms(), &mut |id, plugin| {
+            let name = plugin.get("name").and_then(Value::as_str);
+            if name.map(PluginCode::id) == Some(code) && is_enabled(&plugin) {
+                users.add(
+                    &mut parents,
+                    catalog.registry(),
+                    "plugins",
+                    id,
+                    &[None, Some(plugin)],
+                );
+            }
+            Ok(())
+        })?;
+        users.add_routes_of(parents, catalog, view)?;
+        let is_listed = !users.is_all && !users.ways.is_empty();
+        Ok(is_listed.then(|| users.ways.into_keys().collect()))
     }
 
     fn finish(

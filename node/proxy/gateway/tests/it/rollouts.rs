@@ -305,6 +305,14 @@ async fn uploaded_code_is_served_unless_it_cannot_be_compiled() {
     test.draft.insert("plugins", json!({"name": "answer"})).await;
     test.commit().await;
     upload(&test.draft, "answer", "two").await;
+    test.stage(50).await;
+    for version in ["two", "one", "two"] {
+        until(version, async || {
+            get(test.node.address(), "/x", "").await.text() == version
+        })
+        .await;
+    }
+    test.abort().await;
     test.stage(100).await;
     assert_eq!(get(test.node.address(), "/x", "").await.text(), "two");
     test.abort().await;
