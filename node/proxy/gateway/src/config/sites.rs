@@ -36,6 +36,12 @@ impl Site {
         Site::find_in(config, id).or_else(|| Site::find_in(&config.share.as_ref()?.1, id))
     }
 
+    pub fn is_in(&self, config: &CompiledConfig) -> bool {
+        let mut instances = config.instances.all();
+        (self.route.is_nil() || config.routes.contains_key(&self.route))
+            && instances.any(|one| std::ptr::addr_eq(Arc::as_ptr(&one.handler), self.handler.as_ptr()))
+    }
+
     fn find_in(config: &CompiledConfig, id: u64) -> Option<Site> {
         let instances = config.instances.all();
         // The tag that the route would have if the site were of this instance.

@@ -1,6 +1,7 @@
 //! Counts what the watchdog has found as traffic, for guards and roll-outs. A worker that is stuck counts nothing itself.
 
 use super::Watch;
+use crate::config::{CompiledConfig, sites::Site};
 use std::time::{Duration, Instant};
 use troop_api_types::signals::Signal;
 use troop_traffic::{Routing, Tally};
@@ -12,28 +13,77 @@ impl Watch {
             return;
         }
         self.next_count = now + Duration::from_secs(1);
-        let Some(routing) = self.config.upgrade().map(|config| config.load().routing()) else {
+        let Some(config) = self.config.upgrade().map(|config| config.load_full()) else {
             return;
         };
-        let stuck = self.workers.iter().filter(|worker| worker.progress.is_stuck());
-        let stuck = stuck.filter_map(|worker| match worker.progress.call() {
-            Some((id, _)) => self.find(id).map(|site| site.route),
-            None => Some(Uuid::nil()),
-        });
-        let tally = |route| {
-            let mut tally = Tally::new(Routing { route, ..routing }, None);
-            tally.signals.count(Signal::BusyWorker);
-            tally
-        };
-        let batch: Vec<Tally> = self
+        let mut batch: Vec<Tally> = self
             .refused()
-            .map(|shed| shed.site.route)
-            .chain(stuck)
-            .map(tally)
+            .flat_map(|shed| tallies(&config, Some(&shed.site)))
             .collect();
+        for worker in self.workers.iter().filter(|worker| worker.progress.is_stuck()) {
+            match worker.progress.call().map(|(id, _)| Site::find(&config, id)) {
+                // Its plugin is no longer configured.
+                Some(None) => {}
+                site => batch.extend(tallies(&config, site.flatten().as_ref())),
+            }
+        }
         if !batch.is_empty() {
             // If the queue is full, the next second says the same.
             _ = self.tallies.batches.try_send(batch);
         }
+    }
+}
+
+/// One for each side of a roll-out that has the site. Without a site, either may be the cause.
+fn tallies(config: &CompiledConfig, site: Option<&Site>) -> Vec<Tally> {
+    let route = site.map_or(Uuid::nil(), |site| site.route);
+    let tally = |side: &CompiledConfig| {
+        let mut tally = Tally::new(
+            Routing {
+                route,
+                ..side.routing()
+            },
+            None,
+        );
+        tally.signals.count(Signal::BusyWorker);
+        tally
+    };
+    let sides = config.share.iter().map(|(_, changed)| &**changed).chain([config]);
+    sides
+        .filter(|side| site.is_none_or(|site| site.is_in(side)))
+        .map(tally)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::{Arc, Weak};
+    use troop_plugin_api::{Handler, Phases};
+
+    struct Replaced;
+
+    impl Handler for Replaced {
+        fn phases(&self) -> Phases {
+            Phases::ACCESS
+        }
+    }
+
+    #[test]
+    fn a_busy_worker_counts_for_the_sides_that_can_be_the_cause() {
+        let [mut config, mut changed] = [CompiledConfig::default(), CompiledConfig::default()];
+        changed.rollout = Some(7);
+        config.share = Some((10, Arc::new(changed)));
+        let sides: Vec<u64> = tallies(&config, None)
+            .iter()
+            .map(|tally| tally.routing.rollout)
+            .collect();
+        assert_eq!(sides, [7, 0]);
+        let site = Site {
+            name: String::new(),
+            route: Uuid::nil(),
+            handler: Weak::<Replaced>::new(),
+        };
+        assert!(tallies(&config, Some(&site)).is_empty());
     }
 }
