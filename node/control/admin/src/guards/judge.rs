@@ -19,6 +19,7 @@ use std::{
 use troop_api_types::guards::GuardState;
 use troop_catalog::Catalog;
 use troop_store::{EventBody, ReadView, Revision, read, state_machine::RESTORED_CHANNEL};
+use troop_telemetry::background;
 use troop_writer::guards::StoredGuard;
 
 /// How often progress is stored while errors are compared, for those who follow it.
@@ -49,7 +50,10 @@ impl Judge {
     pub(crate) async fn check(&self, api: &ApiContext, is_leader: bool) {
         let mut pending = match read(&*api.whole_store, StoredGuard::pending) {
             Ok(pending) => pending,
-            Err(error) => return tracing::warn!(%error, "cannot read guarded changes"),
+            Err(error) => {
+                background::retrying("guarded changes cannot be read", &error);
+                return tracing::warn!(%error, "cannot read guarded changes");
+            }
         };
         api.guard_timers.retain(&pending);
         self.touched()
@@ -242,5 +246,9 @@ async fn end(api: &ApiContext, guard: StoredGuard, state: GuardState, reason: St
 }
 
 fn report(revision: Revision, error: &ApiError) {
+    background::retrying(
+        &format!("the guard of revision {revision} cannot be decided"),
+        error,
+    );
     tracing::warn!(revision = revision.get(), %error, "cannot decide on a guarded change; will retry");
 }

@@ -11,6 +11,9 @@ use std::{
 use tokio::time::sleep;
 use troop_plugin_api::{BackgroundTasks, LookupError};
 use troop_schema::Record;
+use troop_telemetry::background;
+
+const FAILURE: &str = "the metrics of deleted entities cannot be removed";
 
 /// Interval at which all entities are looked up in the store: 50,000 of them take it about a second.
 pub(super) const PAUSE: Duration = Duration::from_secs(60);
@@ -32,6 +35,10 @@ pub(super) async fn run_cleanup(
         tokio::select! {
             cleaned = clean(&metric_store, &*background_tasks) => if let Err(error) = cleaned {
                 tracing::warn!(%error, "cannot remove metrics of deleted entities; will retry");
+                let in_use = Arc::downgrade(&metric_store);
+                background::failed_while(FAILURE, &error, move || in_use.strong_count() > 0);
+            } else {
+                background::succeeded(FAILURE);
             },
             () = background_tasks.closing() => return,
         }

@@ -28,6 +28,8 @@ const READS_MAX: usize = 8;
 const ORDERS_MAX: usize = 8;
 /// Most certificates last for weeks. What is due before the next check has a time of its own.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
+/// After the list of names has failed. The verdict forgets a failure that is not repeated within 20 seconds.
+const LIST_RETRY: Duration = Duration::from_secs(5);
 /// A certificate that ends within this time is ordered again as soon as that is allowed.
 const URGENT_S: u64 = 6 * 3_600;
 
@@ -66,6 +68,7 @@ struct Worker {
 impl Worker {
     async fn work(self, mut inbox: mpsc::Receiver<Wish>) {
         let mut ticks = interval(CHECK_INTERVAL);
+        let (mut retries, mut has_list) = (interval(LIST_RETRY), true);
         let mut running: FuturesUnordered<BoxFuture<'static, (String, Option<u64>)>> =
             FuturesUnordered::new();
         let mut names = HashSet::new();
@@ -88,16 +91,24 @@ impl Worker {
                     None => continue,
                 },
                 _ = ticks.tick() => Wish::CheckAll,
+                _ = retries.tick(), if !has_list => {
+                    let listed = self.listed_names().await;
+                    retries.reset();
+                    if listed.is_none() {
+                        continue;
+                    }
+                    Wish::CheckAll
+                }
                 wish = inbox.recv(), if running.len() < WISHES_MAX => match wish {
                     Some(wish) => wish,
                     None => return,
                 },
             };
             match wish {
-                Wish::CheckAll => self.check_all().await,
+                Wish::CheckAll => has_list = self.check_all().await,
                 Wish::AskAgain => {
                     self.advisor.expire();
-                    self.check_all().await;
+                    has_list = self.check_all().await;
                 }
                 Wish::Read(name) => {
                     if let Err(error) = self.read(&name).await {
@@ -119,13 +130,19 @@ impl Worker {
         }
     }
 
-    /// Wishes for all names that are listed or have a certificate.
-    async fn check_all(&self) {
+    async fn listed_names(&self) -> Option<BTreeSet<String>> {
         let listed = self.remember().await;
-        let mut names = listed.unwrap_or_else(|error| {
+        if let Err(error) = &listed {
             tracing::warn!(%error, "the list of certificates cannot be read or written");
-            BTreeSet::new()
-        });
+            troop_telemetry::background::retrying("acme cannot read or write its list of names", error);
+        }
+        listed.ok()
+    }
+
+    /// Wishes for all names that are listed or have a certificate. Returns whether it had the stored list.
+    async fn check_all(&self) -> bool {
+        let listed = self.listed_names().await;
+        let (has_list, mut names) = (listed.is_some(), listed.unwrap_or_default());
         names.extend(self.known.certificates.load().keys().cloned());
         for instance in self.known.instances() {
             names.extend(instance.listed().cloned());
@@ -133,6 +150,7 @@ impl Worker {
         names
             .into_iter()
             .for_each(|name| self.known.wish(Wish::Get(name)));
+        has_list
     }
 
     /// Whether there is a certificate in the store.

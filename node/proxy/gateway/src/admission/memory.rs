@@ -42,6 +42,11 @@ impl MemoryWatch {
                 tracing::warn!("cannot read the memory in use; a new shortage is not noticed meanwhile");
             }
             was_read = percent.is_some();
+            // Other systems never have the file.
+            if !was_read && cfg!(target_os = "linux") {
+                let cause = "/proc/self/status cannot be read";
+                troop_telemetry::background::retrying("a shortage of memory is not noticed", &cause);
+            }
             let is_near = percent.is_some_and(|percent| percent >= WATCH_PERCENT);
             tokio::time::sleep(if is_near {
                 crate::timer::TICK
@@ -78,6 +83,14 @@ impl MemoryWatch {
 mod tests {
     use super::*;
     use troop_test_kit::raw_client::until;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn readings_that_keep_failing_are_named() {
+        tokio::spawn(MemoryWatch::default().follow(100, || None));
+        let named = || troop_telemetry::background::current().concat();
+        until("it is named", async || named().contains("shortage of memory")).await;
+    }
 
     #[tokio::test]
     async fn a_shortage_is_noticed_after_a_failed_reading() {
