@@ -1,6 +1,7 @@
 //! `oas-validation`: refuses requests that an OpenAPI document does not describe.
 
 mod handler;
+mod log_limit;
 mod operation;
 #[cfg(test)]
 mod tests;

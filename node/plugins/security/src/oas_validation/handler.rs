@@ -1,6 +1,6 @@
 //! Finds the operation by method and normalized path, then validates the parameters and the body.
 
-use super::operation::Operation;
+use super::{log_limit::LogLimit, operation::Operation};
 use crate::request_validator::{content_types::ContentType, json_schema, parameter::Place};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -14,6 +14,7 @@ use troop_plugins_shared::{
     stop::{Stop, finish},
 };
 use troop_schema::typedef;
+use troop_stdx::clock::now_s;
 use troop_web::query;
 
 const WRONG_PARAMETER: &str = "request param doesn't conform to schema";
@@ -48,6 +49,7 @@ pub(super) struct Validation {
     /// What all operations may have.
     common_headers: Vec<String>,
     common_arguments: Vec<String>,
+    log_limit: LogLimit,
 }
 
 impl Validation {
@@ -91,6 +93,7 @@ impl Validation {
             operations,
             common_headers,
             common_arguments: spec.credentials("query"),
+            log_limit: LogLimit::default(),
         })
     }
 
@@ -100,11 +103,15 @@ impl Validation {
 
     fn failure(&self, exchange: &Exchange<'_>, message: &'static str, reason: &str) -> Action {
         if self.config.notify_only_request_validation_failure {
+            let Some(left_out) = self.log_limit.admit(now_s()) else {
+                return Action::Continue;
+            };
             let (method, path) = (exchange.request.method(), exchange.request.raw_path());
             tracing::warn!(
                 method,
                 path,
                 reason,
+                left_out,
                 "a request does not fit the OpenAPI document"
             );
             return Action::Continue;

@@ -1,0 +1,32 @@
+//! One warning a second for an instance, because any client can cause them. The next one says how many were left out.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+#[derive(Default)]
+pub(super) struct LogLimit {
+    last_s: AtomicU64,
+    left_out: AtomicU64,
+}
+
+impl LogLimit {
+    /// If this warning is to be written: how many were not since the last.
+    pub(super) fn admit(&self, now_s: u64) -> Option<u64> {
+        if self.last_s.swap(now_s, Relaxed) == now_s {
+            self.left_out.fetch_add(1, Relaxed);
+            return None;
+        }
+        Some(self.left_out.swap(0, Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_warnings_of_a_second_are_counted() {
+        let limit = LogLimit::default();
+        let admitted = [1, 1, 1, 2, 9].map(|now_s| limit.admit(now_s));
+        assert_eq!(admitted, [Some(0), None, None, Some(2), Some(0)]);
+    }
+}
