@@ -3,7 +3,7 @@
 
 mod backends;
 
-use Expected::{Innocent, Revoked, Undone};
+use Expected::{Innocent, Revoked, Undone, Untried};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned, client::Resumption,
     crypto::aws_lc_rs::default_provider, pki_types::ServerName,
@@ -38,6 +38,8 @@ enum Expected {
     Innocent,
     /// The errors are seen, and undo nothing.
     Revoked,
+    /// No request reaches it, so it waits for a confirmation.
+    Untried,
 }
 
 /// A name, a request to the Admin API with its body, and the result. `@` stands for the name, which the row's upstream,
@@ -72,6 +74,11 @@ const CHANGES: &[Row] = &[
 /// It harms all rows beside it.
 #[rustfmt::skip]
 const SPINNING: Row = ("spinning", "POST /routes/@/plugins", r#"{"name": "pre-function", "config": {"access": ["while true do end"]}}"#, Undone(""));
+
+const FAILING_CODE: &str = r#"{"files": {
+    "handler.lua": "return { PRIORITY = 1, VERSION = '1.0.0', access = function() kong.response.exit(503) end }",
+    "schema.lua": "return { name = '@', fields = { { config = { type = 'record', fields = {} } } } }"
+}}"#;
 
 /// Of each row. They wait for their responses, so a backend that hangs gets only so many requests.
 const CLIENTS: usize = 8;
@@ -113,6 +120,17 @@ fn rollouts_abort_the_harmful_changes_and_no_others_3() {
 #[test]
 fn rollouts_abort_the_harmful_changes_and_no_others_4() {
     roll_out(3);
+}
+
+#[test]
+fn a_single_node_tries_code_on_a_share_of_its_connections() {
+    let rows: [Row; 3] = [
+        ("uploaded", "PUT /troop/plugins/@", FAILING_CODE, Undone("(503: ")),
+        ("unused", "PUT /troop/plugins/@", FAILING_CODE, Untried),
+        SPINNING,
+    ];
+    let (_node, scene) = Scene::start(&rows, "rollout");
+    rows.iter().for_each(|row| scene.check(row));
 }
 
 /// A cluster has one roll-out at a time, so four nodes share the rows.
@@ -208,6 +226,17 @@ impl Scene {
                 let [cert, key] = ["right.pem", "right.key"].map(|file| self.files.read(file));
                 post("/certificates", json!({"cert": cert, "key": key, "snis": [name]}));
             }
+            "uploaded" | "unused" => {
+                let code = self
+                    .filled(FAILING_CODE, name)
+                    .replace("kong.response.exit(503)", "");
+                let code: Value = serde_json::from_str(&code).expect("JSON");
+                self.admin
+                    .put(&format!("/troop/plugins/{name}"), &code)
+                    .expecting(201);
+                // The requests of the other row do not go there.
+                post("/routes/uploaded/plugins", json!({"name": name}));
+            }
             "revoked" => {
                 post("/consumers", json!({"username": name}));
                 post("/consumers/@/key-auth", json!({"key": name}));
@@ -246,7 +275,11 @@ impl Scene {
                 let count = sent.load(Relaxed);
                 (count > BASELINE).then_some(()).ok_or(count)
             });
-            let time = if matches!(expected, Innocent) { "5s" } else { "2m" };
+            let time = if matches!(expected, Innocent | Untried) {
+                "5s"
+            } else {
+                "2m"
+            };
             let request = self.filled(&format!("{request}?{}={time}", self.kind), name);
             let (method, path) = request.split_once(' ').expect("a method and a path");
             let body: Value = serde_json::from_str(&self.filled(body, name)).expect("JSON");
@@ -256,7 +289,7 @@ impl Scene {
         });
         let is_right = match expected {
             Undone(reason) => guard["state"] == "undone" && guard["reason"].to_string().contains(reason),
-            Revoked => guard["state"] == "pending",
+            Revoked | Untried => guard["state"] == "pending",
             Innocent => guard["state"] != "undone" && guard["state"] != "undo_failed",
         };
         assert!(is_right, "{name}: {guard}");
