@@ -140,9 +140,16 @@ impl<'p> Picker<'p> {
         }
     }
 
-    /// The backend responded. Kong: a 504 means that it was too slow.
+    #[inline(always)]
     pub fn responded(&self, picked: &mut PickedBackend<'_>, status: u16) {
         self.service.retry_budget.responded(picked.address);
+        if picked.stats.is_some() {
+            self.record_response(picked, status);
+        }
+    }
+
+    /// Kong: a 504 means that the backend was too slow.
+    fn record_response(&self, picked: &mut PickedBackend<'_>, status: u16) {
         let (BackendSource::Upstream { upstream, .. }, Some(stats)) = (&self.source, &picked.stats) else {
             return;
         };
@@ -441,6 +448,7 @@ async fn with_timeout<T>(
 /// client certificate.
 ///
 /// Kong: the client certificate of the service goes before that of the upstream.
+#[inline(always)]
 pub(crate) fn tls_key(
     service: &Service,
     host: &str,

@@ -258,7 +258,12 @@ impl IdleConnections {
             if is_thorough && list[at].may_be_closing(now_ms) {
                 continue;
             }
-            let mut idle_connection = list.remove(at);
+            // `remove` calls `memmove` even for the last one.
+            let mut idle_connection = if at + 1 == list.len() {
+                list.pop()?
+            } else {
+                list.remove(at)
+            };
             if now_ms <= idle_connection.until_ms && !idle_connection.connection.is_closed(check, cx) {
                 return Some(idle_connection.connection);
             }

@@ -181,7 +181,11 @@ pub(crate) async fn send_http1(
 ) -> Result<UpstreamResponse<(Box<UpstreamConnection>, PoolGuard)>, ProxyError> {
     let mut retries = Retries::new(config, service, upstream_request, context, attempt_log);
     loop {
-        let mut attempt = retries.next().await?;
+        let picked = match retries.picker.pick_now(context) {
+            Some(picked) => picked,
+            None => retries.pick_later().await,
+        };
+        let mut attempt = retries.begin(picked)?;
         let idle = upstream_request.own_pool.idle(
             upstream_request.headers,
             &attempt.key,
@@ -426,13 +430,26 @@ impl<'a, 'p> Retries<'a, 'p> {
         }
     }
 
-    pub async fn next(&mut self) -> Result<CurrentAttempt<'p>, ProxyError> {
-        let begins_at = self.attempt_log.begins_at.take();
-        let (picked, sent_at) = match self.picker.pick_now(self.context) {
-            Some(picked) => (picked, begins_at.unwrap_or_else(Instant::now)),
-            None => (self.picker.next(self.context).await, Instant::now()),
+    /// Waits for a name to be resolved.
+    async fn pick_later(&mut self) -> Result<PickedBackend<'p>, ProxyError> {
+        self.attempt_log.begins_at = None;
+        self.picker.next(self.context).await
+    }
+
+    /// Not in one `async fn` with the pick: its result would be copied several times.
+    #[inline(always)]
+    fn begin(
+        &mut self,
+        picked: Result<PickedBackend<'p>, ProxyError>,
+    ) -> Result<CurrentAttempt<'p>, ProxyError> {
+        let sent_at = self.attempt_log.begins_at.take().unwrap_or_else(Instant::now);
+        let picked = match picked {
+            Ok(picked) => picked,
+            Err(error) => {
+                self.log_missing_backend(&error);
+                return Err(error);
+            }
         };
-        let picked = picked.inspect_err(|error| self.log_missing_backend(error))?;
         picked.check_client_certificate(self.service)?;
         self.attempt_log.picked_at = Some(sent_at);
         self.attempt_log.backend = Some(picked.address);
@@ -496,6 +513,7 @@ impl<'a, 'p> Retries<'a, 'p> {
         }
     }
 
+    #[cold]
     fn log_missing_backend(&self, error: &ProxyError) {
         let reason: &str = match error {
             ProxyError::Refused(_) => return,
@@ -524,7 +542,11 @@ pub(crate) async fn call_http2(
 ) -> Result<UpstreamResponse<Http2ResponseBody>, ProxyError> {
     let mut retries = Retries::new(config, service, upstream_request, context, attempt_log);
     loop {
-        let mut attempt = retries.next().await?;
+        let picked = match retries.picker.pick_now(context) {
+            Some(picked) => picked,
+            None => retries.pick_later().await,
+        };
+        let mut attempt = retries.begin(picked)?;
         let host = retries.host(&attempt);
         match try_http2(
             &attempt.key,
