@@ -53,27 +53,32 @@ fn step(state: &Cell<u64>) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
+/// Not in the order of their value, which does not matter for a random number.
+#[inline(always)]
 fn write_hex(number: u64, out: &mut [u8]) {
-    for (pair, byte) in out.chunks_exact_mut(2).zip(number.to_be_bytes()) {
-        pair.copy_from_slice(&HEX[usize::from(byte)]);
-    }
+    out[..8].copy_from_slice(&low_digits(number));
+    out[8..].copy_from_slice(&low_digits(number >> 4));
 }
 
-/// Both digits of each byte. Every request gets an id, and the crate `hex` looks up each digit by itself.
-static HEX: [[u8; 2]; 256] = {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut pairs = [[0; 2]; 256];
-    let mut byte = 0;
-    while byte < 256 {
-        pairs[byte] = [DIGITS[byte >> 4], DIGITS[byte & 15]];
-        byte += 1;
-    }
-    pairs
-};
+/// The digit for the lower half of each byte, all eight at once: every request gets an id.
+fn low_digits(number: u64) -> [u8; 8] {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    let values = number & (15 * EACH);
+    // 1 in each byte that is 10 or more.
+    let letters = ((values + 6 * EACH) >> 4) & EACH;
+    (values + u64::from(b'0') * EACH + letters * u64::from(b'a' - b'0' - 10)).to_le_bytes()
+}
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_digit_of_a_number_is_written() {
+        let mut digits = [0; 16];
+        write_hex(0xf7e6_d5c4_b3a2_9180, &mut digits);
+        assert_eq!(&digits, b"0123456789abcdef");
+    }
 
     #[test]
     fn ids_are_32_hexadecimal_digits_and_differ() {
