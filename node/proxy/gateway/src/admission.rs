@@ -84,7 +84,7 @@ impl Admission {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn admit(&self, holder: Holder<'_>) -> Result<Share, Refusal> {
         let load = self.shares.load(holder.entity.id, &|| holder.name());
         if self.shares.totals.requests.get() >= self.plenty.get() {

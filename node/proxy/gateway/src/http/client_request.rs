@@ -70,6 +70,7 @@ impl ClientRequest {
     }
 
     /// One whose path and query will be the first text in `headers`.
+    #[inline(always)]
     pub fn without_text(method: Method, version: Version, target_length: usize) -> Self {
         ClientRequest {
             method,

@@ -149,6 +149,7 @@ impl Drop for HeaderTable {
 
 impl HeaderTable {
     /// `text` is kept in front of the lines.
+    #[inline(always)]
     pub fn with_start(text: &[u8]) -> Self {
         let mut table = HeaderTable::default();
         table.bytes.extend_from_slice(text);
@@ -207,6 +208,7 @@ impl HeaderTable {
     }
 
     /// The same with a whole line, of which the first `name_length` bytes are the name.
+    #[inline(always)]
     pub fn set_line(&mut self, known: KnownHeader, name_length: usize, line: &[u8]) {
         self.remove_known(known);
         let lines = &mut **self;

@@ -191,6 +191,7 @@ fn set_connection_headers(headers: &mut HeaderTable, after: AfterResponse) {
     }
 }
 
+#[inline(always)]
 fn append_via(headers: &mut HeaderTable, ours: &[u8]) {
     match headers.get(KnownHeader::Via) {
         None => headers.push_known(KnownHeader::Via, "Via: ", ours),

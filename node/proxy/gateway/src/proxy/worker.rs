@@ -287,7 +287,7 @@ impl Worker {
         self.admission.is_full()
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn admit(&self, holder: Holder<'_>) -> Result<Share, Refusal> {
         self.check_files();
         self.admission.admit(holder)

@@ -52,12 +52,19 @@ impl Http1Io {
     }
 
     /// Reads more; 0 is the end of the stream.
+    #[inline(always)]
     pub fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.input.is_empty() && !self.awaits_input && self.stream.has_nothing_to_read(cx) {
             self.awaits_input = true;
             self.release_input();
             return Poll::Pending;
         }
+        self.poll_read(cx)
+    }
+
+    /// Out of line: two of three calls of [`poll_fill`](Self::poll_fill) do not get here.
+    #[inline(never)]
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.awaits_input = false;
         if self.input.is_empty() && self.read_size == READ_BYTES {
             if self.input.capacity() < READ_BYTES / 2 {
@@ -118,6 +125,7 @@ impl Http1Io {
 
     /// Writes the output and then `data`, as far as the socket accepts them. Returns how much of `data` was
     /// written.
+    #[inline(always)]
     pub fn poll_write(
         &mut self,
         client: &Client,

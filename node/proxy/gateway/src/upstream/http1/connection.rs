@@ -134,6 +134,7 @@ impl UpstreamConnection {
         !self.has_unsent
     }
 
+    #[inline(always)]
     fn poll_send_buffer(&mut self, cx: &mut Context<'_>, has_progress: &mut bool) -> Poll<io::Result<()>> {
         while self.written < self.write_buffer.len() {
             let count =
@@ -148,6 +149,7 @@ impl UpstreamConnection {
     }
 
     /// Reads more; 0 is the end of the stream.
+    #[inline(always)]
     pub fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.read_buffer.reserve(self.read_size);
         let room = self.read_buffer.capacity() - self.read_buffer.len();

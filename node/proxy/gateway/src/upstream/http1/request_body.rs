@@ -88,6 +88,7 @@ impl Http1RequestBody {
     }
 
     /// What is to be sent while the response arrives; `None` if everything has left.
+    #[inline(always)]
     pub fn rest(self, connection: &UpstreamConnection) -> Option<Box<Self>> {
         (!self.done || !connection.is_all_sent()).then(|| Box::new(self))
     }

@@ -76,6 +76,7 @@ pub(crate) struct BodyTimeouts {
 
 impl Http1ResponseBody {
     /// `request_body` is the rest of it, if the upstream responded early.
+    #[inline(always)]
     pub fn new(
         connection: Box<UpstreamConnection>,
         pool_guard: PoolGuard,
