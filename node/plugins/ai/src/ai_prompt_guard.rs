@@ -119,15 +119,12 @@ struct GuardHandler(Arc<Guard>);
 struct Guard {
     allowed: Vec<Pattern>,
     denied: Vec<Pattern>,
-    checks_last_only: bool,
-    checks_all_roles: bool,
-    format: ClientFormat,
-    max_bytes: usize,
+    config: Options,
 }
 
 impl Guard {
     fn configure(config: Options) -> Result<Self, Misconfigured> {
-        let patterns = |field, patterns: Vec<String>| {
+        let patterns = |field, patterns: &[String]| {
             let patterns = patterns
                 .iter()
                 .map(|pattern| Pattern::new(pattern, BODY_STEPS_MAX));
@@ -136,12 +133,9 @@ impl Guard {
                 .map_err(|_| wrong(field, "not a regular expression"))
         };
         Ok(Guard {
-            allowed: patterns("allow_patterns", config.allow_patterns)?,
-            denied: patterns("deny_patterns", config.deny_patterns)?,
-            checks_last_only: config.allow_all_conversation_history,
-            checks_all_roles: config.match_all_roles,
-            format: config.llm_format,
-            max_bytes: config.max_request_body_size.0,
+            allowed: patterns("allow_patterns", &config.allow_patterns)?,
+            denied: patterns("deny_patterns", &config.deny_patterns)?,
+            config,
         })
     }
 
@@ -150,11 +144,11 @@ impl Guard {
         if let Some(prompt) = request["prompt"].as_str() {
             return Some(prompt.to_owned());
         }
-        let messages = self.format.messages(request)?.into_iter().rev();
+        let messages = self.config.llm_format.messages(request)?.into_iter().rev();
         let mut texts = messages
-            .filter(|(role, _)| role == "user" || self.checks_all_roles)
+            .filter(|(role, _)| role == "user" || self.config.match_all_roles)
             .map(|(_, text)| text);
-        if self.checks_last_only {
+        if self.config.allow_all_conversation_history {
             return Some(texts.next().unwrap_or_default());
         }
         Some(texts.collect::<Vec<_>>().join(" "))
@@ -172,8 +166,8 @@ impl Guard {
         let is_denied = |text: &str| self.denied.iter().any(|own| search(own, text) != Ok(false));
         let denied = TextSearch {
             is_match: &is_denied,
-            checks_last_only: self.checks_last_only,
-            checks_all_roles: self.checks_all_roles,
+            checks_last_only: self.config.allow_all_conversation_history,
+            checks_all_roles: self.config.match_all_roles,
         };
         if is_ambiguous(document) || (!self.denied.is_empty() && denied.finds(document)) {
             return false;
@@ -190,7 +184,8 @@ impl GuardHandler {
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         let not_json = || refusal("this LLM route only supports application/json requests");
         let guard = Arc::clone(&self.0);
-        let text = json_text(exchange, guard.max_bytes).await?.ok_or_else(not_json)?;
+        let max_bytes = guard.config.max_request_body_size.0;
+        let text = json_text(exchange, max_bytes).await?.ok_or_else(not_json)?;
         let charge = body::reserve_parsed(exchange, &text)?;
         let is_linear = guard.allowed.iter().chain(&guard.denied).all(Pattern::is_linear);
         let allows = move |text: &[u8]| {
