@@ -3,11 +3,11 @@
 mod handler;
 
 use crate::credential_check::CredentialCheck as _;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, flag, header_name, hide_credentials, realm, run_on_preflight};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema};
+use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm, run_on_preflight};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor =
     Descriptor::new(Category::Security, Effect::Authenticates).summary("Clients send an API key.");
@@ -39,7 +39,7 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "key_names",
-                Field::array(Field::string().custom(is_header_name))
+                Field::array(typedef::header_name())
                     .required()
                     .default(json!(["apikey"]))
                     .describe("Names of the header, query argument or body field that holds the key."),
@@ -64,8 +64,4 @@ fn schema() -> PluginSchema {
         ],
     )
     .without_consumer()
-}
-
-fn is_header_name(value: &Value) -> Result<(), FieldError> {
-    Ok(header_name(value.as_str().unwrap_or_default())?)
 }

@@ -87,15 +87,3 @@ pub fn is_header_name(name: &str) -> Result<(), FieldError> {
         Err(_) => Err(format!("'{name}' is not a valid header").into()),
     }
 }
-
-/// Kong: header names in configurations are letters, digits, `_` and `-` only; the message is the same.
-pub fn header_name(name: &str) -> Result<(), String> {
-    let fits = |b: u8| b.is_ascii_alphanumeric() || b == b'_' || b == b'-';
-    if name.bytes().all(fits) {
-        Ok(())
-    } else {
-        Err(format!(
-            "bad header name '{name}', allowed characters are A-Z, a-z, 0-9, '_', and '-'"
-        ))
-    }
-}

@@ -5,8 +5,7 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::header_name;
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor =
     Descriptor::new(Category::Changes, Effect::Terminates).summary("The gateway responds by itself.");
@@ -68,17 +67,13 @@ fn schema() -> PluginSchema {
             ),
             (
                 "trigger",
-                Field::string().custom(is_header_name).describe(
+                typedef::header_name().describe(
                     "Header or query argument that a request must have to be terminated; null for none.",
                 ),
             ),
         ],
     )
     .config_rule(fits_together)
-}
-
-fn is_header_name(value: &Value) -> Result<(), FieldError> {
-    Ok(header_name(value.as_str().unwrap_or_default())?)
 }
 
 fn fits_together(config: &Value) -> Result<(), FieldError> {
