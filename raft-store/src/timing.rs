@@ -43,7 +43,6 @@ pub struct Timing {
     pub election_timeout: Duration,
     /// A member with a longer round trip, a sync included, is not promoted.
     pub round_trip_max: Duration,
-    pub is_pinned: bool,
 }
 
 impl Timing {
@@ -58,7 +57,6 @@ impl Timing {
             heartbeat,
             election_timeout: pinned.election_timeout.unwrap_or(measured),
             round_trip_max,
-            is_pinned: pinned != PinnedTiming::default(),
         }
     }
 

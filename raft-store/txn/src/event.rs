@@ -54,25 +54,6 @@ pub enum EventBody {
     },
 }
 
-impl EventBody {
-    /// Whether a subscriber of `channel` gets this event. Record changes go to `crud`, `crud:<schema>` and
-    /// `crud:<schema>:<operation>`; broadcasts to their own channel.
-    pub fn matches_channel(&self, channel: &str) -> bool {
-        match self {
-            EventBody::Broadcast { channel: own, .. } => own == channel,
-            EventBody::Crud {
-                schema, operation, ..
-            } => {
-                let mut parts = channel.split(':');
-                parts.next() == Some("crud")
-                    && parts.next().is_none_or(|s| s == schema)
-                    && parts.next().is_none_or(|o| o == operation.as_str())
-                    && parts.next().is_none()
-            }
-        }
-    }
-}
-
 impl fmt::Debug for EventBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Entities may hold secrets, so only names are printed.
@@ -91,31 +72,4 @@ pub fn event_key(revision: Revision, ordinal: u32) -> [u8; 12] {
     out[..8].copy_from_slice(&revision.get().to_be_bytes());
     out[8..].copy_from_slice(&ordinal.to_be_bytes());
     out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_record_change_matches_its_three_channels_only() {
-        let body = EventBody::Crud {
-            schema: "routes".into(),
-            operation: Operation::Update,
-            id: Bytes::new(),
-            entity: None,
-            old_entity: None,
-        };
-        for (channel, expected) in [
-            ("crud", true),
-            ("crud:routes", true),
-            ("crud:routes:update", true),
-            ("crud:routes:delete", false),
-            ("crud:services", false),
-            ("crud:routes:update:x", false),
-            ("routes", false),
-        ] {
-            assert_eq!(body.matches_channel(channel), expected, "{channel}");
-        }
-    }
 }

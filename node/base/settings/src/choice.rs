@@ -319,14 +319,6 @@ pub struct PluginNames {
 }
 
 impl PluginNames {
-    /// All plugins that come with the program, and no others.
-    pub fn bundled() -> Self {
-        PluginNames {
-            bundled: true,
-            names: Vec::new(),
-        }
-    }
-
     /// Whether a bundled plugin can be configured.
     pub fn allows(&self, name: &str) -> bool {
         self.bundled || self.names.iter().any(|allowed| allowed == name)

@@ -264,10 +264,6 @@ impl TokenRow {
         self.role
     }
 
-    pub fn created_at_ms(&self) -> u64 {
-        self.created_at_ms
-    }
-
     pub fn expires_at_ms(&self) -> u64 {
         self.expires_at_ms
     }

@@ -39,10 +39,6 @@ impl ChangeSet {
         &self.changes
     }
 
-    pub fn into_changes(self) -> Vec<Change> {
-        self.changes
-    }
-
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }

@@ -16,13 +16,6 @@ pub struct ClosedListener {
     pub reason: String,
 }
 
-impl ClosedListener {
-    /// Whether this is, or may be, the listener with this id.
-    pub fn concerns(&self, listener: Uuid) -> bool {
-        self.id == listener || self.id.is_nil()
-    }
-}
-
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
