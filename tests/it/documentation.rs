@@ -77,6 +77,7 @@ pages! {
     guides_mcp_works: "docs/src/guides/mcp.md",
     guides_ai_works: "docs/src/guides/ai.md",
     guides_authentication_works: "docs/src/guides/authentication.md",
+    guides_commands_works: "docs/src/guides/commands.md",
     guides_consumer_groups_works: "docs/src/guides/consumer-groups.md",
     guides_caching_works: "docs/src/guides/caching.md",
     guides_vaults_works: "docs/src/guides/vaults.md",

@@ -46,6 +46,7 @@ mod edges;
 mod edges_after_recovery;
 mod edges_after_restore;
 mod encryption;
+mod entity_commands;
 mod exit_transformer;
 mod failed_disks;
 mod failover;

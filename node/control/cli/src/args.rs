@@ -6,11 +6,13 @@ mod access;
 mod cert;
 mod config;
 mod encryption;
+mod entity;
 mod guard;
 mod history;
 mod id;
 mod impact;
 mod import;
+mod key;
 mod node;
 mod plugin;
 mod route;
@@ -29,13 +31,15 @@ pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand}
 pub(crate) use self::cert::CertCommand;
 pub(crate) use self::config::{ConfigCommand, DocumentArgs, TextFormat};
 pub(crate) use self::encryption::EncryptionCommand;
+pub(crate) use self::entity::{EntityCommand, StoredCommand};
 pub(crate) use self::guard::{GuardArgs, GuardCommand};
 pub(crate) use self::history::{HistoryArgs, HistoryCommand, RollbackArgs};
 pub(crate) use self::id::is_id;
 pub(crate) use self::impact::ImpactArgs;
 pub(crate) use self::import::ImportArgs;
+pub(crate) use self::key::{KeyCommand, NewKeyArgs};
 pub(crate) use self::node::NodeCommand;
-pub(crate) use self::plugin::{CheckArgs, PluginCommand};
+pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand};
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand};
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
 pub(crate) use self::token::TokenCommand;
@@ -166,12 +170,24 @@ pub(crate) enum Command {
         #[command(flatten)]
         target: Target,
     },
-    /// Manage plugins in Lua that run on all nodes.
+    /// Enable and disable plugins, and upload your own in Lua.
     #[command(subcommand)]
     Plugin(PluginCommand),
-    /// Add a route, and find out how requests are routed.
+    /// Manage routes, and find out how requests are routed.
     #[command(subcommand)]
     Route(RouteCommand),
+    /// Manage services: the applications that routes lead to.
+    #[command(subcommand)]
+    Service(EntityCommand),
+    /// Manage upstreams: load balancing and health checks.
+    #[command(subcommand)]
+    Upstream(EntityCommand),
+    /// Manage consumers: the users of your APIs.
+    #[command(subcommand)]
+    Consumer(EntityCommand),
+    /// Issue and rotate the API keys of consumers, for the plugin key-auth.
+    #[command(subcommand)]
+    Key(KeyCommand),
     /// Copy the configuration of a Kong into the cluster, with ids, credentials and certificates.
     Import(ImportArgs),
     /// Validate, diff, apply or export the configuration as a file; list its history, and roll back.

@@ -7,14 +7,17 @@ mod completions;
 mod config;
 mod detach;
 mod encryption;
+mod entity;
 mod guard;
 mod health;
 mod history;
 mod impact;
 mod import;
+mod key;
 mod manual_pages;
 mod node;
 mod plugin;
+mod references;
 mod rollback;
 mod route;
 mod settings;
@@ -73,7 +76,11 @@ pub(crate) fn run(
         Command::Encryption(command) => encryption::run(command, output),
         Command::Downgrade { cancel, target } => cert::downgrade(cancel, &target, output),
         Command::Plugin(command) => plugin::run(command, output, errors),
-        Command::Route(command) => route::run(command, output),
+        Command::Route(command) => route::run(command, output, errors),
+        Command::Service(command) => entity::run("service", command, output, errors),
+        Command::Upstream(command) => entity::run("upstream", command, output, errors),
+        Command::Consumer(command) => entity::run("consumer", command, output, errors),
+        Command::Key(command) => key::run(command, output, errors),
         Command::Import(args) => import::run(&args, output),
         Command::Settings(args) => settings::run(&args, output),
         Command::Completions { shell } => completions::run(shell, output),

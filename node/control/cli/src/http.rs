@@ -27,6 +27,7 @@ pub(crate) const RESPONSE_MAX_BYTES: usize = 512 << 20;
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Error)]
@@ -45,6 +46,7 @@ pub(crate) enum NoResponse {
 pub(crate) struct Request<'a> {
     pub(crate) method: &'static str,
     pub(crate) path: &'a str,
+    /// A JSON object or array, or a web form.
     pub(crate) body: Option<&'a str>,
 }
 
@@ -130,7 +132,13 @@ impl Exchange {
             body.extend_from_slice(&piece);
         }
         let status = self.response.status().as_u16();
-        Ok(Response { status, body })
+        let warnings = self.response.headers().get_all("x-troop-warning").iter();
+        let warnings = warnings.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
+        Ok(Response {
+            status,
+            body,
+            warnings: warnings.collect(),
+        })
     }
 
     pub(crate) fn is_chunked(&self) -> Result<bool, NoResponse> {
@@ -166,8 +174,14 @@ fn encode(
         // For Kong's commercial edition.
         head = head.header("kong-admin-token", token.expose());
     }
-    if request.body.is_some() {
-        head = head.header(header::CONTENT_TYPE, "application/json");
+    if let Some(body) = request.body {
+        // A form has its brackets percent-encoded.
+        let content_type = if body.starts_with(['{', '[']) {
+            "application/json"
+        } else {
+            "application/x-www-form-urlencoded"
+        };
+        head = head.header(header::CONTENT_TYPE, content_type);
     }
     let body = request.body.unwrap_or_default();
     if request.changes() {

@@ -5,6 +5,7 @@
 //! [`exit`]) are stable.
 
 mod args;
+mod batch;
 mod client;
 mod columns;
 mod command;
@@ -21,6 +22,7 @@ mod kong;
 mod listeners;
 mod node_name;
 mod progress;
+mod records;
 mod start;
 mod start_document;
 mod starter;

@@ -1,6 +1,7 @@
 //! Whole commands against a fake node with prepared responses.
 
 mod config;
+mod entities;
 mod errors;
 mod guards;
 mod help;

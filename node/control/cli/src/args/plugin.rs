@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
+use super::entity::field;
 use super::guard::RolloutArgs;
 use super::id::id;
 use crate::start::StartArgs;
@@ -11,6 +12,16 @@ use crate::target_args::{Output, Target};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PluginCommand {
+    /// Run a plugin for a route, a service, a consumer or all requests, or change its fields there.
+    Enable {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        /// Fields of its configuration: `a.b=1` for a nested one, `a=1 a=2` for a list, `a=` for null.
+        #[arg(value_name = "NAME=VALUE", value_parser = field)]
+        fields: Vec<(String, String)>,
+    },
+    /// Turn off what `enable` has turned on, and keep its fields.
+    Disable(InstanceArgs),
     /// Upload a plugin, or a new version of it. All nodes that can be reached run it when this returns.
     Add {
         /// Directory with `handler.lua` and `schema.lua`, the source repository of a plugin, a `.tar.gz` of
@@ -47,6 +58,28 @@ pub(crate) enum PluginCommand {
         #[command(flatten)]
         target: Target,
     },
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("scope").required(true).multiple(true)))]
+pub(crate) struct InstanceArgs {
+    /// The plugin, such as key-auth.
+    #[arg(value_name = "PLUGIN", value_parser = id)]
+    pub(crate) name: String,
+    /// For requests of this route.
+    #[arg(long, value_name = "NAME", group = "scope")]
+    pub(crate) route: Option<String>,
+    /// For requests of this service.
+    #[arg(long, value_name = "NAME", group = "scope")]
+    pub(crate) service: Option<String>,
+    /// For requests of this consumer.
+    #[arg(long, value_name = "NAME", group = "scope")]
+    pub(crate) consumer: Option<String>,
+    /// For all requests.
+    #[arg(long, group = "scope", conflicts_with_all = ["route", "service", "consumer"])]
+    pub(crate) global: bool,
+    #[command(flatten)]
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Args)]

@@ -2,12 +2,15 @@
 
 use clap::{Args, Subcommand};
 
+use super::entity::StoredCommand;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RouteCommand {
     /// Create a service and a route to it, both or neither, and print a request to try.
     Add(AddArgs),
+    #[command(flatten)]
+    Stored(StoredCommand),
     /// Show which route a request matches, and why the others do not.
     Explain(ExplainArgs),
 }
@@ -17,14 +20,21 @@ pub(crate) struct AddArgs {
     /// Name of the service and of the route.
     pub(crate) name: String,
     /// Match requests whose path begins with this; the service gets the rest of the path. May be repeated.
-    #[arg(long = "path", value_name = "PATH", required = true)]
+    #[arg(long = "path", value_name = "PATH", required_unless_present = "hosts")]
     pub(crate) paths: Vec<String>,
     /// Match only requests for this host; may be repeated.
     #[arg(long = "host", value_name = "HOST")]
     pub(crate) hosts: Vec<String>,
-    /// Where requests are sent. The default is the built-in echo, which responds with the request.
-    #[arg(long, default_value = "http://echo.troop.internal", value_parser = url)]
-    pub(crate) url: String,
+    /// Where requests are sent; repeat it to balance between several backends. The default is the built-in echo,
+    /// which responds with the request.
+    #[arg(long = "url", value_name = "URL", value_parser = url)]
+    pub(crate) urls: Vec<String>,
+    /// Request this path of each backend every 2 seconds, and send no traffic to those that fail.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) health_path: Option<String>,
+    /// Route to this service, which exists, and create none.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["urls", "health_path"])]
+    pub(crate) service: Option<String>,
     #[command(flatten)]
     pub(crate) target: Target,
 }

@@ -1,7 +1,9 @@
 //! `troop plugin add | check | list | show | remove`: plugins in Lua whose code the cluster distributes.
+//! `enable` and `disable` are for any plugin.
 
 mod check;
 mod contents;
+mod enable;
 mod files;
 mod rockspec;
 
@@ -16,7 +18,7 @@ pub use self::check::{Inspect, Need, PluginCheck, PluginNeeds};
 pub use self::files::FoundPlugin;
 use self::files::Repository;
 use super::guard;
-use crate::args::{GuardArgs, PluginCommand, Target};
+use crate::args::{GuardArgs, PluginCommand, Target, is_id};
 use crate::columns::{Column, print, render, with_escaped_strings};
 use crate::error::CommandError;
 use crate::http::Request;
@@ -37,6 +39,8 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
+        PluginCommand::Enable { instance, fields } => enable::run(&instance, true, fields, output, errors),
+        PluginCommand::Disable(instance) => enable::run(&instance, false, Vec::new(), output, errors),
         PluginCommand::Add {
             path,
             name,
@@ -80,6 +84,11 @@ fn find(
     all: bool,
     errors: &mut dyn Write,
 ) -> Result<Vec<FoundPlugin>, CommandError> {
+    if let Some(word) = path.to_str().filter(|word| is_id(word) && !path.exists()) {
+        return Err(CommandError::Document(format!(
+            "there is no directory {word} with code to upload; to use a plugin that troop has, run `troop plugin enable {word} --route NAME`"
+        )));
+    }
     let repository = Repository::read(path).map_err(CommandError::Document)?;
     for warning in &repository.warnings {
         writeln!(errors, "troop: warning: {warning}")?;

@@ -1,16 +1,23 @@
-//! `troop route add | explain`.
+//! `troop route add | explain`, and the commands that all entities have.
 
 mod add;
 mod explain;
+mod service;
 
 use std::io::Write;
 
-use crate::args::RouteCommand;
+use crate::args::{EntityCommand, RouteCommand};
+use crate::command::entity;
 use crate::error::CommandError;
 
-pub(super) fn run(command: RouteCommand, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    command: RouteCommand,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
     match command {
-        RouteCommand::Add(args) => add::run(&args, output),
+        RouteCommand::Add(args) => add::run(&args, output, errors),
+        RouteCommand::Stored(command) => entity::run("route", EntityCommand::Stored(command), output, errors),
         RouteCommand::Explain(args) => explain::run(args, output),
     }
 }

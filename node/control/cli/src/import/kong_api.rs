@@ -350,7 +350,11 @@ impl KongApi {
             Transport::Target(target) => return target.ask(request),
             Transport::Own(api) => {
                 let (status, body) = api(request.method, request.path, request.body);
-                return Ok(Response { status, body });
+                return Ok(Response {
+                    status,
+                    body,
+                    warnings: Vec::new(),
+                });
             }
         };
         ask_for(address, tls_args, request, timeout, RESPONSE_MAX_BYTES).map_err(|error| match error {

@@ -34,6 +34,7 @@ mod tests {
         Response {
             status,
             body: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 

@@ -3,62 +3,68 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::changes::BatchResponse;
 
+use super::service;
 use crate::args::AddArgs;
+use crate::batch::Batch;
 use crate::columns::{cell, print};
 use crate::connect::AdminAddress;
 use crate::error::CommandError;
 use crate::listeners::{Listener, listeners};
 
-/// How the Admin API names the operations of the batch in its errors, and what they create.
-const OPERATIONS: [(&str, &str); 2] = [("operation 0: ", "service"), ("operation 1: ", "route")];
-
-pub(super) fn run(args: &AddArgs, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    args: &AddArgs,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
     let target = &args.target;
     // First, so that nothing can fail after the change.
     let node = target.get("/")?;
-    let mut route = json!({"name": args.name, "paths": args.paths, "service": {"name": args.name}});
-    if !args.hosts.is_empty() {
-        route["hosts"] = json!(args.hosts);
-    }
-    let batch = json!({"operations": [
-        {"op": "create", "entity": "services", "body": {"name": args.name, "url": args.url}},
-        {"op": "create", "entity": "routes", "body": route},
-    ]});
-    let made = target.post("/troop/batch", &batch);
-    let made: BatchResponse = target.parse(&made.map_err(|error| explained(error, &args.name))?)?;
-    let proxies = listeners(&node["configuration"], "proxy_listeners");
-    let document = json!({
-        "service": made.body(0),
-        "route": made.body(1),
-        "revision": made.revision,
-        "curl": curl(&proxies, target.admin(), &args.paths, &args.hosts),
-    });
-    print(target.output, &document, text, output)
-}
-
-fn explained(error: CommandError, name: &str) -> CommandError {
-    let CommandError::Refused { status, message, .. } = &error else {
-        return error;
-    };
-    let failed = OPERATIONS
-        .iter()
-        .find_map(|(start, entity)| Some((entity, message.strip_prefix(start)?)));
-    match (status, failed) {
-        (409, Some((entity, reason))) if reason.starts_with("UNIQUE") => CommandError::Inapplicable(format!(
-            "a {entity} named '{name}' exists already: choose another name"
-        )),
-        (_, Some((entity, reason))) => {
-            CommandError::Inapplicable(format!("the {entity} cannot be created: {reason}"))
+    let mut route = json!({"name": args.name, "service": {"name": args.name}});
+    for (field, values) in [("paths", &args.paths), ("hosts", &args.hosts)] {
+        if !values.is_empty() {
+            route[field] = json!(values);
         }
-        (_, None) => error,
     }
+    let (mut batch, mut document) = (Batch::default(), json!({}));
+    let positions = match &args.service {
+        Some(name) => {
+            document["service"] = target.existing("service", name)?;
+            route["service"] = json!({"id": document["service"]["id"]});
+            None
+        }
+        None => Some(service::add(args, &node, &mut batch)?),
+    };
+    let route = batch.create("route", "/routes", route);
+    let made = batch.send(target, errors)?;
+    let mut service_status = None;
+    if let Some(positions) = positions {
+        service_status = made.results.get(positions.service).map(|result| result.status);
+        document["service"] = made.body(positions.service).clone();
+        document["upstream"] = json!(positions.upstream.map(|at| made.body(at)));
+    }
+    let proxies = listeners(&node["configuration"], "proxy_listeners");
+    document["route"] = made.body(route).clone();
+    document["revision"] = json!(made.revision);
+    document["curl"] = json!(curl(&proxies, target.admin(), &args.paths, &args.hosts));
+    print(
+        target.output,
+        &document,
+        |document| text(document, service_status),
+        output,
+    )
 }
 
-fn text(document: &Value) -> String {
+fn text(document: &Value, service_status: Option<u16>) -> String {
     let name = cell(document["route"].get("name"));
-    let created = format!("created the service {name} and the route {name}");
+    let mut created = match service_status {
+        Some(201) => format!("created the service {name} and the route {name}"),
+        Some(_) => format!("set the URL of the unused service {name} and created the route {name}"),
+        None => format!("created the route {name}"),
+    };
+    if let Some(upstream) = document["upstream"]["name"].as_str() {
+        created += &format!(", with the upstream {upstream}");
+    }
     match document["curl"].as_str() {
         Some(curl) => format!("{created}. Try it:\n\n    {curl}\n"),
         None => format!("{created}\n"),
@@ -72,7 +78,10 @@ fn curl(
     paths: &[String],
     hosts: &[String],
 ) -> Option<String> {
-    let path = paths.iter().find(|path| path.starts_with('/'))?;
+    let path = match paths {
+        [] => "/",
+        _ => paths.iter().find(|path| path.starts_with('/'))?.as_str(),
+    };
     let usable = proxies.iter().filter(|proxy| !proxy.needs_proxy_protocol);
     let proxy = usable.min_by_key(|proxy| (proxy.port.is_none(), proxy.is_tls))?;
     let mut words = vec!["curl".to_owned(), "-i".to_owned()];

@@ -1,0 +1,52 @@
+//! The arguments of `troop key`.
+
+use clap::{Args, Subcommand};
+
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Create a random key, and print it.
+    Create(NewKeyArgs),
+    /// Create a random key and print it, and let all other keys of the consumer expire.
+    Rotate {
+        /// How long the other keys still work, such as 24h. With 0 they are removed at once.
+        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        overlap: u64,
+        #[command(flatten)]
+        new: NewKeyArgs,
+    },
+    /// List the keys of a consumer, the oldest first, without their values.
+    List {
+        /// Name or id of the consumer.
+        consumer: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Remove a key.
+    Remove {
+        /// Name or id of the consumer.
+        consumer: String,
+        /// Id of the key, as `key list` shows it.
+        id: String,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NewKeyArgs {
+    /// Name or id of the consumer.
+    pub(crate) consumer: String,
+    /// How long the new key works; default or 0: until it is removed.
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub(crate) ttl: Option<u64>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+/// Rounded up, because 0 has a meaning of its own.
+fn seconds(text: &str) -> Result<u64, String> {
+    let time = troop_stdx::parse_duration(text).map_err(|error| error.to_string())?;
+    Ok(time.as_secs() + u64::from(time.subsec_nanos() > 0))
+}

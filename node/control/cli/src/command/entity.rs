@@ -1,0 +1,83 @@
+//! `add | list | show | set | remove`, once for all entities that have a command. The schema says which field is
+//! the name, which fields refer to other entities, and what belongs to an entity.
+
+mod read;
+mod remove;
+
+use std::io::Write;
+
+use serde_json::Value;
+use troop_schema::{Entity, Registry};
+
+use crate::args::{EntityCommand, StoredCommand, Target};
+use crate::columns::print;
+use crate::error::CommandError;
+use crate::records::{id_of, member, name_of};
+
+/// `noun` is the name of the entity's schema without its `s`.
+pub(super) fn run(
+    noun: &'static str,
+    command: EntityCommand,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let registry = Registry::new(Vec::new()).expect("invariant: the built-in schemas are consistent");
+    let entity = registry
+        .entity(&format!("{noun}s"))
+        .expect("invariant: each noun has a schema");
+    let collection = format!("/{}", entity.admin_path());
+    let (method, path, fields, target) = match command {
+        EntityCommand::Add {
+            name,
+            mut fields,
+            target,
+        } => {
+            if name
+                .split_once('=')
+                .is_some_and(|(field, _)| entity.field(field).is_some())
+            {
+                return Err(CommandError::Usage(format!(
+                    "the name of the {noun} comes before its fields"
+                )));
+            }
+            fields.extend(entity.endpoint_key().map(|key| (key.to_owned(), name)));
+            ("POST", collection, fields, target)
+        }
+        EntityCommand::Stored(StoredCommand::Set { name, fields, target }) => {
+            let path = member(&collection, id_of(&target.existing(noun, &name)?));
+            ("PATCH", path, fields, target)
+        }
+        EntityCommand::Stored(StoredCommand::List { tags, target }) => {
+            return read::list(entity, &tags, &target, output);
+        }
+        EntityCommand::Stored(StoredCommand::Show { name, target }) => {
+            return read::show(&registry, entity, target.existing(noun, &name)?, &target, output);
+        }
+        EntityCommand::Stored(StoredCommand::Remove { name, target }) => {
+            return remove::run(noun, &name, &target, output, errors);
+        }
+    };
+    let record = target.send_fields(method, &path, &with_ids(entity, fields, &target)?, errors)?;
+    let done = if method == "POST" { "created" } else { "changed" };
+    let text = |record: &Value| format!("{done} the {noun} {}\n", name_of(record));
+    print(target.output, &record, text, output)
+}
+
+/// Turns `service=shop` into `service.id=…`.
+fn with_ids(
+    entity: &Entity,
+    mut fields: Vec<(String, String)>,
+    target: &Target,
+) -> Result<Vec<(String, String)>, CommandError> {
+    for (name, value) in &mut fields {
+        let foreign = entity.foreigns().find(|foreign| foreign.field == name.as_str());
+        if let Some(foreign) = foreign.filter(|_| !value.is_empty()) {
+            let found = target.find(&format!("/{}", foreign.reference), value)?;
+            let found =
+                found.ok_or_else(|| CommandError::Inapplicable(format!("there is no {name} '{value}'")))?;
+            name.push_str(".id");
+            *value = id_of(&found).to_owned();
+        }
+    }
+    Ok(fields)
+}

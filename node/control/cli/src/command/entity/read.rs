@@ -1,0 +1,149 @@
+//! `list` and `show`. Text has names in place of ids, and `show` names fields as `set` does.
+
+use std::collections::HashMap;
+use std::io::Write;
+
+use serde_json::{Value, json};
+use troop_schema::{Entity, Registry, backend_services};
+use troop_web::query::encoded;
+
+use crate::args::{Output, Target};
+use crate::columns::{Column, cell, print, render};
+use crate::error::CommandError;
+use crate::records::{id_of, name_of};
+
+/// A list has those of them in which some entity has a value.
+const COLUMNS: [Column; 15] = [
+    ("NAME", "name"),
+    ("CUSTOM ID", "custom_id"),
+    ("HOSTS", "hosts"),
+    ("PATHS", "paths"),
+    ("METHODS", "methods"),
+    ("EXPRESSION", "expression"),
+    ("SERVICE", "service"),
+    ("BACKENDS", "backends"),
+    ("PROTOCOL", "protocol"),
+    ("HOST", "host"),
+    ("PORT", "port"),
+    ("PATH", "path"),
+    ("ENABLED", "enabled"),
+    ("ALGORITHM", "algorithm"),
+    ("TAGS", "tags"),
+];
+
+/// What `show` names of an entity's children. Credentials are left out: the name of some is their secret.
+const CHILDREN: [&str; 3] = ["routes", "plugins", "targets"];
+
+pub(super) fn list(
+    entity: &Entity,
+    tags: &[String],
+    target: &Target,
+    output: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut path = format!("/{}", entity.admin_path());
+    if !tags.is_empty() {
+        path += &format!("?tags={}", encoded(&tags.join(",")));
+    }
+    let mut records = target.all(&path)?;
+    records.sort_by(|a, b| name_of(a).cmp(name_of(b)));
+    if target.output != Output::Text {
+        return print(
+            target.output,
+            &json!({"data": records}),
+            |_| String::new(),
+            output,
+        );
+    }
+    name_references(entity, &mut records, target)?;
+    let rows: Vec<Value> = records.iter().map(row).collect();
+    let mut columns = COLUMNS.to_vec();
+    columns.retain(|(_, field)| *field == "name" || rows.iter().any(|row| !row[*field].is_null()));
+    Ok(output.write_all(render(&columns, &rows).as_bytes())?)
+}
+
+pub(super) fn show(
+    registry: &Registry,
+    entity: &Entity,
+    mut record: Value,
+    target: &Target,
+    output: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let path = format!("/{}/{}", entity.admin_path(), id_of(&record));
+    let children = registry.children(entity.name()).iter();
+    for child in children.filter(|child| CHILDREN.contains(&child.entity)) {
+        let mut found = target.all(&format!("{path}/{}", child.entity))?;
+        found.retain(|child| child["enabled"] != false);
+        let mut names: Vec<&str> = found.iter().map(name_of).collect();
+        names.sort_unstable();
+        record[child.entity] = json!(names);
+    }
+    if target.output == Output::Text {
+        name_references(entity, std::slice::from_mut(&mut record), target)?;
+    }
+    print(target.output, &record, |record| lines("", record), output)
+}
+
+fn name_references(entity: &Entity, records: &mut [Value], target: &Target) -> Result<(), CommandError> {
+    for foreign in entity.foreigns() {
+        // Certificates have no names.
+        if COLUMNS.iter().all(|(_, field)| *field != foreign.field) {
+            continue;
+        }
+        let others = target.all(&format!("/{}", foreign.reference))?;
+        let names: HashMap<&str, &str> = others
+            .iter()
+            .map(|other| (id_of(other), name_of(other)))
+            .collect();
+        for record in &mut *records {
+            if let Some(id) = record[foreign.field]["id"].as_str() {
+                let name = json!(names.get(id).copied().unwrap_or(id));
+                record[foreign.field] = name;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn row(record: &Value) -> Value {
+    let cells = COLUMNS.iter().map(|&(_, field)| {
+        let value = match (field, &record[field]) {
+            ("name", _) => json!(name_of(record)),
+            ("backends", Value::Array(_)) => {
+                let services = record.as_object().into_iter().flat_map(backend_services);
+                json!(services.collect::<Vec<_>>().join(", "))
+            }
+            (_, Value::Array(list)) => json!(joined(list)),
+            (_, value) => value.clone(),
+        };
+        (field, value)
+    });
+    cells.collect()
+}
+
+/// One line for each field that has a value.
+fn lines(name: &str, value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::Object(members) => {
+            let dot = if name.is_empty() { "" } else { "." };
+            let members = members.iter();
+            members
+                .map(|(member, value)| lines(&format!("{name}{dot}{member}"), value))
+                .collect()
+        }
+        Value::Array(list) if list.iter().all(Value::is_object) => {
+            let elements = list.iter().enumerate();
+            elements
+                .map(|(at, value)| lines(&format!("{name}[{}]", at + 1), value))
+                .collect()
+        }
+        Value::Array(list) => format!("{name}: {}\n", joined(list)),
+        Value::String(text) => format!("{name}: {text}\n"),
+        other => format!("{name}: {other}\n"),
+    }
+}
+
+fn joined(list: &[Value]) -> String {
+    let cells: Vec<String> = list.iter().map(|element| cell(Some(element))).collect();
+    cells.join(", ")
+}

@@ -1,0 +1,66 @@
+//! What uses a service or an upstream. The store only guards foreign keys, not the names in `backends`, `mirrors`
+//! or `host`. Entities that the role cannot see are not found.
+
+use serde_json::Value;
+use troop_schema::{backend_services, mirror_services};
+
+use crate::args::Target;
+use crate::error::CommandError;
+use crate::records::{id_of, name_of};
+
+/// The upstream that `route add` makes for a service. With the name of the service itself, it would also get the
+/// requests of all other services with that host name.
+pub(super) fn upstream_name(service: &str) -> String {
+    format!("{service}.upstream")
+}
+
+/// That upstream, if this service uses it and nothing else does.
+pub(super) fn own_upstream(target: &Target, service: &Value) -> Result<Option<Value>, CommandError> {
+    let name = upstream_name(name_of(service));
+    if service["host"] != name || user_of_upstream(target, &name, Some(service))?.is_some() {
+        return Ok(None);
+    }
+    // Plugins can reroute to it. Whatever mentions it counts, since one upstream too many does no harm.
+    let mentions = |plugin: &Value| plugin["config"].to_string().contains(&name);
+    if user(target, "plugin", None, mentions)?.is_some() {
+        return Ok(None);
+    }
+    target.find("/upstreams", &name)
+}
+
+/// As "the route NAME".
+pub(super) fn user_of_service(
+    target: &Target,
+    service: &Value,
+    except: Option<&Value>,
+) -> Result<Option<String>, CommandError> {
+    let names = [id_of(service), name_of(service)];
+    user(target, "route", except, |route| {
+        route["service"]["id"] == service["id"]
+            || route.as_object().is_some_and(|route| {
+                let mut named = backend_services(route).chain(mirror_services(route));
+                named.any(|name| names.contains(&name))
+            })
+    })
+}
+
+pub(super) fn user_of_upstream(
+    target: &Target,
+    name: &str,
+    except: Option<&Value>,
+) -> Result<Option<String>, CommandError> {
+    user(target, "service", except, |service| service["host"] == name)
+}
+
+fn user(
+    target: &Target,
+    noun: &str,
+    except: Option<&Value>,
+    uses: impl Fn(&Value) -> bool,
+) -> Result<Option<String>, CommandError> {
+    let all = target.all(&format!("/{noun}s"))?;
+    let found = all
+        .iter()
+        .find(|record| except.map(id_of) != Some(id_of(record)) && uses(record));
+    Ok(found.map(|record| format!("the {noun} {}", name_of(record))))
+}

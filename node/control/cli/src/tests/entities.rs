@@ -1,0 +1,54 @@
+//! Commands for entities: pages, warnings, and command lines that are refused.
+
+use super::*;
+
+#[test]
+fn a_list_has_the_entities_of_all_pages_by_name() {
+    let (address, node) = node(vec![
+        (
+            200,
+            r#"{"data":[{"id":"1","username":"bo","tags":["a","b"]}],"offset":"x+"}"#,
+        ),
+        (200, r#"{"data":[{"id":"2","username":"anna"}]}"#),
+    ]);
+    let result = run_command(&["consumer", "list", "--admin", &address]);
+    assert_eq!(result.output, "NAME  TAGS\nanna  -\nbo    a, b\n");
+    assert_eq!(node.join().unwrap()[1], "GET /consumers?size=1000&offset=x%2B");
+}
+
+#[test]
+fn warnings_of_a_write_go_to_standard_error() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let response =
+        b"HTTP/1.1 200 X\r\nX-Troop-Warning: a\r\nX-Troop-Warning: b\r\nContent-Length: 2\r\n\r\n{}";
+    let node = std::thread::spawn(move || {
+        [(); 2].map(|()| {
+            let (mut connection, _) = listener.accept().unwrap();
+            let sent = request(&mut connection);
+            connection.write_all(response).unwrap();
+            sent
+        })
+    });
+    let result = run_command(&["consumer", "add", "a&b", "--output", "json", "--admin", &address]);
+    assert_eq!(result.errors, "troop: warning: a\ntroop: warning: b\n");
+    assert_eq!(result.output, "{}\n");
+    assert_eq!(node.join().unwrap()[1], "POST /consumers username=a%26b");
+}
+
+#[test]
+fn incomplete_or_contradictory_command_lines_are_refused() {
+    for line in [
+        "route add shop",
+        "route add shop --path /a --service a --url http://a",
+        "route set shop",
+        "route set shop hosts",
+        "route set shop hosts.=a",
+        "plugin enable key-auth",
+        "plugin enable key-auth --global --route shop",
+        "key rotate anna",
+    ] {
+        let words = ["troop"].into_iter().chain(line.split(' '));
+        assert!(Cli::try_parse_from(words).is_err(), "{line}");
+    }
+}

@@ -1,0 +1,80 @@
+//! `troop route`, `service`, `plugin enable` and `key`, beyond the examples of `guides/commands.md`.
+
+use serde_json::{Value, json};
+use troop_tests::{node::Node, program::Finished};
+
+fn run(node: &Node, line: &str) -> Finished {
+    node.run_command(&line.split(' ').collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn done(node: &Node, line: &str) -> Value {
+    run(node, &format!("{line} --output json")).expecting(0).json()
+}
+
+#[track_caller]
+fn refused(node: &Node, line: &str, reason: &str) {
+    let finished = run(node, line).expecting(1);
+    assert!(finished.stderr.contains(reason), "{finished:?}");
+}
+
+#[test]
+fn a_name_is_free_after_a_deletion_and_what_others_use_stays() {
+    let node = Node::single(&[]);
+    let add = "route add a --path /a --url http://echo.troop.internal --url http://echo.troop.internal:81";
+    let first = done(&node, add);
+    node.admin().delete("/routes/a").expecting(204);
+    refused(&node, "route add a --path /a", "--service");
+    assert_eq!(done(&node, add)["service"]["id"], first["service"]["id"]);
+    done(&node, "route add b --path /b --service a");
+    done(&node, "route set b service= backends[1].service=a");
+    done(&node, "route remove a");
+    node.fetch("/b").expecting(200);
+    refused(&node, "route remove a", "there is no route 'a'");
+    refused(&node, "service remove a", "the route b uses");
+    refused(&node, "upstream remove a.upstream", "the service a uses");
+    done(&node, "route set b backends= service=a");
+    done(&node, "route remove b");
+    done(&node, "service remove a");
+    assert_eq!(done(&node, "upstream list")["data"], json!([]));
+}
+
+#[test]
+fn a_plugin_is_changed_in_its_scope_only_and_keeps_its_service() {
+    let node = Node::single(&[]);
+    done(&node, "route add a --path /a");
+    let first = done(&node, "plugin enable key-auth --service a realm=r tags=t");
+    assert_eq!(first["tags"], json!(["t"]));
+    refused(&node, "plugin disable key-auth --global", "no instance");
+    done(&node, "plugin disable key-auth --service a");
+    node.fetch("/a").expecting(200);
+    assert_eq!(
+        done(&node, "plugin enable key-auth --service a")["config"]["realm"],
+        "r"
+    );
+    done(&node, "route remove a");
+    done(&node, "route add a --path /a");
+    node.fetch("/a").expecting(401);
+    refused(&node, "plugin add key-auth", "troop plugin enable key-auth");
+}
+
+#[test]
+fn a_rotation_never_prolongs_a_key() {
+    let node = Node::single(&[]);
+    done(&node, "consumer add anna");
+    refused(&node, "key rotate anna --overlap 1h", "has no key");
+    let first = done(&node, "key create anna");
+    done(&node, "key rotate anna --overlap 1h");
+    done(&node, "key rotate anna --overlap 24h");
+    let path = format!("/key-auths/{}", first["id"].as_str().unwrap());
+    assert!(node.admin().get(&path).json()["ttl"].as_u64().unwrap() <= 3_600);
+    let last = done(&node, "key rotate anna --overlap 0");
+    let listed = done(&node, "key list anna");
+    assert_eq!(listed["data"].as_array().unwrap().len(), 1);
+    assert!(listed["data"][0].get("key").is_none());
+    done(
+        &node,
+        &format!("key remove anna {}", last["id"].as_str().unwrap()),
+    );
+    assert_eq!(done(&node, "key list anna")["data"], json!([]));
+}
