@@ -68,7 +68,7 @@ fn add_command(binary: &Path, words: &[&str], lines: &mut Interface) {
         let indent = line.len() - text.len();
         match indent {
             0 if !text.is_empty() => section = text,
-            2 if section == "Commands:" => {
+            2 if section.to_lowercase().ends_with("commands:") => {
                 let word = text.split(' ').next().expect("a first word");
                 if word != "help" {
                     add_command(binary, &[words, &[word]].concat(), lines);

@@ -16,6 +16,7 @@ mod download;
 mod error;
 mod escaping;
 pub mod exit;
+mod help;
 mod http;
 mod import;
 mod kong;
@@ -35,7 +36,7 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 pub use args::{KnownPlugins, Tables};
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 pub use command::{FoundPlugin, Inspect, LOG_FILE, Need, PluginCheck, PluginNeeds};
 pub use connect::AdminAddress;
 pub use error::CommandError;
@@ -120,7 +121,12 @@ fn begin_with(
             command: Command::Plugin(PluginCommand::Check(args)),
         }) => return Begin::CheckPlugins(PluginCheck(args)),
         Ok(Cli { command }) => command,
-        Err(usage) => return Begin::Done(print_usage(&with_escaped_arguments(usage, &args), output, errors)),
+        Err(usage) => {
+            // Parsed again, so that commands that run do not pay for rendering the groups.
+            let grouped = help::grouped(Cli::command()).try_get_matches_from(&args);
+            let usage = with_escaped_arguments(grouped.err().unwrap_or(usage), &args);
+            return Begin::Done(print_usage(&usage, output, errors));
+        }
     };
     let printed = match &command {
         Command::Settings(args) if !args.reference => Some(args.start.clone()),

@@ -1,6 +1,29 @@
 //! Help texts.
 
+use clap::CommandFactory;
+
 use super::run_command;
+use crate::args::Cli;
+
+#[test]
+fn the_help_has_each_command_once_in_the_group_of_its_job() {
+    let help = run_command(&["--help"]).output;
+    assert!(help.contains("\n\nGateway commands:\n  route"), "{help}");
+    assert!(
+        help.contains("--version") && help.contains("Exit codes"),
+        "{help}"
+    );
+    for command in Cli::command().get_subcommands() {
+        let names = help
+            .lines()
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        assert_eq!(
+            names.filter(|name| *name == command.get_name()).count(),
+            1,
+            "{help}"
+        );
+    }
+}
 
 #[test]
 fn the_short_help_of_start_has_a_dozen_flags_and_the_long_one_all() {
