@@ -2,6 +2,7 @@
 //! part that has the data to the channel of [`troop_topics`]; endpoints have a stream of their own.
 
 pub mod budget_sync;
+pub mod cluster_tail;
 pub mod cluster_traffic;
 pub mod counter_sync;
 pub mod endpoints;

@@ -3,7 +3,7 @@
 use crate::{
     admin::node_queries::{HEALTH, TRAFFIC},
     cluster::{backups::AdminBackups, encryption::AdminEncryption},
-    sharing::{cluster_traffic, request_samples, rollout_reports::RolloutReports},
+    sharing::{cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports},
 };
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
@@ -18,6 +18,7 @@ use troop_admin::{
 use troop_api_types::{
     cluster::{MemberStatus, Verdict},
     guards::RolloutReport,
+    tail::{TailFilter, TailReport},
     traffic::{TrafficQuery, TrafficReport},
 };
 use troop_cluster::{
@@ -196,6 +197,10 @@ impl ClusterControl for AdminCluster {
             traffic.collect()
         }
         .boxed()
+    }
+
+    fn tail(&self, watch: Uuid, filter: TailFilter) -> BoxFuture<'_, TailReport> {
+        cluster_tail::fetch(&self.cluster, watch, filter).boxed()
     }
 
     fn count_traffic(&self, query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {

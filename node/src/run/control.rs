@@ -16,7 +16,7 @@ use crate::{
     observe::{log_level::LogLevel, metrics::Metrics},
     options::part_options,
     plugins,
-    sharing::{budget_sync, cluster_traffic, counter_sync, request_samples},
+    sharing::{budget_sync, cluster_tail, cluster_traffic, counter_sync, request_samples},
 };
 use anyhow::Result;
 use serde_json::{Map, Value};
@@ -109,6 +109,7 @@ impl Control<'_> {
         self.exchange(budget_sync::connect(&mut handlers, plugins.ledger.clone()));
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
+        self.exchange(cluster_tail::connect(&mut handlers, gateway.tail.clone(), me));
         let recent = gateway.recent_requests.clone();
         self.exchange(request_samples::connect(&mut handlers, recent, cluster.clone()));
         self.exchange(self.proxy.rollout_reports.connect(&mut handlers));

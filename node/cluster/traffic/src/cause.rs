@@ -139,7 +139,7 @@ impl ErrorKind {
         }
     }
 
-    pub(crate) fn shown(&self, count: u64) -> TrafficError {
+    pub fn shown(&self, count: u64) -> TrafficError {
         TrafficError {
             status: self.status,
             source: self.cause.row().1,

@@ -37,6 +37,7 @@ mod schemas;
 mod search;
 pub(crate) mod status;
 mod tags;
+mod tail;
 mod targets;
 mod traffic;
 mod traffic_reports;
@@ -84,6 +85,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         search::ENDPOINTS,
         status::ENDPOINTS,
         tags::ENDPOINTS,
+        tail::ENDPOINTS,
         targets::ENDPOINTS,
         traffic::ENDPOINTS,
         traffic_reports::ENDPOINTS,

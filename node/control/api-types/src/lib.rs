@@ -21,5 +21,6 @@ pub mod plugins;
 pub mod routing;
 pub mod search;
 pub mod signals;
+pub mod tail;
 pub mod targets;
 pub mod traffic;

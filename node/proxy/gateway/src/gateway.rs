@@ -35,6 +35,7 @@ use crate::{
         access_log::loggers::{AccessLogError, LogFiles},
         metrics::{CounterSnapshot, WorkerMetrics},
         response_times::ResponseTimes,
+        tail::Tail,
         traffic::{collector::TrafficCollector, table::TallySender},
     },
     open_ports::OpenPorts,
@@ -197,6 +198,7 @@ pub struct Gateway {
     pub own_certificates: Vec<Arc<OwnCertificates>>,
     /// `None` if requests are not sampled.
     pub recent_requests: Option<Arc<RecentRequests>>,
+    pub tail: Arc<Tail>,
 }
 
 impl Gateway {
@@ -268,6 +270,7 @@ impl Gateway {
             open_ports,
             traffic,
             own_certificates: own_certificates.chain(client_certificate).collect(),
+            tail: Arc::default(),
             recent_requests: samples_requests.then(|| Arc::new(RecentRequests::new(Instant::now()))),
         };
         gateway.start_workers(&shared, sockets).await?;
@@ -311,6 +314,7 @@ impl Gateway {
                 memory: memory.clone(),
                 seed: rand::random(),
                 recent_requests: self.recent_requests.clone(),
+                tail: Arc::clone(&self.tail),
             };
             let (client_tls, plugins) = (shared.client_tls.clone(), shared.plugins.running());
             let watchdog = watchdog.clone();

@@ -92,6 +92,7 @@ pub use crate::{
         access_log::{Reopen, loggers::AccessLogError},
         metrics::CounterSnapshot,
         response_times::ResponseTimes,
+        tail::{Tail, TailWatch},
         traffic::collector::TrafficCollector,
     },
     options::{

@@ -5,4 +5,5 @@ mod counter;
 pub(crate) mod lost_routes;
 pub(crate) mod metrics;
 pub(crate) mod response_times;
+pub(crate) mod tail;
 pub(crate) mod traffic;

@@ -56,6 +56,7 @@ mod route;
 mod routed_request;
 mod sample;
 mod spans;
+mod tail_line;
 mod trace;
 pub(crate) mod validate;
 pub(crate) mod worker;

@@ -153,7 +153,7 @@ fn number(request: &ApiRequest, name: &str, range: RangeInclusive<u64>) -> Resul
 }
 
 /// The id of the entity that an argument names.
-async fn named(
+pub(super) async fn named(
     api: &ApiContext,
     request: &ApiRequest,
     name: &str,
@@ -192,7 +192,12 @@ fn targets(api: &ApiContext, upstream: Uuid) -> BTreeMap<SocketAddr, String> {
     targets
 }
 
-fn find(api: &ApiContext, view: &dyn ReadView, entity: &str, id: Uuid) -> Result<Option<Found>, ApiError> {
+pub(super) fn find(
+    api: &ApiContext,
+    view: &dyn ReadView,
+    entity: &str,
+    id: Uuid,
+) -> Result<Option<Found>, ApiError> {
     Ok(api.catalog.find(view, entity, &Selector::Id(id), now_ms())?)
 }
 

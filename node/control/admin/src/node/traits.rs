@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use troop_api_types::cluster::{Check, Verdict};
 use troop_api_types::guards::RolloutReport;
 use troop_api_types::routing::TriedRequest;
+use troop_api_types::tail::{TailFilter, TailReport};
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
 use troop_impact::{Change, ClusterSample, Routing};
 use troop_router::{ExplainRequest, ExplainResult};
@@ -122,6 +123,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// The requests of all nodes, with all rows, without names, whatever the role. It needs no quorum.
     fn count_traffic(&self, _query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {
         Box::pin(ready(TrafficReport::default()))
+    }
+
+    /// Begins or renews a watch on all nodes, and takes its lines. It needs no quorum.
+    fn tail(&self, _watch: Uuid, _filter: TailFilter) -> BoxFuture<'_, TailReport> {
+        Box::pin(ready(TailReport::default()))
     }
 
     /// Removes a node from the cluster; also the leader, also this node.

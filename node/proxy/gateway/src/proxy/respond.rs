@@ -562,6 +562,9 @@ impl RequestState<'_> {
         parts: &ResponseParts,
         head_at: Instant,
     ) -> Option<Box<ExchangeLog>> {
+        if self.client.worker.is_tailed.get() {
+            self.offer_to_tail(request, parts.status.as_u16());
+        }
         let logs = self.chain.has(Phases::LOG);
         let is_logged = self.client.worker.should_log_next();
         let is_sampled = self

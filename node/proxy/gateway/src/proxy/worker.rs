@@ -14,6 +14,7 @@ use crate::{
     observe::{
         access_log::loggers::AccessLoggers,
         metrics::WorkerMetrics,
+        tail::Tail,
         traffic::table::{TallySender, TrafficTable},
     },
     options::{CurrentOptions, GatewayOptions},
@@ -79,6 +80,7 @@ pub(crate) struct WorkerParts {
     pub seed: u128,
     /// Shared by all workers; `None`: requests are not sampled.
     pub recent_requests: Option<Arc<RecentRequests>>,
+    pub tail: Arc<Tail>,
 }
 
 pub(crate) struct Worker {
@@ -110,7 +112,10 @@ pub(crate) struct Worker {
     pub datagram_sessions: Cell<u64>,
     overload: OverloadDetector,
     pub access_loggers: RefCell<AccessLoggers>,
-    /// Whether they have a request log, which is cheaper to ask here.
+    pub tail: Arc<Tail>,
+    /// Whether `tail` had a watch at the last tick.
+    pub is_tailed: Cell<bool>,
+    /// Whether there is a request log or a watch. One flag, so that requests pay for neither if it is off.
     pub logs_requests: Cell<bool>,
     /// Whether the access log or `Kong-Debug` names routes. One flag, so that requests pay for neither if it is off.
     pub names_routes: Cell<bool>,
@@ -182,6 +187,8 @@ impl Worker {
             datagram_sessions: Cell::new(0),
             overload: OverloadDetector::new(parts.options.limits.overload_lag),
             names_routes: Cell::new(parts.options.allows_debug_header || logs_routes),
+            tail: parts.tail,
+            is_tailed: Cell::new(false),
             logs_requests: Cell::new(logger.is_some()),
             access_loggers: RefCell::new(parts.access_loggers),
             via_10: format!("1.0 {token}"),
@@ -217,6 +224,7 @@ impl Worker {
             memory: MemoryWatch::default(),
             seed: rand::random(),
             recent_requests: None,
+            tail: Arc::default(),
         })
     }
 
@@ -230,7 +238,7 @@ impl Worker {
             let logger = loggers.requests.as_ref();
             let logs_routes = logger.is_some_and(|logger| logger.uses_entities());
             self.names_routes.set(options.allows_debug_header || logs_routes);
-            self.logs_requests.set(logger.is_some());
+            self.logs_requests.set(logger.is_some() || self.is_tailed.get());
             self.access_loggers.replace(loggers);
         }
     }
@@ -358,6 +366,9 @@ impl Worker {
             self.overload.tick(Instant::now());
             self.timers.tick();
             self.sampler.tick(Instant::now());
+            self.is_tailed.set(self.tail.tick(Instant::now()));
+            let has_log = self.access_loggers.borrow().requests.is_some();
+            self.logs_requests.set(has_log || self.is_tailed.get());
             self.date.set(formatted_date());
             // A worker without requests does not keep plugin instances that were removed.
             self.plugin_chains.release_old(&self.config().instances);

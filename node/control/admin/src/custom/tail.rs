@@ -1,0 +1,125 @@
+//! `GET /troop/tail`: the requests of all nodes since the last call with the same `watch`. The role is applied at each
+//! call, and is part of the filter, so a limited one learns not even the number of other requests.
+
+use crate::{
+    access::Needs,
+    context::ApiContext,
+    custom::{
+        history::reading,
+        row::{EndpointDef, Parameter, handler},
+        traffic_reports::{find, named},
+    },
+    endpoint::ApiRequest,
+    error::{ApiError, ApiResult},
+    response,
+};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use troop_api_types::{
+    tail::{TailFilter, TailReport, parse_statuses},
+    traffic::TrafficEntity,
+};
+use troop_stdx::clock::now_ms;
+use troop_store::{ReadView, read};
+use uuid::Uuid;
+
+pub(super) const ENDPOINTS: &[EndpointDef] =
+    &[EndpointDef::get("/troop/tail", Needs::AnyRole, handler!(tail))
+        .summary("The requests of all nodes since the last call, with the causes of errors")
+        .errors(&[404])
+        .parameters(&[
+            Parameter::text("watch", "A random text, the same in all calls of one client"),
+            Parameter::non_empty_text("route", "Only requests for the route with this name or id"),
+            Parameter::non_empty_text("service", "Only requests for the service with this name or id"),
+            Parameter::non_empty_text("status", "Only these statuses, such as 404,5xx"),
+        ])];
+
+/// The filter is sent to every node at each call.
+const SERVICES_MAX: usize = 1_000;
+
+async fn tail(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let statuses = request.query.get("status").map(parse_statuses).transpose();
+    let statuses = statuses.map_err(|reason| ApiError::bad(format!("invalid option (status: {reason})")))?;
+    let route = named(api, request, "route", "routes").await?;
+    let service = named(api, request, "service", "services").await?;
+    let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
+    let mut services = service.map(|id| BTreeSet::from([id]));
+    if is_limited && services.is_none() {
+        let mut own = visible_services(api).await?;
+        // The route that is asked for may have no service.
+        own.extend(route.map(|_| Uuid::nil()));
+        services = Some(own);
+    }
+    // With the role in it, no other role can fetch the lines.
+    let key = json!([
+        api.role.name,
+        request.query.get("watch"),
+        route,
+        service,
+        statuses
+    ]);
+    let watch = Uuid::new_v5(&Uuid::nil(), key.to_string().as_bytes());
+    let filter = TailFilter {
+        route,
+        services,
+        statuses,
+    };
+    let mut report = api.cluster.tail(watch, filter.clone()).await;
+    if is_limited {
+        limit(&filter, &mut report);
+    }
+    read(&*api.store, |view| add_names(api, view, &mut report))?;
+    Ok(response::ok(&json!(report)))
+}
+
+async fn visible_services(api: &ApiContext) -> Result<BTreeSet<Uuid>, ApiError> {
+    reading(api, |catalog, view| {
+        let mut ids = BTreeSet::new();
+        catalog.each(view, "services", now_ms(), &mut |id, _| {
+            ids.insert(id);
+            Ok(())
+        })?;
+        if ids.len() > SERVICES_MAX {
+            return Err(ApiError::bad(format!(
+                "the role has more than {SERVICES_MAX} services: name the service to watch"
+            )));
+        }
+        Ok(ids)
+    })
+    .await
+}
+
+/// The role may have lost a service since a line was queued. The reason for which a plugin fails may tell of the
+/// configuration of a global one.
+fn limit(filter: &TailFilter, report: &mut TailReport) {
+    let id = |entity: Option<&TrafficEntity>| entity.map_or(Uuid::nil(), |entity| entity.id);
+    for node in &mut report.nodes {
+        node.requests.retain_mut(|line| {
+            if line.cause.as_deref() == Some("plugin_failed") {
+                line.message = line
+                    .plugin
+                    .as_ref()
+                    .map(|plugin| format!("the plugin {plugin} fails"));
+            }
+            filter.matches(id(line.route.as_ref()), id(line.service.as_ref()), line.status)
+        });
+    }
+}
+
+fn add_names(api: &ApiContext, view: &dyn ReadView, report: &mut TailReport) -> Result<(), ApiError> {
+    let mut names = BTreeMap::<(&str, Uuid), Option<String>>::new();
+    for line in report.nodes.iter_mut().flat_map(|node| &mut node.requests) {
+        for (kind, entity) in [("routes", &mut line.route), ("services", &mut line.service)] {
+            let Some(entity) = entity else { continue };
+            entity.name = match names.entry((kind, entity.id)) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(place) => {
+                    let found = find(api, view, kind, entity.id)?;
+                    let name = found.and_then(|found| found.record.get("name")?.as_str().map(str::to_owned));
+                    place.insert(name).clone()
+                }
+            };
+        }
+    }
+    Ok(())
+}

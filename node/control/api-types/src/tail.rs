@@ -1,0 +1,103 @@
+//! `/troop/tail`: single requests of all nodes, while somebody asks for them.
+
+use crate::{
+    cluster::NodeId,
+    traffic::{MissingNode, TrafficEntity},
+};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, net::SocketAddr, ops::RangeInclusive};
+use uuid::Uuid;
+
+/// Which requests are wanted. `None` stands for all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TailFilter {
+    pub route: Option<Uuid>,
+    pub services: Option<BTreeSet<Uuid>>,
+    pub statuses: Option<Vec<RangeInclusive<u16>>>,
+}
+
+impl TailFilter {
+    /// An id is nil if the request has no such entity.
+    pub fn matches(&self, route: Uuid, service: Uuid, status: u16) -> bool {
+        let statuses = self.statuses.as_ref();
+        self.route.is_none_or(|wanted| wanted == route)
+            && self.services.as_ref().is_none_or(|ids| ids.contains(&service))
+            && statuses.is_none_or(|ranges| ranges.iter().any(|range| range.contains(&status)))
+    }
+}
+
+/// Reads a list like `404,5xx`.
+pub fn parse_statuses(text: &str) -> Result<Vec<RangeInclusive<u16>>, String> {
+    let range = |part: &str| {
+        let (first, more) = match part.strip_suffix("xx") {
+            Some(class) => (class.parse::<u16>().ok()?.checked_mul(100)?, 99),
+            None => (part.parse::<u16>().ok()?, 0),
+        };
+        (100..1_000).contains(&first).then(|| first..=first + more)
+    };
+    let ranges: Option<Vec<_>> = text
+        .to_ascii_lowercase()
+        .split(',')
+        .map(str::trim)
+        .map(range)
+        .collect();
+    // Each request is compared with all of them.
+    ranges
+        .filter(|ranges| ranges.len() <= 16)
+        .ok_or_else(|| "expected up to 16 statuses like 404 or 5xx, with commas".to_owned())
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TailReport {
+    pub nodes: Vec<TailedNode>,
+    pub missing: Vec<MissingNode>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TailedNode {
+    pub id: NodeId,
+    pub name: String,
+    /// When the node began this watch. It changes if the watch was interrupted.
+    pub since_ms: u64,
+    /// Requests since then. Those that a client has not received were dropped, wherever that happened.
+    pub matched: u64,
+    /// Since the last report.
+    pub requests: Vec<TailedRequest>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TailedRequest {
+    /// When the head of the response was known.
+    pub at_ms: u64,
+    pub request_id: String,
+    pub method: String,
+    pub host: String,
+    /// Without the query. `None` if the node does not show paths, or the request has none.
+    pub path: Option<String>,
+    pub status: u16,
+    pub duration_ms: u32,
+    pub route: Option<TrafficEntity>,
+    pub service: Option<TrafficEntity>,
+    /// Of the last attempt.
+    pub target: Option<SocketAddr>,
+    /// This and the next two are those of a [`crate::traffic::TrafficError`].
+    pub cause: Option<String>,
+    pub plugin: Option<String>,
+    pub message: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statuses_are_numbers_or_classes() {
+        assert_eq!(parse_statuses("404, 5XX"), Ok(vec![404..=404, 500..=599]));
+        for wrong in ["", "5", "50x", "0xx", "655xx", "999xx", "404,"] {
+            assert!(parse_statuses(wrong).is_err(), "{wrong}");
+        }
+    }
+}
