@@ -130,6 +130,7 @@ mod status_api;
 mod stepping_down;
 mod stored_sessions;
 mod stream_proxying;
+mod tail;
 mod third_parties;
 mod tidy;
 mod top;

@@ -17,6 +17,7 @@ mod node;
 mod plugin;
 mod route;
 mod snapshot;
+mod tail;
 mod token;
 
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ pub(crate) use self::node::NodeCommand;
 pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand};
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand};
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
+pub(crate) use self::tail::TailArgs;
 pub(crate) use self::token::TokenCommand;
 use crate::start::StartArgs;
 pub(crate) use crate::target_args::{Output, Target};
@@ -114,6 +116,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         target: Target,
     },
+    /// Print the requests of all nodes as they happen, with the causes of errors. As JSON, each is one line.
+    Tail(TailArgs),
     /// Make a stopped node a new cluster with one member, keeping its state. Only for when more than half of
     /// the voters are lost permanently.
     Recover {

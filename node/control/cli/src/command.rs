@@ -24,6 +24,7 @@ mod settings;
 mod snapshot;
 mod status;
 mod stop;
+mod tail;
 mod token;
 mod top;
 mod version;
@@ -65,6 +66,7 @@ pub(crate) fn run(
             window,
             target,
         } => top::run(once, interval, top::Selection { by, window }, &target, output),
+        Command::Tail(args) => tail::run(&args, output, errors),
         Command::Health { check, wait, target } => health::run(check, wait, &target, output),
         Command::Version { output: format } => version::run(format, output),
         Command::Token(command) => token::run(command, output),

@@ -1,0 +1,30 @@
+//! The arguments of `troop tail`.
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+use troop_api_types::tail::parse_statuses;
+
+use crate::target_args::Target;
+
+#[derive(Debug, Args)]
+pub(crate) struct TailArgs {
+    /// Only requests for the route with this name or id.
+    #[arg(long)]
+    pub(crate) route: Option<String>,
+    /// Only requests for the service with this name or id.
+    #[arg(long)]
+    pub(crate) service: Option<String>,
+    /// Only these statuses, such as `404,5xx`.
+    #[arg(long, value_parser = statuses)]
+    pub(crate) status: Option<String>,
+    /// End after so many requests.
+    #[arg(long)]
+    pub(crate) count: Option<NonZeroUsize>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+fn statuses(text: &str) -> Result<String, String> {
+    parse_statuses(text).map(|_| text.to_owned())
+}
