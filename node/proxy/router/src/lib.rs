@@ -25,11 +25,13 @@
 //! | `partial.rs` | the lookup of a request without its header values, query and source |
 //! | `stream.rs`, `stream/` | routes for TCP, TLS and UDP |
 //! | `reach.rs`, `reach/` | the hosts and paths that a route can match, without a request |
+//! | `cover.rs` | whether one route takes all requests of another |
 //! | `normalize.rs`, `upstream_path.rs` | the path before matching, and after it |
 
 mod bucket;
 mod candidate;
 mod condition;
+mod cover;
 mod endpoint;
 mod evaluate;
 mod explain;
@@ -56,6 +58,7 @@ mod stream;
 mod upstream_path;
 
 pub use crate::condition::Attribute;
+pub use crate::cover::RoutePart;
 pub use crate::endpoint::{Channel, Endpoint};
 pub use crate::explain::{EvaluatedRoute, ExplainRequest, ExplainResult};
 pub use crate::fields::{RouteError, RouteFields};

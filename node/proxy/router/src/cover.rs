@@ -1,0 +1,225 @@
+//! Whether one route matches all that another does, and which is tried first. In doubt, it does not. Conditions that
+//! hold for a whole route (methods, headers, SNIs, addresses, protocols) are left to the caller.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use troop_expression::Flavor;
+use uuid::Uuid;
+
+use crate::fields::{RouteError, RouteFields};
+use crate::host::{HostPattern, HostRule, OneLabel, PortRule};
+use crate::literal::literal_prefix;
+use crate::rank::{PathRank, Rank};
+use crate::rule::{MatchFields, Rule, RulePath, ValueRule, WantedValue};
+use crate::spec::RouteSpec;
+
+/// One path or rule of a route, for one of its hosts.
+#[derive(Clone, Debug)]
+pub struct RoutePart {
+    /// Without id and age.
+    rank: Rank,
+    host: Option<HostRule>,
+    has_one_label: bool,
+    path: Paths,
+    rule: Option<Arc<Rule>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Paths {
+    prefix: Vec<u8>,
+    rest: Rest,
+}
+
+/// What may follow the prefix.
+#[derive(Clone, Debug, PartialEq)]
+enum Rest {
+    Nothing,
+    Segments,
+    Anything,
+    Regex(String),
+}
+
+impl RoutePart {
+    /// For each path or rule of a route, its parts. The regexes of `paths` are not compiled.
+    ///
+    /// # Errors
+    /// When another regex does not compile.
+    pub fn all(
+        fields: RouteFields<'_>,
+        matching: Option<&MatchFields>,
+    ) -> Result<Vec<Vec<Self>>, RouteError> {
+        let any_path = [String::new()];
+        let bare = RouteFields {
+            paths: &any_path[..fields.paths.len().min(1)],
+            created_at: 0,
+            ..fields
+        };
+        let spec = match matching {
+            Some(matching) => RouteSpec::of_rules(bare, matching)?,
+            None => RouteSpec::parse(bare)?,
+        };
+        let has_one_label = spec.rules.as_ref().is_some_and(|rules| rules.has_one_label);
+        let parts = |rank: Rank, path: Paths, rule: Option<Arc<Rule>>| {
+            RoutePart {
+                rank,
+                host: None,
+                has_one_label,
+                path,
+                rule,
+            }
+            .for_hosts(&spec.hosts)
+        };
+        if let Some(rules) = &spec.rules {
+            let of_rule = |rule: &Arc<Rule>| {
+                let rank = Rank::of_rule(rule, rules.order.clone(), Uuid::nil(), 0);
+                parts(rank, Paths::of_rule(&rule.path), Some(Arc::clone(rule)))
+            };
+            return Ok(rules.any.iter().map(of_rule).collect());
+        }
+        let of_path = |text: &String| {
+            let (rank, path) = match text.strip_prefix('~') {
+                Some(pattern) => (
+                    PathRank::Regex(fields.regex_priority),
+                    Paths::of_regex(pattern, fields.flavor == Flavor::Traditional),
+                ),
+                None => (
+                    PathRank::Plain(text.len()),
+                    Paths::new(text.as_bytes(), Rest::Anything),
+                ),
+            };
+            parts(Rank::new(spec.rank_inputs, rank, Uuid::nil()), path, None)
+        };
+        let paths = if fields.paths.is_empty() {
+            &any_path[..]
+        } else {
+            fields.paths
+        };
+        Ok(paths.iter().map(of_path).collect())
+    }
+
+    /// `Greater` if it takes all requests of `other`, `Equal` if id or age decides that.
+    pub fn takes(&self, other: &Self) -> Option<Ordering> {
+        let order = self.rank.cmp(&other.rank);
+        let covers = order.is_ge()
+            && self.path.covers(&other.path)
+            && self.covers_host(other)
+            && self.covers_rule(other);
+        covers.then_some(order)
+    }
+
+    fn for_hosts(self, hosts: &[HostRule]) -> Vec<Self> {
+        if hosts.is_empty() {
+            return vec![self];
+        }
+        let for_host = |host: &HostRule| {
+            let mut part = self.clone();
+            part.host = Some(host.clone());
+            if part.rule.is_some() {
+                part.rank.add_host(&host.pattern);
+            }
+            part
+        };
+        hosts.iter().map(for_host).collect()
+    }
+
+    fn covers_host(&self, other: &Self) -> bool {
+        use HostPattern::{Exact, Prefix, Suffix};
+        let (Some(own), Some(theirs)) = (&self.host, &other.host) else {
+            return self.host.is_none();
+        };
+        let has_name = match (&own.pattern, &theirs.pattern) {
+            (Exact(own), Exact(name)) => own == name,
+            (Suffix(end), Exact(name) | Suffix(name)) => name.ends_with(&**end),
+            (Prefix(start), Exact(name) | Prefix(name)) => name.starts_with(&**start),
+            _ => false,
+        };
+        let label = OneLabel::of(&own.pattern).filter(|_| self.has_one_label);
+        let fits = label.is_none_or(|label| match &theirs.pattern {
+            Exact(name) => label.fits(name),
+            wildcard => other.has_one_label && *wildcard == own.pattern,
+        });
+        has_name && fits && (own.port == PortRule::Any || own.port == theirs.port)
+    }
+
+    fn covers_rule(&self, other: &Self) -> bool {
+        let (Some(own), Some(theirs)) = (&self.rule, &other.rule) else {
+            return self.rule.is_none();
+        };
+        let has_methods = !theirs.methods.is_empty() && theirs.methods.iter().all(|one| own.has_method(one));
+        (own.methods.is_empty() || has_methods)
+            && follow_from(&own.headers, &theirs.headers)
+            && follow_from(&own.query, &theirs.query)
+    }
+}
+
+fn follow_from(wanted: &[ValueRule], given: &[ValueRule]) -> bool {
+    wanted.iter().all(|wanted| {
+        let mut named = given.iter().filter(|given| given.name == wanted.name);
+        named.any(|given| match (&wanted.value, &given.value) {
+            (WantedValue::Any, _) => true,
+            (WantedValue::Text(a), WantedValue::Text(b)) => a == b,
+            (WantedValue::Regex(a), WantedValue::Regex(b)) => a.as_str() == b.as_str(),
+            _ => false,
+        })
+    })
+}
+
+impl Paths {
+    /// Every path begins with a slash.
+    fn new(prefix: &[u8], rest: Rest) -> Self {
+        let prefix = if prefix.is_empty() && rest != Rest::Nothing {
+            vec![b'/']
+        } else {
+            prefix.to_vec()
+        };
+        Paths { prefix, rest }
+    }
+
+    fn of_rule(path: &RulePath) -> Self {
+        let rest = match path {
+            RulePath::Exact(_) => Rest::Nothing,
+            RulePath::Segments(text) if !text.is_empty() => Rest::Segments,
+            RulePath::Segments(_) | RulePath::Bytes(_) => Rest::Anything,
+            RulePath::Regex { regex, .. } => {
+                let written = regex
+                    .as_str()
+                    .strip_prefix("^(?:")
+                    .and_then(|rest| rest.strip_suffix(')'));
+                return Paths::of_regex(written.unwrap_or(regex.as_str()), true);
+            }
+        };
+        Paths::new(path.prefix(), rest)
+    }
+
+    fn of_regex(pattern: &str, anchors_all_branches: bool) -> Self {
+        let anchored = if anchors_all_branches {
+            format!("^(?:{pattern})")
+        } else {
+            format!("^{pattern}")
+        };
+        let prefix = literal_prefix(&anchored);
+        let rest = pattern
+            .trim_start_matches('^')
+            .as_bytes()
+            .strip_prefix(prefix.as_slice());
+        let rest = match rest.and_then(|rest| std::str::from_utf8(rest).ok()) {
+            Some("" | ".*" | ".*$" | "(.*)" | "(.*)$" | "/*") => Rest::Anything,
+            Some("$") => Rest::Nothing,
+            _ => Rest::Regex(anchored),
+        };
+        Paths::new(&prefix, rest)
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        let Some(more) = other.prefix.strip_prefix(self.prefix.as_slice()) else {
+            return false;
+        };
+        match self.rest {
+            Rest::Anything => true,
+            Rest::Segments if more.is_empty() => matches!(other.rest, Rest::Nothing | Rest::Segments),
+            Rest::Segments => more.starts_with(b"/"),
+            Rest::Nothing | Rest::Regex(_) => self == other,
+        }
+    }
+}
