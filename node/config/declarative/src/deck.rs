@@ -6,13 +6,12 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
-    limits::WARNINGS_MAX,
     migrate::{SHARED_CONFIGS, shared_config},
     path::Path,
     workspace::{self, WORKSPACE},
 };
 use serde_json::Value;
-use troop_schema::{Entity, FieldErrors, Record, Registry, handshake_protocol};
+use troop_schema::{Code, Entity, FieldErrors, Record, Registry, handshake_protocol};
 
 /// The member of a plugin that names a shared configuration.
 const SHARED_CONFIG: &str = "_config";
@@ -87,11 +86,10 @@ pub(crate) fn take(
     let mut info = table(document.remove(INFO), INFO, errors);
     deck_options.select_tags = tags(info.remove(SELECT_TAGS), errors);
     if let Some(tag) = deck_options.workspace_tag.clone() {
-        diagnostic::add(
+        diagnostic::warn(
             warnings,
-            WARNINGS_MAX,
             &Path::root().key(WORKSPACE),
-            None,
+            Code::Workspace,
             &workspace::warning(&tag),
         );
         deck_options.select(&[tag]);
@@ -193,7 +191,7 @@ pub(crate) fn leave_to_url(
         if !value.is_null() && !is_unknown && is_invalid {
             record.remove(name);
             let text = "is not valid, so what the url says is used, as in Kong";
-            diagnostic::add(warnings, WARNINGS_MAX, &path.key(name), None, text);
+            diagnostic::warn(warnings, &path.key(name), Code::NoEffect, text);
         }
     }
 }
@@ -263,7 +261,7 @@ fn add_missing(record: &mut Record, lower: &Record) {
 
 fn warn_ignored(warnings: &mut Vec<Diagnostic>, path: &Path) {
     let text = "is not supported and is ignored";
-    diagnostic::add(warnings, WARNINGS_MAX, path, None, text);
+    diagnostic::warn(warnings, path, Code::NoEffect, text);
 }
 
 /// Fields that newer versions of Kong added, with defaults that keep the former behaviour. An older decK

@@ -1,8 +1,12 @@
 //! An error or a warning about a document, with its path and position. Positions are looked up only if there
 //! is something to report.
 
-use crate::path::{Path, Position};
+use crate::{
+    limits::WARNINGS_MAX,
+    path::{Path, Position},
+};
 use std::fmt;
+use troop_schema::Code;
 use troop_stdx::escaped;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +24,10 @@ impl fmt::Display for Diagnostic {
         self.position
             .map_or(Ok(()), |position| write!(f, " ({position})"))
     }
+}
+
+pub(crate) fn warn(warnings: &mut Vec<Diagnostic>, path: &Path, code: Code, message: &str) {
+    add(warnings, WARNINGS_MAX, path, None, &code.explain(message));
 }
 
 /// Ignored if there are `max` diagnostics already.

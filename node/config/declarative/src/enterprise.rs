@@ -3,11 +3,10 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
-    limits::WARNINGS_MAX,
     path::{Path, PathSegment},
 };
 use serde_json::Value;
-use troop_schema::{Record, Registry};
+use troop_schema::{Code, Record, Registry};
 
 pub(crate) const COLLECTIONS: [(&str, &str); 8] = [
     (
@@ -38,7 +37,7 @@ pub(crate) fn drop_unused(registry: &Registry, document: &mut Record, warnings: 
             name if registry.entity(name).is_some() || !(value.is_array() || value.is_null()) => true,
             "licenses" => {
                 let text = "is ignored: troop needs no licence";
-                diagnostic::add(warnings, WARNINGS_MAX, &Path::root().key(name), None, text);
+                diagnostic::warn(warnings, &Path::root().key(name), Code::NoEffect, text);
                 false
             }
             "workspaces" => !list.iter().all(is_default),

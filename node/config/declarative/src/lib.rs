@@ -70,3 +70,4 @@ pub use records::{NoId, Records};
 pub use render::{FieldChange, field_changes, record_name};
 pub use scope::ForeignRecord;
 pub use text::{Format, ReadError, from_yaml, to_yaml};
+pub use warnings::{Lint, ValidDocument};

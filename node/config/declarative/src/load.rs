@@ -18,7 +18,7 @@ use crate::{
     reference::Index,
     text::{self, Format, ReadError, positions},
     validate::{Validated, Validator},
-    warnings,
+    warnings::{Lint, ValidDocument},
     workspace::{self, WORKSPACE},
 };
 use serde_json::Value;
@@ -33,6 +33,8 @@ pub struct Loader<'r> {
     select_tags: &'r [String],
     outside: Outside<'r>,
     pub(crate) unknown: &'r [String],
+    lint: Option<Lint>,
+    is_partial: bool,
 }
 
 /// What a document may refer to without containing it.
@@ -119,6 +121,8 @@ impl<'r> Loader<'r> {
             select_tags: &[],
             outside: Outside::Nothing,
             unknown: &[],
+            lint: None,
+            is_partial: false,
         }
     }
 
@@ -141,6 +145,18 @@ impl<'r> Loader<'r> {
     /// Names of variables that stand in files for their values, because these are not known.
     pub fn unknown(mut self, names: &'r [String]) -> Self {
         self.unknown = names;
+        self
+    }
+
+    /// Whether the cluster has more records than those in [`Outside::Cluster`].
+    pub fn partial(mut self, is_partial: bool) -> Self {
+        self.is_partial = is_partial;
+        self
+    }
+
+    /// Without it, there are only warnings about how the document is written.
+    pub fn lint(mut self, lint: Lint) -> Self {
+        self.lint = Some(lint);
         self
     }
 
@@ -255,8 +271,23 @@ impl<'r> Loader<'r> {
             load_errors.add_hints(self.registry);
             return Err(LoadError::Invalid(load_errors));
         }
-        let flavor = self.registry.flavor();
-        warnings::collect(&validated, header.transform, flavor, &mut warnings);
+        let (cluster, keeps_others, is_whole) = match self.outside {
+            Outside::Nothing => (None, false, true),
+            Outside::Cluster {
+                records,
+                keeps_others,
+            } => (Some(records), keeps_others, !self.is_partial),
+            Outside::Unknown => (None, false, deck_options.select_tags.is_empty()),
+        };
+        let valid = ValidDocument {
+            registry: self.registry,
+            is_whole: is_whole && self.unknown.is_empty(),
+            validated: &validated,
+            cluster,
+            keeps_others,
+            select_tags: &deck_options.select_tags,
+        };
+        valid.warn(self.lint, header.transform, &mut warnings);
         Ok(finished(validated, header, deck_options, warnings))
     }
 

@@ -5,11 +5,10 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
-    limits::WARNINGS_MAX,
     path::Path,
 };
 use serde_json::{Value, json};
-use troop_schema::{FieldError, FieldErrors, Record};
+use troop_schema::{Code, FieldError, FieldErrors, Record};
 
 const PARTIALS: &str = "partials";
 const LINKS: &str = "plugins_partials";
@@ -89,11 +88,10 @@ impl Partials {
             .filter(|(_, partial)| !partial.is_used)
         {
             let text = "has no effect: no plugin of these files links it, and partials are not stored";
-            diagnostic::add(
+            diagnostic::warn(
                 warnings,
-                WARNINGS_MAX,
                 &Path::root().key(PARTIALS).index(at),
-                None,
+                Code::NoEffect,
                 text,
             );
         }

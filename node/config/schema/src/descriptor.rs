@@ -120,6 +120,8 @@ pub enum Property {
     ProtectsByBody,
     /// Requests must not pass without it. Follows from all effects but limiting, transforming and observing.
     FailsClosed,
+    /// Refuses every request for which no other plugin has named the caller.
+    NeedsCaller,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -189,7 +191,7 @@ impl Descriptor {
         let follows = match property {
             Property::NamesCaller => self.effect == Authenticates,
             Property::FailsClosed => !matches!(self.effect, Limits | Transforms | Observes),
-            Property::KeepsStateByCaller | Property::ProtectsByBody => false,
+            Property::KeepsStateByCaller | Property::ProtectsByBody | Property::NeedsCaller => false,
         };
         follows || self.properties.contains(&property)
     }

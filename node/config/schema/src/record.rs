@@ -20,7 +20,7 @@ pub(crate) fn value_at<'a>(record: &'a Record, path: &str) -> &'a Value {
 }
 
 /// The values at a path, in all elements of the lists on the way and at its end, without nulls.
-pub(crate) fn values_at<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
+pub fn values_at<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     let (name, rest) = path.split_once('.').unwrap_or((path, ""));
     match value {
         Value::Null => Vec::new(),

@@ -201,12 +201,13 @@ impl Schemas {
         };
         let limited = caller.role.limits().map(|_| self.api.of_role(&caller.role));
         let api = limited.as_ref().unwrap_or(&self.api);
+        let before = *api.whole_store.applied().borrow();
         let mut response = match &api_request.options.guard {
             None => handler(api, &api_request).await?,
             Some(guard) => custom::guards::guarded(api, &api_request, guard, handler).await?,
         };
         if api_request.method != Method::GET && !api_request.options.dry_run {
-            crate::write_warnings::add_warnings(&mut response, api);
+            crate::write_warnings::add_warnings(&mut response, api, before).await;
         }
         Ok(response)
     }

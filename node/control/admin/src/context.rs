@@ -51,6 +51,7 @@ pub(crate) struct ApiContext {
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) guard_timers: Arc<GuardTimers>,
     pub(crate) search: Arc<SearchIndex>,
+    pub(crate) lint: Arc<tokio::sync::Mutex<troop_lint::StoreLint>>,
     pub(crate) inventory: Arc<Inventory>,
     /// Only one document is loaded at a time.
     pub(crate) document_turn: Arc<Semaphore>,
@@ -80,6 +81,7 @@ impl ApiContext {
             change_sets: Arc::default(),
             guard_timers: Arc::default(),
             search: Arc::default(),
+            lint: Arc::default(),
             inventory: Arc::default(),
             document_turn: Arc::new(Semaphore::new(1)),
             closing: watch::Sender::new(false),

@@ -24,6 +24,7 @@ pub(crate) mod guards;
 mod health;
 mod history;
 mod impact;
+mod lint;
 mod lists;
 mod log_level;
 mod lua_plugins;
@@ -83,6 +84,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         root::ENDPOINTS,
         schemas::ENDPOINTS,
         search::ENDPOINTS,
+        lint::ENDPOINTS,
         status::ENDPOINTS,
         tags::ENDPOINTS,
         tail::ENDPOINTS,

@@ -1,12 +1,17 @@
 //! Tells a client that its change is stored, but has left something unusable on this node, such as a plugin without its
-//! secret. It is no error: the secret may come later, and other nodes may have it. Also warns of values that are
-//! probably not what the client meant.
+//! secret. It is no error: the secret may come later, and other nodes may have it. Also passes on the lint's warnings,
+//! as far as the role sees their entities.
 
 use crate::{context::ApiContext, response::Response, response_headers::ResponseInfo};
 use http::{HeaderName, HeaderValue};
-use troop_catalog::PreparedWrite;
-use troop_schema::origin_warnings;
-use troop_store::Revision;
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::{task::spawn_blocking, time::timeout};
+use troop_catalog::{CatalogError, PreparedWrite};
+use troop_lint::{Subject, Warning};
+use troop_stdx::clock::now_ms;
+use troop_store::{Key, Op, Revision, read};
+use troop_writer::joined;
 
 const WARNING: HeaderName = HeaderName::from_static("x-troop-warning");
 
@@ -22,18 +27,69 @@ pub(crate) fn warnings_of(api: &ApiContext, revision: Revision) -> Vec<String> {
     api.node_info.warnings_of(revision)
 }
 
-pub(crate) fn add_warnings(response: &mut Response, api: &ApiContext) {
-    let Some(info) = response.extensions().get::<ResponseInfo>() else {
+/// `before`: what was applied when the request came. A response with no later revision has changed nothing.
+pub(crate) async fn add_warnings(response: &mut Response, api: &ApiContext, before: Revision) {
+    let Some(revision) = response
+        .extensions()
+        .get::<ResponseInfo>()
+        .map(|info| info.revision)
+    else {
         return;
     };
-    let warnings = warnings_of(api, info.revision);
+    let mut warnings = warnings_of(api, revision);
+    // The change is made, so its response must not fail here.
+    if revision > before
+        && let Ok(Ok(found)) = timeout(api.options.read_timeout, linted(api, Some(revision))).await
+        && !found.is_empty()
+    {
+        // They include those about its values, after the graver ones.
+        response.headers_mut().remove(WARNING);
+        warnings.extend(found.iter().take(WARNINGS_MAX).map(Warning::to_string));
+    }
     append(response, &warnings);
 }
 
+/// The warnings about one revision, or about everything.
+pub(crate) async fn linted(
+    api: &ApiContext,
+    revision: Option<Revision>,
+) -> Result<Vec<Warning>, CatalogError> {
+    let mut lint = Arc::clone(&api.lint).lock_owned().await;
+    let (whole, visible, catalog) = (
+        Arc::clone(&api.whole_store),
+        Arc::clone(&api.store),
+        Arc::clone(&api.catalog),
+    );
+    let sees_all = api.role.limits().is_none_or(|rights| rights.all);
+    let found = spawn_blocking(move || {
+        let mut found = match revision {
+            Some(revision) => lint.of_revision(&*whole, &catalog, revision, now_ms())?,
+            None => lint.all(&*whole, &catalog, now_ms())?,
+        };
+        drop(lint);
+        let sees = |(entity, id): Subject| {
+            let row = read(&*visible, |view| view.get(&Key::record(entity, id.as_bytes())));
+            matches!(row, Ok(Some(_)))
+        };
+        found.retain(|warning| sees_all || (!warning.is_about_absence() && warning.entities().all(sees)));
+        Ok::<_, CatalogError>(found)
+    });
+    joined(found.await)
+}
+
+/// What the entity alone shows, also in a dry run.
 pub(crate) fn of_values(api: &ApiContext, prepared: &PreparedWrite) -> Vec<String> {
-    let found = origin_warnings(&prepared.record, api.registry().descriptors());
-    let line = |(field, at, text)| format!("config.{field}[{at}]: {text}");
-    found.into_iter().map(line).collect()
+    let written = prepared.ops.iter().find_map(|op| {
+        let Op::Put { key, .. } = op else { return None };
+        let (schema, id) = key.as_record()?;
+        api.registry()
+            .entity(schema)
+            .filter(|_| id == prepared.id.as_bytes())
+    });
+    let Some(entity) = written else { return Vec::new() };
+    let record = Value::Object(prepared.record.clone());
+    let found = troop_lint::of_record(api.registry(), (entity.name(), prepared.id), &record);
+    found.iter().map(Warning::to_string).collect()
 }
 
 pub(crate) fn append(response: &mut Response, warnings: &[String]) {

@@ -16,6 +16,9 @@ pub struct RecordsHead {
     /// The cluster has a Kubernetes controller, whose records are left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_kubernetes: bool,
+    /// The role of the client sees only a part of the records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limited_by_role: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

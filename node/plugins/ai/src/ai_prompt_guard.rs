@@ -310,12 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_does_not_compile_gets_a_warning() {
-        let config = json!({"allow_patterns": ["("], "deny_patterns": ["a(?!b)", "[a"]});
-        let instance = json!({"name": "ai-prompt-guard", "config": config});
-        let plugins = troop_schema::Descriptors::of([AiPromptGuard.schema()]);
-        let warnings = troop_schema::origin_warnings(instance.as_object().unwrap(), &plugins);
-        let places: Vec<_> = warnings.iter().map(|(field, at, _)| (*field, *at)).collect();
-        assert_eq!(places, [("allow_patterns", 0), ("deny_patterns", 1)]);
+    fn its_patterns_are_left_to_the_lint() {
+        let plugin = troop_schema::Descriptors::of([AiPromptGuard.schema()]).get("ai-prompt-guard");
+        let fields: Vec<_> = plugin.paths(troop_schema::Meaning::UncheckedPattern).collect();
+        assert_eq!(fields, ["allow_patterns", "deny_patterns"]);
     }
 }

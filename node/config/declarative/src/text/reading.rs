@@ -8,6 +8,7 @@ use crate::{
 };
 use serde_json::Value;
 use thiserror::Error;
+use troop_schema::Code;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ReadError {
@@ -75,13 +76,15 @@ pub(super) fn warn_twice(
     };
     if has_content && first != last {
         // One more than others may have, so that these cannot hide it.
-        diagnostic::add(warnings, WARNINGS_MAX + 1, path, position, TWICE_WITH_CONTENT);
+        let text = Code::DuplicateKey.explain(TWICE_WITH_CONTENT);
+        diagnostic::add(warnings, WARNINGS_MAX + 1, path, position, &text);
     } else {
-        diagnostic::add(warnings, WARNINGS_MAX, path, position, TWICE);
+        let text = Code::DuplicateKey.explain(TWICE);
+        diagnostic::add(warnings, WARNINGS_MAX, path, position, &text);
     }
 }
 
 /// Whether the warning is about a mapping or a list of them that was dropped: entities, or the tags that select them.
 pub(crate) fn is_about_dropped_content(warning: &Diagnostic) -> bool {
-    warning.text == TWICE_WITH_CONTENT
+    warning.text.starts_with(TWICE_WITH_CONTENT)
 }

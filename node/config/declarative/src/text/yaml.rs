@@ -145,7 +145,7 @@ impl Reader<'_, '_> {
             self.warnings.push(Diagnostic {
                 path: Path::root(),
                 position: Some(position),
-                text: "only the first YAML document is used".to_owned(),
+                text: troop_schema::Code::SecondDocument.explain("only the first YAML document is used"),
             });
             break;
         }

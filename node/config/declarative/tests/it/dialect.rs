@@ -133,7 +133,9 @@ fn the_url_is_used_where_a_single_field_is_not_valid() {
     let warnings: Vec<_> = document.warnings().iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
-        ["services[0].protocol: is not valid, so what the url says is used, as in Kong (line 5, column 3)"]
+        [
+            "services[0].protocol: is not valid, so what the url says is used, as in Kong; hint: remove or correct it [no-effect] (line 5, column 3)"
+        ]
     );
     let without_url = text.replace("url: http://realtime:4000/socket", "host: realtime");
     let document = load_text(&without_url, Dialect::Deck).unwrap();
@@ -164,5 +166,18 @@ fn a_placeholder_that_nobody_replaced_is_no_value() {
     assert!(
         refused.starts_with("line 5, column 13: only `troop config` replaces"),
         "{refused}"
+    );
+}
+
+#[test]
+fn the_error_about_an_unquoted_version_asks_for_quotes() {
+    let error = load_text("_format_version: 3.0\n", Dialect::Deck).unwrap_err();
+    let lines = error.lines();
+    assert!(lines[0].contains("write it in quotes, \"3.0\""), "{lines:?}");
+    // The Kong dialect keeps Kong's message.
+    let error = load_text("_format_version: 3.0\n", Dialect::Kong).unwrap_err();
+    assert_eq!(
+        error.to_json(false)["fields"]["_format_version"],
+        "expected a string"
     );
 }

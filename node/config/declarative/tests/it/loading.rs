@@ -171,7 +171,9 @@ routes:
     let warnings: Vec<_> = document.warnings().iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
-        ["services[1].name: given twice; the last value is used (line 12, column 3)"]
+        [
+            "services[1].name: given twice; the last value is used; hint: join the two values, or remove one [duplicate-key] (line 12, column 3)"
+        ]
     );
 }
 
@@ -182,7 +184,9 @@ fn a_duplicate_json_key_is_a_warning_with_its_line() {
     let warnings: Vec<_> = document.warnings().iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
-        ["consumers: given twice; the last value is used (line 3, column 1)"]
+        [
+            "consumers: given twice; the last value is used; hint: join the two values, or remove one [duplicate-key] (line 3, column 1)"
+        ]
     );
 }
 

@@ -13,4 +13,3 @@ mod openapi;
 mod packed;
 mod properties;
 mod scopes;
-mod warnings;

@@ -108,7 +108,9 @@ fn a_document_may_refer_to_records_of_the_cluster_that_stay() {
     let warnings: Vec<_> = document.warnings().iter().map(ToString::to_string).collect();
     assert_eq!(
         warnings,
-        ["routes[0].service: refers to a record that is not in the file; the cluster must have it"]
+        [
+            "routes[0].service: refers to a record that is not in the file; the cluster must have it; hint: `troop config diff` checks that [outside-reference]"
+        ]
     );
 }
 

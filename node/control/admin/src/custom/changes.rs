@@ -151,13 +151,14 @@ async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
     api.ready_to_read(request).await?;
     let (store, catalog) = (Arc::clone(&api.store), Arc::clone(&api.catalog));
     let node_info = Arc::clone(&api.node_info);
     let reading = spawn_blocking(move || {
         // The schemas of plugins, for tools that compare a file with the records.
         let plugins = node_info.installed_plugins();
-        read(&*store, |view| record_lines(&catalog, view, plugins))
+        read(&*store, |view| record_lines(&catalog, view, plugins, is_limited))
     });
     let record_lines = joined(reading.await)?;
     Ok(response::lines(stream::iter(record_lines).boxed()))
@@ -168,6 +169,7 @@ fn record_lines(
     catalog: &Catalog,
     view: &dyn ReadView,
     plugins: BTreeMap<String, BTreeMap<String, String>>,
+    limited_by_role: bool,
 ) -> Result<Vec<Bytes>, ApiError> {
     let mut record_lines = Vec::new();
     let mut head = RecordsHead {
@@ -175,6 +177,7 @@ fn record_lines(
         router_flavor: Some(catalog.registry().flavor().as_str().to_owned()),
         plugins,
         omits_kubernetes: troop_writer::managed::has_controller(view)?,
+        limited_by_role,
     };
     for stored in PluginCode::all(view)? {
         let code = PluginCode::read(&stored.bytes)?;

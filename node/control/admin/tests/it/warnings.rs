@@ -9,5 +9,5 @@ async fn a_wildcard_in_an_origin_is_stored_with_a_warning_that_has_the_pattern()
     let response = TestAdmin::new().post("/plugins", cors).await;
     assert_eq!(response.status, 201);
     let warning = response.header("x-troop-warning");
-    assert!(warning.ends_with("write https://[^.]+[.]a[.]test"), "{warning}");
+    assert!(warning.contains("write https://[^.]+[.]a[.]test;"), "{warning}");
 }

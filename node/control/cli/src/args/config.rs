@@ -122,6 +122,9 @@ pub(crate) struct DocumentArgs {
     /// configuration. Links are followed, and what is skipped is named. `-` is standard input.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) paths: Vec<PathBuf>,
+    /// Exit with code 1, and change nothing, if there is a warning about the configuration.
+    #[arg(long)]
+    pub(crate) fail_on_warnings: bool,
     /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.
     #[arg(long = "select-tag", value_name = "TAG")]
     pub(crate) select_tags: Vec<String>,

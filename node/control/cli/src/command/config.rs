@@ -181,6 +181,7 @@ fn compare(
         revision,
         registry,
         records,
+        is_partial,
         ..
     } = Inventory::take(target, tables, false)?;
     let outside = Outside::Cluster {
@@ -191,7 +192,7 @@ fn compare(
         document,
         warnings,
         dropped,
-    } = texts.load(&registry, outside)?;
+    } = texts.load(&registry, outside, is_partial)?;
     let changes = file::with_context(|context| match skips_consumers {
         true => document.changes_without_consumers(&registry, &records, context),
         false => document.changes(&registry, &records, context),

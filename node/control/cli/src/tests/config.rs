@@ -106,6 +106,15 @@ fn several_files_and_folders_are_one_configuration() {
 }
 
 #[test]
+fn a_warning_fails_only_with_the_flag() {
+    let file = TempFile::new("star.yaml", "_format_version: '3.0'\nroutes: [{paths: ['/a/*']}]");
+    assert_eq!(run_command(&["config", "validate", file.path()]).code, 0);
+    let strict = run_command(&["config", "validate", "--fail-on-warnings", file.path()]);
+    assert_eq!(strict.code, 1);
+    assert!(strict.errors.contains("[literal-path]"), "{}", strict.errors);
+}
+
+#[test]
 fn a_duplicate_field_is_a_warning() {
     let twice = TempFile::new(
         "twice.yaml",

@@ -91,8 +91,13 @@ impl<'a> Texts<'a> {
         &self,
         registry: &Registry,
         outside: Outside<'_>,
+        is_partial: bool,
     ) -> Result<LoadedFiles, CommandError> {
-        self.load_files(registry, outside).map_err(command_error)
+        let loaded = self
+            .load_files(registry, outside, is_partial)
+            .map_err(command_error)?;
+        self.check(&loaded.warnings)?;
+        Ok(loaded)
     }
 
     /// Without a node. There is no document if it cannot be completed without missing variables; then the warnings say
@@ -101,19 +106,36 @@ impl<'a> Texts<'a> {
         &self,
         registry: &Registry,
     ) -> Result<(Option<Document>, Vec<String>), CommandError> {
-        match self.load_files(registry, Outside::Unknown) {
-            Ok(LoadedFiles {
-                document, warnings, ..
-            }) => Ok((Some(document), warnings)),
-            Err(FilesError::Unknown(warnings)) => Ok((None, warnings)),
-            Err(error) => Err(command_error(error)),
-        }
+        let (document, warnings) = match self.load_files(registry, Outside::Unknown, false) {
+            Ok(loaded) => (Some(loaded.document), loaded.warnings),
+            Err(FilesError::Unknown(warnings)) => (None, warnings),
+            Err(error) => return Err(command_error(error)),
+        };
+        self.check(&warnings)?;
+        Ok((document, warnings))
     }
 
-    fn load_files(&self, registry: &Registry, outside: Outside<'_>) -> Result<LoadedFiles, FilesError> {
+    fn check(&self, warnings: &[String]) -> Result<(), CommandError> {
+        if warnings.is_empty() || !self.args.fail_on_warnings {
+            return Ok(());
+        }
+        let (count, lines) = (warnings.len(), warnings.join("\n  "));
+        Err(CommandError::Document(format!(
+            "{count} warning(s) with --fail-on-warnings\n  {lines}"
+        )))
+    }
+
+    fn load_files(
+        &self,
+        registry: &Registry,
+        outside: Outside<'_>,
+        is_partial: bool,
+    ) -> Result<LoadedFiles, FilesError> {
         let loader = Loader::new(registry)
             .dialect(Dialect::Deck)
             .outside(outside)
+            .partial(is_partial)
+            .lint(troop_lint::of_document)
             .select_tags(&self.args.select_tags)
             .unknown(&self.missing);
         with_context(|context| loader.load_files(&self.files, context))

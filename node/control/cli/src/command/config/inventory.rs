@@ -17,6 +17,8 @@ pub(crate) struct Inventory {
     pub(crate) records: Records,
     /// The records of the cluster's Kubernetes controller are left out.
     pub(crate) omits_kubernetes: bool,
+    /// The cluster has more: those of Kubernetes, or those that the role does not see.
+    pub(crate) is_partial: bool,
 }
 
 impl Inventory {
@@ -75,6 +77,7 @@ fn read(body: impl Read, tables: Tables<'_>, max_bytes: u64) -> Result<Inventory
         registry,
         records,
         omits_kubernetes: head.omits_kubernetes,
+        is_partial: head.omits_kubernetes || head.limited_by_role,
     })
 }
 

@@ -27,6 +27,7 @@ pub(super) fn apply(
             registry,
             records,
             omits_kubernetes,
+            ..
         } = Inventory::take(target, tables, false)?;
         let registry = Arc::new(registry);
         if let Some(entity) = wanted.unknown_entities(&registry).first() {

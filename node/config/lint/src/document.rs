@@ -1,0 +1,89 @@
+//! The warnings about a declarative document, with the entities of the cluster that stay beside it.
+
+use crate::{
+    index::{Index, NAMED, names_of, referred},
+    relations::Check,
+    warning::{Subject, Warning, drop_repeated},
+};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use troop_declarative::{Diagnostic, Path, ValidDocument};
+use uuid::Uuid;
+
+/// Ids by collection, and name or id.
+type Names = HashMap<(&'static str, String), Uuid>;
+
+/// For [`troop_declarative::Loader::lint`]. The gravest come first, then they are in the order of the document.
+pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
+    let (mut index, mut names) = (Index::default(), Names::new());
+    let mut places: HashMap<Subject, (usize, &Path)> = HashMap::new();
+    for (at, (entity, id, path, record)) in document.records().enumerate() {
+        let mut record = Value::Object(record);
+        add_names(&mut names, (entity, id), &record);
+        if entity == "routes" && record["name"].is_null() {
+            // Its id is nowhere in the file.
+            record["name"] = json!(format!("at {path}"));
+        }
+        index.put(document.registry, (entity, id), &record);
+        places.insert((entity, id), (at, path));
+    }
+    add_others(document, &mut index, &mut names, &|subject| {
+        places.contains_key(&subject)
+    });
+    let exists = |entity: &'static str, name: &str| {
+        let id = name.parse::<Uuid>().map(|id| id.to_string());
+        names.contains_key(&(entity, name.to_owned())) || id.is_ok_and(|id| names.contains_key(&(entity, id)))
+    };
+    let mut warnings = Check::new(&index, document.registry.flavor(), &exists).all();
+    let place = |warning: &Warning| warning.entities().find_map(|one| places.get(&one).copied());
+    warnings.retain(|warning| place(warning).is_some() && (document.is_whole || !warning.is_about_absence()));
+    warnings.sort_by_key(|warning| (warning.code, place(warning).map(|(at, _)| at)));
+    drop_repeated(&mut warnings);
+    let diagnostic = |warning: &Warning| {
+        let (_, path) = place(warning)?;
+        let (path, text) = match places.contains_key(&warning.subject) {
+            true => (warning.below(path), warning.code.explain(&warning.message)),
+            false => (path.clone(), format!("in the cluster, {warning}")),
+        };
+        Some(Diagnostic {
+            path,
+            position: None,
+            text,
+        })
+    };
+    warnings.iter().filter_map(diagnostic).collect()
+}
+
+/// An entity of the document replaces the one with its name, whatever their ids.
+fn add_others(
+    document: &ValidDocument<'_>,
+    index: &mut Index,
+    names: &mut Names,
+    is_own: &dyn Fn(Subject) -> bool,
+) {
+    let mut replaced = HashMap::<Uuid, Uuid>::new();
+    for entity in NAMED.into_iter().chain(["routes", "plugins"]) {
+        for (id, record, stays) in document.stored(entity) {
+            let mut record = Value::Object(record);
+            let own = names_of(&record).find_map(|name| names.get(&(entity, name.to_owned())).copied());
+            if let Some(own) = own {
+                replaced.insert(id, own);
+                names.insert((entity, id.to_string()), own);
+            } else if stays && !is_own((entity, id)) {
+                for field in ["service", "route"] {
+                    if let Some(own) = referred(&record[field]).and_then(|id| replaced.get(&id)) {
+                        record[field] = json!({ "id": own });
+                    }
+                }
+                add_names(names, (entity, id), &record);
+                index.put(document.registry, (entity, id), &record);
+            }
+        }
+    }
+}
+
+fn add_names(names: &mut Names, (entity, id): Subject, record: &Value) {
+    if entity == "routes" || NAMED.contains(&entity) {
+        names.extend(names_of(record).map(|name| ((entity, name.to_owned()), id)));
+    }
+}

@@ -1,0 +1,324 @@
+//! What has to be known of other entities to check one. It changes entity by entity, and finds the few that matter
+//! without a look at the rest. It holds no secret and no compiled regex.
+
+use crate::{
+    route::{self, Matching},
+    values::{filters, list, of_record, texts},
+    warning::{Subject, Warning, label},
+};
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    ops::Bound,
+};
+use troop_schema::{Effect, Meaning, Privilege, Property, Registry, values_at};
+use uuid::Uuid;
+
+/// Thousands of routes may differ only in a header; comparing all pairs would take minutes.
+const RIVALS_MAX: usize = 32;
+/// Each is parsed while a write waits for its response.
+const AFFECTED_MAX: usize = 64;
+
+/// The scope of global plugins.
+pub(crate) const GLOBAL: Uuid = Uuid::nil();
+/// The service of routes with `backends`.
+pub(crate) const ANY_SERVICE: Uuid = Uuid::max();
+
+#[derive(Default)]
+pub(crate) struct Index {
+    pub(crate) routes: HashMap<Uuid, Route>,
+    /// Those that are enabled.
+    pub(crate) plugins: HashMap<Uuid, Plugin>,
+    /// Only for entities that have some.
+    pub(crate) own: HashMap<Subject, Vec<Warning>>,
+    pub(crate) names: HashMap<Subject, Vec<Name>>,
+    disabled_services: HashSet<Uuid>,
+    /// Hosts and routes by path: see [`route::keys`].
+    by_path: BTreeMap<Box<str>, BTreeSet<(Box<str>, Uuid)>>,
+    routes_by_service: BTreeSet<(Uuid, Uuid)>,
+    plugins_by_scope: BTreeSet<(Uuid, Uuid)>,
+}
+
+pub(crate) struct Route {
+    pub(crate) label: String,
+    pub(crate) service: Option<Uuid>,
+    pub(crate) matching: Option<Matching>,
+    pub(crate) has_rules: bool,
+    /// Whether its methods have OPTIONS; `None` if it takes any.
+    pub(crate) lists_options: Option<bool>,
+    keys: Vec<(Box<str>, Box<str>)>,
+}
+
+pub(crate) struct Plugin {
+    pub(crate) name: String,
+    pub(crate) route: Option<Uuid>,
+    pub(crate) service: Option<Uuid>,
+    pub(crate) protects: bool,
+    pub(crate) may_name_caller: bool,
+    pub(crate) needs_caller: bool,
+    pub(crate) needs_preflight: bool,
+}
+
+/// A reference by name or id that the store does not check.
+pub(crate) struct Name {
+    pub(crate) field: String,
+    pub(crate) entity: &'static str,
+    pub(crate) name: String,
+}
+
+impl Index {
+    pub(crate) fn put(&mut self, registry: &Registry, subject: Subject, record: &Value) {
+        self.remove(subject);
+        let own = of_record(registry, subject, record);
+        if !own.is_empty() {
+            self.own.insert(subject, own);
+        }
+        match (subject.0, record["enabled"] != false) {
+            ("routes", _) => self.put_route(registry, subject, record),
+            ("plugins", true) => self.put_plugin(registry, subject, record),
+            ("services", false) => self.disabled_services.extend([subject.1]),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn remove(&mut self, subject: Subject) {
+        let (entity, id) = subject;
+        self.own.remove(&subject);
+        self.names.remove(&subject);
+        if entity == "services" {
+            self.disabled_services.remove(&id);
+        } else if entity == "plugins"
+            && let Some(plugin) = self.plugins.remove(&id)
+        {
+            self.plugins_by_scope.remove(&(plugin.scope(), id));
+        } else if entity == "routes"
+            && let Some(route) = self.routes.remove(&id)
+        {
+            if let Some(service) = route.service {
+                self.routes_by_service.remove(&(service, id));
+            }
+            for (path, host) in route.keys {
+                let Some(hosts) = self.by_path.get_mut(&path) else {
+                    continue;
+                };
+                hosts.remove(&(host, id));
+                if hosts.is_empty() {
+                    self.by_path.remove(&path);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn routes_of(&self, service: Uuid) -> impl Iterator<Item = Uuid> {
+        children(&self.routes_by_service, service)
+    }
+
+    pub(crate) fn plugin_ids(&self, scope: Uuid) -> impl Iterator<Item = Uuid> {
+        children(&self.plugins_by_scope, scope)
+    }
+
+    pub(crate) fn plugins_of(&self, scope: Uuid) -> impl Iterator<Item = &Plugin> {
+        self.plugin_ids(scope).filter_map(|id| self.plugins.get(&id))
+    }
+
+    /// Kong: the routes of a disabled service match nothing.
+    pub(crate) fn is_served(&self, route: &Route) -> bool {
+        route
+            .service
+            .is_none_or(|id| !self.disabled_services.contains(&id))
+    }
+
+    /// The routes that might hide this one, those with the shortest paths first.
+    pub(crate) fn rivals(&self, id: Uuid, route: &Route) -> Vec<Uuid> {
+        let mut found = Vec::new();
+        for (path, host) in &route.keys {
+            let mut patterns = vec![String::new(), host.to_string()];
+            for (at, _) in host.match_indices('.') {
+                patterns.extend([format!("*{}", &host[at..]), format!("{}*", &host[..=at])]);
+            }
+            for hosts in (0..=path.len()).filter_map(|end| self.by_path.get(path.get(..end)?)) {
+                for other in patterns.iter().flat_map(|pattern| with_host(hosts, pattern)) {
+                    if found.len() == RIVALS_MAX {
+                        return found;
+                    }
+                    if other != id && !found.contains(&other) {
+                        found.push(other);
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    /// The routes that this one might hide. Of too many, those with rules and plugins are kept.
+    pub(crate) fn affected(&self, route: &Route) -> Vec<Uuid> {
+        let mut found = BTreeSet::<Uuid>::new();
+        for (path, host) in &route.keys {
+            let from = self
+                .by_path
+                .range::<str, _>((Bound::Included(&**path), Bound::Unbounded));
+            for (_, hosts) in from.take_while(|(longer, _)| longer.starts_with(&**path)) {
+                if host.is_empty() || host.contains('*') {
+                    let fitting = hosts
+                        .iter()
+                        .filter(|(other, _)| other.contains(host.trim_matches('*')));
+                    found.extend(fitting.map(|(_, id)| *id));
+                } else {
+                    found.extend(with_host(hosts, host).take(AFFECTED_MAX));
+                }
+            }
+        }
+        let mut found: Vec<Uuid> = found.into_iter().collect();
+        found.sort_by_cached_key(|id| {
+            let has_rules = self.routes.get(id).is_some_and(|route| route.has_rules);
+            (!has_rules, self.plugins_of(*id).next().is_none())
+        });
+        found.truncate(AFFECTED_MAX);
+        found
+    }
+
+    fn put_route(&mut self, registry: &Registry, subject: Subject, record: &Value) {
+        let (id, backends) = (subject.1, list(&record["backends"]));
+        for (at, backend) in backends.iter().enumerate() {
+            self.add_name(
+                subject,
+                format!("backends.{at}.service"),
+                "services",
+                &backend["service"],
+            );
+        }
+        for (field, own) in filters(record) {
+            for (at, mirror) in list(&own["mirrors"]).iter().enumerate() {
+                self.add_name(
+                    subject,
+                    format!("{field}.mirrors.{at}.service"),
+                    "services",
+                    &mirror["service"],
+                );
+            }
+        }
+        for (at, listener) in list(&record["listeners"]).iter().enumerate() {
+            self.add_name(subject, format!("listeners.{at}"), "listeners", listener);
+        }
+        let matching = Matching::of(record, registry.flavor());
+        let keys = if matching.is_some() {
+            route::keys(record)
+        } else {
+            Vec::new()
+        };
+        for (path, host) in &keys {
+            self.by_path
+                .entry(path.clone())
+                .or_default()
+                .insert((host.clone(), id));
+        }
+        let service = if backends.is_empty() {
+            referred(&record["service"])
+        } else {
+            Some(ANY_SERVICE)
+        };
+        self.routes_by_service
+            .extend(service.map(|service| (service, id)));
+        let rules = match list(&record["match"]["rules"]) {
+            [] => std::slice::from_ref(record),
+            rules => rules,
+        };
+        let lists_methods = rules.iter().all(|rule| !list(&rule["methods"]).is_empty());
+        let has_options = rules
+            .iter()
+            .flat_map(|rule| texts(&rule["methods"]))
+            .any(|method| method == "OPTIONS");
+        let route = Route {
+            label: label(subject, record),
+            service,
+            matching,
+            has_rules: !record["match"].is_null(),
+            lists_options: lists_methods.then_some(has_options),
+            keys,
+        };
+        self.routes.insert(id, route);
+    }
+
+    fn put_plugin(&mut self, registry: &Registry, subject: Subject, record: &Value) {
+        let (name, config) = (record["name"].as_str().unwrap_or_default(), &record["config"]);
+        let descriptor = registry.descriptors().get(name);
+        if descriptor.effect == Effect::Authenticates {
+            self.add_name(
+                subject,
+                "config.anonymous".to_owned(),
+                "consumers",
+                &config["anonymous"],
+            );
+        }
+        // The other fields with this meaning may be names in DNS.
+        for field in descriptor
+            .paths(Meaning::Upstream)
+            .filter(|field| field.ends_with("upstream_name"))
+        {
+            for upstream in values_at(config, field) {
+                self.add_name(subject, "config".to_owned(), "upstreams", upstream);
+            }
+        }
+        let plugin = Plugin {
+            name: name.to_owned(),
+            route: referred(&record["route"]),
+            service: referred(&record["service"]),
+            protects: descriptor.effect.protects()
+                && record["consumer"].is_null()
+                && record["consumer_group"].is_null(),
+            may_name_caller: descriptor.has(Property::NamesCaller)
+                || descriptor.effect == Effect::Unknown
+                || descriptor.privilege == Some(Privilege::RunsCode),
+            needs_caller: descriptor.has(Property::NeedsCaller),
+            needs_preflight: descriptor.paths(Meaning::Origins).next().is_some(),
+        };
+        self.plugins_by_scope.insert((plugin.scope(), subject.1));
+        self.plugins.insert(subject.1, plugin);
+    }
+
+    fn add_name(&mut self, subject: Subject, field: String, entity: &'static str, name: &Value) {
+        if let Some(name) = name
+            .as_str()
+            .filter(|name| !name.is_empty() && !name.starts_with('{'))
+        {
+            let name = name.to_owned();
+            self.names
+                .entry(subject)
+                .or_default()
+                .push(Name { field, entity, name });
+        }
+    }
+}
+
+impl Plugin {
+    pub(crate) fn scope(&self) -> Uuid {
+        self.route.or(self.service).unwrap_or(GLOBAL)
+    }
+}
+
+/// What a [`Name`] may call an entity.
+pub(crate) fn names_of(record: &Value) -> impl Iterator<Item = &str> {
+    ["id", "name", "username"]
+        .into_iter()
+        .filter_map(move |field| record[field].as_str())
+}
+
+/// The collections that a [`Name`] may refer to.
+pub(crate) const NAMED: [&str; 4] = ["services", "upstreams", "listeners", "consumers"];
+
+pub(crate) fn referred(reference: &Value) -> Option<Uuid> {
+    reference["id"].as_str()?.parse().ok()
+}
+
+fn children(pairs: &BTreeSet<(Uuid, Uuid)>, parent: Uuid) -> impl Iterator<Item = Uuid> {
+    pairs
+        .range((parent, Uuid::nil())..=(parent, Uuid::max()))
+        .map(|(_, id)| *id)
+}
+
+fn with_host<'a>(hosts: &'a BTreeSet<(Box<str>, Uuid)>, host: &str) -> impl Iterator<Item = Uuid> + use<'a> {
+    let key = |id: Uuid| (Box::<str>::from(host), id);
+    hosts
+        .range(key(Uuid::nil())..=key(Uuid::max()))
+        .map(|(_, id)| *id)
+}

@@ -1,0 +1,281 @@
+//! What follows from several entities: routes that hide others, names that lead nowhere, plugins that cannot work.
+
+use crate::{
+    index::{ANY_SERVICE, GLOBAL, Index, Plugin, Route},
+    route::Parsed,
+    warning::{Subject, Warning},
+};
+use serde_json::Value;
+use std::{
+    collections::{BTreeSet, HashMap},
+    rc::Rc,
+};
+use troop_schema::{Code, Flavor};
+use uuid::Uuid;
+
+/// A parsed route takes some KiB.
+const PARSED_MAX: usize = 1_024;
+
+/// Whether a collection has an entity with this name or id.
+type Exists<'a> = &'a dyn Fn(&'static str, &str) -> bool;
+
+/// One pass over some entities, or all.
+pub(crate) struct Check<'a> {
+    index: &'a Index,
+    flavor: Flavor,
+    exists: Exists<'a>,
+    parsed: HashMap<Uuid, Rc<Parsed>>,
+}
+
+/// Who takes the requests of a path or rule.
+#[derive(Default)]
+struct Loss {
+    winners: BTreeSet<Uuid>,
+    /// Ids or age decide about some of them.
+    is_tie: bool,
+}
+
+impl<'a> Check<'a> {
+    pub(crate) fn new(index: &'a Index, flavor: Flavor, exists: Exists<'a>) -> Self {
+        Check {
+            index,
+            flavor,
+            exists,
+            parsed: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn all(&mut self) -> Vec<Warning> {
+        let mut subjects: BTreeSet<Subject> = self.index.own.keys().copied().collect();
+        subjects.extend(self.index.routes.keys().map(|id| ("routes", *id)));
+        subjects.extend(self.index.plugins.keys().map(|id| ("plugins", *id)));
+        subjects
+            .into_iter()
+            .flat_map(|subject| self.one(subject))
+            .collect()
+    }
+
+    /// About an entity that was written, and about what it does to others.
+    pub(crate) fn around(&mut self, subject: Subject) -> Vec<Warning> {
+        let (index, (entity, id)) = (self.index, subject);
+        let mut found = self.one(subject);
+        if entity == "routes"
+            && let Some(route) = index.routes.get(&id)
+        {
+            for other in index.affected(route).into_iter().filter(|other| *other != id) {
+                found.extend(self.hidden(other, &[id]));
+            }
+            for plugin in index.plugin_ids(id) {
+                found.extend(self.one(("plugins", plugin)));
+            }
+        } else if entity == "plugins"
+            && let Some(plugin) = index.plugins.get(&id).filter(|plugin| plugin.protects)
+        {
+            for route in plugin
+                .route
+                .into_iter()
+                .chain(index.routes_of(plugin.scope()).take(PARSED_MAX))
+            {
+                let of_route = self.one(("routes", route)).into_iter();
+                found.extend(of_route.filter(|warning| warning.code == Code::HiddenProtection));
+            }
+        }
+        found
+    }
+
+    pub(crate) fn one(&mut self, subject: Subject) -> Vec<Warning> {
+        let (index, (entity, id)) = (self.index, subject);
+        let mut found = index.own.get(&subject).cloned().unwrap_or_default();
+        let label = if entity == "routes"
+            && let Some(route) = index.routes.get(&id)
+        {
+            found.extend(self.hidden(id, &index.rivals(id, route)));
+            route.label.clone()
+        } else if entity == "plugins"
+            && let Some(plugin) = index.plugins.get(&id)
+        {
+            let label = format!("{id} ({})", plugin.name);
+            let about = about_plugin(index, plugin);
+            found.extend(about.map(|(code, message)| Warning::new(code, subject, &label, "", message)));
+            label
+        } else {
+            return found;
+        };
+        for name in index.names.get(&subject).into_iter().flatten() {
+            if !(self.exists)(name.entity, &name.name) {
+                let message = format!("names '{}', which is not among the {}", name.name, name.entity);
+                found.push(Warning::new(
+                    Code::MissingEntity,
+                    subject,
+                    &label,
+                    &name.field,
+                    &message,
+                ));
+            }
+        }
+        found
+    }
+
+    /// One warning if the rivals take all requests of a route, else one for each path or rule that they take.
+    fn hidden(&mut self, id: Uuid, rivals: &[Uuid]) -> Vec<Warning> {
+        if rivals.is_empty() {
+            return Vec::new();
+        }
+        let index = self.index;
+        let (Some(route), Some(own)) = (index.routes.get(&id), self.parse(id)) else {
+            return Vec::new();
+        };
+        let rivals = rivals
+            .iter()
+            .filter_map(|other| Some((*other, self.parse(*other)?)));
+        let rivals: Vec<_> = rivals.filter(|(_, rival)| rival.admits(&own)).collect();
+        let losses: Vec<_> = (0..own.parts.len())
+            .filter_map(|at| Some((at, loss(&own, at, &rivals)?)))
+            .collect();
+        if losses.len() < own.parts.len() {
+            let field = if route.has_rules { "match.rules" } else { "paths" };
+            let warning =
+                |(at, loss): (usize, Loss)| loss.warning(index, id, route, &format!("{field}.{at}"));
+            return losses.into_iter().map(warning).collect();
+        }
+        let whole = Loss {
+            is_tie: losses.iter().any(|(_, loss)| loss.is_tie),
+            winners: losses.into_iter().flat_map(|(_, loss)| loss.winners).collect(),
+        };
+        vec![whole.warning(index, id, route, "")]
+    }
+
+    /// `None` for a route that is not in the HTTP router.
+    fn parse(&mut self, id: Uuid) -> Option<Rc<Parsed>> {
+        if let Some(parsed) = self.parsed.get(&id) {
+            return Some(Rc::clone(parsed));
+        }
+        let route = self
+            .index
+            .routes
+            .get(&id)
+            .filter(|route| self.index.is_served(route))?;
+        let parsed = Rc::new(route.matching.as_ref()?.parse(self.flavor)?);
+        if self.parsed.len() == PARSED_MAX {
+            self.parsed.clear();
+        }
+        self.parsed.insert(id, Rc::clone(&parsed));
+        Some(parsed)
+    }
+}
+
+/// `None` if the path or rule keeps a host or a method.
+fn loss(own: &Parsed, at: usize, rivals: &[(Uuid, Rc<Parsed>)]) -> Option<Loss> {
+    let mut methods: Vec<Option<&Value>> = own.methods(at).iter().map(Some).collect();
+    methods.resize(methods.len().max(1), None);
+    let mut loss = Loss::default();
+    for part in &own.parts[at] {
+        for method in &methods {
+            let takers = rivals
+                .iter()
+                .filter_map(|(id, rival)| Some((rival.takes(own, part, *method)?, *id)));
+            let (order, winner) = takers.max()?;
+            loss.winners.insert(winner);
+            loss.is_tie |= order.is_eq();
+        }
+    }
+    Some(loss)
+}
+
+impl Loss {
+    fn warning(self, index: &Index, id: Uuid, route: &Route, field: &str) -> Warning {
+        let winners: Vec<&Route> = self
+            .winners
+            .iter()
+            .filter_map(|id| index.routes.get(id))
+            .collect();
+        let names: Vec<&str> = winners.iter().map(|winner| winner.label.as_str()).collect();
+        let names = names.join(" or ");
+        let (mut code, mut message) = match self.is_tie {
+            true => (
+                Code::DuplicateRoute,
+                format!(
+                    "may get no request: the route {names} matches them with the same rank, so ids or age decide"
+                ),
+            ),
+            false => (
+                Code::HiddenRoute,
+                format!("gets no request: the route {names} matches them and is tried first"),
+            ),
+        };
+        if route.has_rules && winners.iter().all(|winner| !winner.has_rules) {
+            message.push_str(", as is every route without `match`");
+        }
+        let is_left = |service: &Uuid| {
+            winners
+                .iter()
+                .any(|winner| ![Some(*service), Some(ANY_SERVICE)].contains(&winner.service))
+        };
+        let scopes = [id].into_iter().chain(route.service.filter(is_left));
+        let lost = scopes
+            .flat_map(|scope| index.plugins_of(scope))
+            .filter(|plugin| plugin.protects);
+        let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
+        if !lost.is_empty() {
+            code = Code::HiddenProtection;
+            message = format!(
+                "{message}; requests that go there skip this route's {}",
+                Vec::from_iter(lost).join(", ")
+            );
+        }
+        Warning {
+            causes: self.winners.into_iter().collect(),
+            ..Warning::new(code, ("routes", id), &route.label, field, &message)
+        }
+    }
+}
+
+fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> {
+    if plugin.needs_caller && !may_have_caller(index, plugin) {
+        return Some((
+            Code::NoAuthentication,
+            "refuses every request, because no plugin says who is calling",
+        ));
+    }
+    let id = plugin.route?;
+    let route = index.routes.get(&id)?;
+    if plugin.service.is_some() && ![plugin.service, Some(ANY_SERVICE)].contains(&route.service) {
+        return Some((
+            Code::NoEffect,
+            "never runs, because its route does not belong to its service",
+        ));
+    }
+    let takes_preflight = |other: &Uuid| {
+        index
+            .routes
+            .get(other)
+            .is_some_and(|other| other.lists_options == Some(true))
+    };
+    let lacks_preflight = plugin.needs_preflight
+        && route.lists_options == Some(false)
+        && !index.rivals(id, route).iter().any(takes_preflight);
+    lacks_preflight.then_some((
+        Code::CorsPreflight,
+        "does not get the preflight requests of browsers, because the `methods` of its route lack OPTIONS",
+    ))
+}
+
+/// For any request that the plugin gets.
+fn may_have_caller(index: &Index, plugin: &Plugin) -> bool {
+    let names_caller = |scope: Uuid| index.plugins_of(scope).any(|other| other.may_name_caller);
+    if names_caller(GLOBAL) || names_caller(plugin.scope()) {
+        return true;
+    }
+    match (plugin.route, plugin.service) {
+        (Some(route), _) => index.routes.get(&route).is_none_or(|route| {
+            route
+                .service
+                .is_some_and(|service| service == ANY_SERVICE || names_caller(service))
+        }),
+        (None, Some(service)) => index
+            .routes_of(service)
+            .chain(index.routes_of(ANY_SERVICE))
+            .any(names_caller),
+        (None, None) => index.plugins.values().any(|other| other.may_name_caller),
+    }
+}

@@ -1,0 +1,149 @@
+//! What an HTTP route matches: as a short text to keep, and parsed to compare it with another.
+
+use crate::values::{list, texts};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{cmp::Ordering, collections::BTreeMap};
+use troop_router::{Endpoint, MatchFields, RouteFields, RoutePart, split_host};
+use troop_schema::{Flavor, handshake_protocol};
+
+const FIELDS: &str = "hosts paths methods headers snis sources destinations listeners regex_priority match expression priority";
+/// Hosts times paths. Comparing two routes takes up to the product of their numbers.
+const PARTS_MAX: usize = 1_024;
+
+/// The fields that decide what a route matches, as JSON. A tree of values would take eight times the memory.
+pub(crate) struct Matching(Box<str>);
+
+pub(crate) struct Parsed {
+    fields: Value,
+    /// By path or rule, then by host.
+    pub(crate) parts: Vec<Vec<RoutePart>>,
+}
+
+impl Matching {
+    /// `None` for a stream route.
+    pub(crate) fn of(route: &Value, flavor: Flavor) -> Option<Self> {
+        let has =
+            |names: [&str; 2]| texts(&route["protocols"]).any(|own| names.contains(&handshake_protocol(own)));
+        let has_tls = has(["https", "grpcs"]);
+        if !has_tls && !has(["http", "grpc"]) {
+            return None;
+        }
+        let set = FIELDS.split(' ').filter(|name| !route[*name].is_null());
+        let mut fields = Value::Object(set.map(|name| (name.to_owned(), route[name].clone())).collect());
+        if texts(&route["protocols"]).all(|own| handshake_protocol(own) != own) {
+            let mut headers = route["headers"].as_object().cloned().unwrap_or_default();
+            headers.retain(|name, _| !name.eq_ignore_ascii_case("upgrade"));
+            headers.insert("upgrade".to_owned(), json!(["websocket"]));
+            fields["headers"] = Value::Object(headers);
+        }
+        // Kong: only in this flavor does the protocol decide what matches.
+        if flavor == Flavor::Expressions && route["match"].is_null() && !has_tls {
+            fields["plain"] = json!(true);
+        }
+        Some(Matching(fields.to_string().into()))
+    }
+
+    pub(crate) fn parse(&self, flavor: Flavor) -> Option<Parsed> {
+        let fields: Value = serde_json::from_str(&self.0).ok()?;
+        let owned = |name: &str| texts(&fields[name]).map(str::to_owned).collect::<Vec<_>>();
+        // The order only asks whether there are any.
+        let endpoints = |name: &str| {
+            vec![
+                Endpoint {
+                    net: None,
+                    port: None
+                };
+                list(&fields[name]).len()
+            ]
+        };
+        let headers = BTreeMap::<String, Vec<String>>::deserialize(&fields["headers"]).unwrap_or_default();
+        let headers: Vec<_> = headers.into_iter().collect();
+        let matching = Option::<MatchFields>::deserialize(&fields["match"]).ok()?;
+        let route = RouteFields {
+            methods: &owned("methods"),
+            hosts: &owned("hosts"),
+            paths: &owned("paths"),
+            headers: &headers,
+            snis: &owned("snis"),
+            regex_priority: fields["regex_priority"].as_i64().unwrap_or(0),
+            sources: &endpoints("sources"),
+            destinations: &endpoints("destinations"),
+            flavor,
+            ..RouteFields::default()
+        };
+        let parts = RoutePart::all(route, matching.as_ref()).ok()?;
+        Some(Parsed { fields, parts })
+    }
+}
+
+/// Paths with hosts, to find the routes worth comparing: the path of one that hides another begins the other's.
+pub(crate) fn keys(route: &Value) -> Vec<(Box<str>, Box<str>)> {
+    let of_rules = list(&route["match"]["rules"]).iter().map(|rule| {
+        let kinds = rule["path"].as_object();
+        kinds
+            .and_then(|kinds| kinds.values().find_map(Value::as_str))
+            .unwrap_or("")
+    });
+    let mut paths: Vec<&str> = texts(&route["paths"])
+        .chain(of_rules)
+        .chain(route["expression"].as_str())
+        .collect();
+    let mut hosts: Vec<&str> = texts(&route["hosts"]).map(|host| split_host(host).0).collect();
+    paths.resize(paths.len().max(1), "");
+    hosts.resize(hosts.len().max(1), "");
+    let mut keys = Vec::new();
+    if paths.len() * hosts.len() <= PARTS_MAX {
+        for path in paths {
+            let path = path
+                .trim_start_matches(['~', '^'])
+                .trim_end_matches(['/', '.', '*', '(', ')', '$']);
+            for host in &hosts {
+                keys.push((Box::from(path), host.to_ascii_lowercase().into_boxed_str()));
+            }
+        }
+    }
+    keys
+}
+
+impl Parsed {
+    /// The methods of a path or rule; none for any.
+    pub(crate) fn methods(&self, at: usize) -> &[Value] {
+        let rule = self.fields["match"]["rules"].get(at);
+        list(&rule.unwrap_or(&self.fields)["methods"])
+    }
+
+    /// Whether every request of `other` meets its conditions, apart from host, path and method.
+    pub(crate) fn admits(&self, other: &Parsed) -> bool {
+        let (own, theirs) = (&self.fields, &other.fields);
+        let mut headers = own["headers"].as_object().into_iter().flatten();
+        own["expression"] == theirs["expression"]
+            && (own["plain"].is_null() || own["plain"] == theirs["plain"])
+            && (own["listeners"] == theirs["listeners"] || includes(&own["listeners"], &theirs["listeners"]))
+            && headers.all(|(name, values)| includes(values, &theirs["headers"][name]))
+            && ["snis", "sources", "destinations"]
+                .into_iter()
+                .all(|name| list(&own[name]).is_empty() || includes(&own[name], &theirs[name]))
+    }
+
+    /// As [`RoutePart::takes`], for a part of a route that it admits, and one method or all.
+    pub(crate) fn takes(&self, other: &Parsed, part: &RoutePart, method: Option<&Value>) -> Option<Ordering> {
+        if self.fields["expression"].is_string() {
+            let priority = |route: &Parsed| route.fields["priority"].as_u64().unwrap_or(0);
+            return Some(priority(self).cmp(&priority(other))).filter(|order| order.is_ge());
+        }
+        let methods = list(&self.fields["methods"]);
+        if !methods.is_empty() && method.is_none_or(|method| !methods.contains(method)) {
+            return None;
+        }
+        self.parts
+            .iter()
+            .flatten()
+            .filter_map(|own| own.takes(part))
+            .max()
+    }
+}
+
+fn includes(all: &Value, some: &Value) -> bool {
+    !list(some).is_empty() && list(some).iter().all(|one| list(all).contains(one))
+}

@@ -1,0 +1,96 @@
+//! A warning, and the entity that it is about.
+
+use serde_json::Value;
+use std::{collections::HashSet, fmt};
+use troop_declarative::Path;
+use troop_schema::Code;
+use uuid::Uuid;
+
+/// The name of a collection, and an id in it.
+pub type Subject = (&'static str, Uuid);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Warning {
+    pub code: Code,
+    pub(crate) label: String,
+    pub subject: Subject,
+    /// With dots, also before indexes. Empty for the whole entity.
+    pub(crate) field: String,
+    pub message: String,
+    /// The routes that take its requests.
+    pub causes: Vec<Uuid>,
+}
+
+impl Warning {
+    pub(crate) fn new(code: Code, subject: Subject, label: &str, field: &str, message: &str) -> Self {
+        Warning {
+            code,
+            label: label.to_owned(),
+            subject,
+            field: field.to_owned(),
+            message: message.to_owned(),
+            causes: Vec::new(),
+        }
+    }
+
+    /// Such as `routes shop, paths[0]`.
+    pub fn place(&self) -> String {
+        match self.field.is_empty() {
+            true => format!("{} {}", self.subject.0, self.label),
+            false => format!("{} {}, {}", self.subject.0, self.label, self.below(&Path::root())),
+        }
+    }
+
+    /// Whether only those can know it who see the whole configuration.
+    pub fn is_about_absence(&self) -> bool {
+        matches!(self.code, Code::MissingEntity | Code::NoAuthentication)
+    }
+
+    /// All entities that it tells of, its subject first.
+    pub fn entities(&self) -> impl Iterator<Item = Subject> {
+        [self.subject]
+            .into_iter()
+            .chain(self.causes.iter().map(|id| ("routes", *id)))
+    }
+
+    pub(crate) fn below(&self, entity: &Path) -> Path {
+        self.field
+            .split_terminator('.')
+            .fold(entity.clone(), |path, name| match name.parse() {
+                Ok(at) => path.index(at),
+                Err(_) => path.key(name),
+            })
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.place(), self.code.explain(&self.message))
+    }
+}
+
+/// What an entity is called. No `name` is a secret; that of a plugin does not tell its instances apart.
+pub(crate) fn label((entity, id): Subject, record: &Value) -> String {
+    match record["name"].as_str() {
+        Some(name) if entity == "plugins" => format!("{id} ({name})"),
+        Some(name) => name.to_owned(),
+        None => id.to_string(),
+    }
+}
+
+/// Keeps one warning of two routes that repeat each other, and one about `path_handling`, which old exports have in
+/// every route.
+pub(crate) fn drop_repeated(warnings: &mut Vec<Warning>) {
+    warnings.dedup();
+    let (mut pairs, mut has_path_handling) = (HashSet::<(Uuid, Uuid)>::new(), false);
+    warnings.retain(|warning| {
+        let id = warning.subject.1;
+        if warning.code == Code::DuplicateRoute
+            && warning.causes.iter().all(|other| pairs.contains(&(*other, id)))
+        {
+            return false;
+        }
+        pairs.extend(warning.causes.iter().map(|other| (id, *other)));
+        warning.field != "path_handling" || !std::mem::replace(&mut has_path_handling, true)
+    });
+}
