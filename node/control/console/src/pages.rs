@@ -7,6 +7,7 @@ mod flow;
 mod guarded;
 mod history;
 mod import;
+mod lint;
 mod load_file;
 pub(crate) mod login;
 mod names;

@@ -4,7 +4,7 @@ use crate::{
     admin_api::{AdminApi, Refused},
     icons::Icon,
     json::{counted, name_of, rows, text},
-    pages::verdict,
+    pages::{lint, verdict},
 };
 use futures_util::future::join_all;
 use maud::{Markup, html};
@@ -16,15 +16,17 @@ const TARGETS_MAX: usize = 100;
 
 pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Markup, Refused> {
     let targets = unhealthy_targets(api).await?;
+    let mistakes = lint::notices(api).await;
     let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
     let is_about_nodes = reasons.into_iter().any(|reason| reason.service.is_none());
     Ok(html! {
         section #attention data-live data-every="3" aria-label="What needs attention" {
-            @if status.warnings.is_empty() && targets.is_empty() {
+            @if status.warnings.is_empty() && targets.is_empty() && mistakes.0.is_empty() {
                 div.notice.good { (Icon::Good) div { "Everything is in order." } }
             }
             (verdict::reasons(status))
             @for item in targets { div.notice.warn { (Icon::Alert) div { (item) } } }
+            (mistakes)
             @if is_about_nodes { p { a href="/cluster" { @if api.is_admin() { "Manage the nodes" } @else { "Look at the nodes" } } } }
         }
     })
