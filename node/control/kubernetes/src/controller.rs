@@ -2,6 +2,7 @@
 //! leader lists everything, translates it, and writes what differs from the store.
 
 mod host;
+mod linting;
 mod report;
 mod serving;
 mod session;

@@ -3,6 +3,7 @@
 
 use super::{
     host::Parts,
+    linting::Linting,
     report::SharedReport,
     serving::{Serving, owners_of},
     sources::{Sources, UPDATES_MAX},
@@ -52,6 +53,7 @@ struct Session {
     statuses: Statuses,
     services: Services,
     events: Events,
+    linting: Linting,
     requests: Requests,
     /// The versions of the objects that are being fetched.
     fetching: HashMap<ObjectRef, String>,
@@ -88,6 +90,7 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
         writing,
         statuses: Statuses::default(),
         events: Events::default(),
+        linting: Linting::default(),
         requests: Requests::default(),
         fetching: HashMap::new(),
         has_written: false,
@@ -231,9 +234,15 @@ impl Session {
     fn tick(&mut self) {
         self.requests.resume();
         self.writing.retry();
+        if self.has_written {
+            announce(
+                self.linting.advance(&self.parts, &self.writing.wanted),
+                &mut self.requests,
+            );
+        }
         if self.events_sent.elapsed() >= EVENTS_INTERVAL {
             self.events_sent = Instant::now();
-            for problem in self.events.warnings() {
+            for problem in self.events.warnings().chain(&self.linting.lasting) {
                 self.requests.add(Job::Event(problem.clone()));
             }
         }

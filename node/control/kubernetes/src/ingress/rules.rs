@@ -108,7 +108,10 @@ pub fn apply_kong_annotations(ingress: &Object<Ingress>, rules: &mut [Rule], out
             Err(error) => rule.close(error),
         }
         if let PathMatch::Exact(path) | PathMatch::Segments(path) | PathMatch::Prefix(path) = &rule.path
-            && (path.contains(['*', '(', '[', '\\']) || path.starts_with(REGEX_PREFIX))
+            && (path.contains(['*', '(', '[', '\\'])
+                || path.contains("/:")
+                || path.contains('{')
+                || path.starts_with(REGEX_PREFIX))
         {
             let message = format!(
                 "the path {path} is compared as text; a regex needs pathType ImplementationSpecific and the prefix /~"

@@ -1,0 +1,69 @@
+//! Turns the warnings about the stored configuration into problems of the resources whose entities they are about.
+//! The lint runs beside the controller's task, so that no write waits for it.
+
+use super::host::Parts;
+use crate::{
+    entities::{EntityKey, Wanted},
+    model::Problem,
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{task::JoinSet, time::Instant};
+use troop_catalog::CatalogError;
+use troop_lint::{StoreLint, Subject, Warning};
+use troop_schema::Code;
+use troop_stdx::clock::now_ms;
+
+/// Between two passes. One costs nothing unless the configuration has changed.
+const PAUSE: Duration = Duration::from_secs(5);
+/// One route can hide thousands, and each problem is a request to the API server.
+const PROBLEMS_MAX: usize = 100;
+
+#[derive(Default)]
+pub struct Linting {
+    /// The running pass has it.
+    lint: StoreLint,
+    running: JoinSet<(StoreLint, Result<Vec<Warning>, CatalogError>)>,
+    finished: Option<Instant>,
+    pub lasting: BTreeSet<Problem>,
+}
+
+impl Linting {
+    /// Returns the problems that are new.
+    pub fn advance(&mut self, parts: &Parts, wanted: &Wanted) -> Vec<Problem> {
+        if self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE) {
+            let (store, catalog) = (Arc::clone(&parts.store), parts.catalog.load());
+            let mut lint = std::mem::take(&mut self.lint);
+            self.running.spawn_blocking(move || {
+                let found = lint.all(&*store, &catalog, now_ms());
+                (lint, found)
+            });
+        }
+        let Some(ended) = self.running.try_join_next() else {
+            return Vec::new();
+        };
+        self.finished = Some(Instant::now());
+        let Ok((lint, Ok(warnings))) = ended else {
+            tracing::warn!("cannot check the configuration for warnings");
+            return Vec::new();
+        };
+        self.lint = lint;
+        let problems = warnings.iter().filter_map(|warning| problem(warning, wanted));
+        let known = std::mem::replace(&mut self.lasting, problems.take(PROBLEMS_MAX).collect());
+        self.lasting.difference(&known).cloned().collect()
+    }
+}
+
+fn problem(warning: &Warning, wanted: &Wanted) -> Option<Problem> {
+    let owner = |(collection, id): Subject| wanted.owner_of(EntityKey { collection, id });
+    let object = owner(warning.subject)?;
+    // A translation may lay routes of one resource over each other, as for a redirect.
+    let is_meant = !warning.causes.is_empty() && warning.entities().all(|one| owner(one) == Some(object));
+    // That of an Ingress says this itself, with the way to write a regex there.
+    let is_said = warning.code == Code::LiteralPath && object.kind.name == "Ingress";
+    (!is_meant && !is_said).then(|| Problem {
+        object: object.clone(),
+        is_warning: true,
+        reason: warning.code.reason(),
+        message: warning.to_string(),
+    })
+}
