@@ -231,6 +231,7 @@ impl Attempt<'_> {
             key: key.serialize_pem(),
             ordered_s: now_s(),
             early: 0,
+            directory: Some(self.instance.directory.clone()),
         })
     }
 

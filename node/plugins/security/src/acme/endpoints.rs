@@ -2,7 +2,7 @@
 
 use super::{
     known::{Known, KnownCertificate, Wish},
-    storage::{Storage, lock_key},
+    storage::Storage,
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
@@ -41,18 +41,28 @@ impl AcmeEndpoints {
             return message(400, "port is not allowed in host");
         }
         let host = host.to_ascii_lowercase();
-        if self.known.instance_for(&host).is_none() {
+        let Some(instance) = self.known.instance_for(&host) else {
             return message(400, "host is not included in plugin config.domains");
-        }
+        };
+        let is_issued = || {
+            let found = self.known.certificates.load().get(&host).cloned();
+            found
+                .is_some_and(|found| !found.is_of_another_ca(&instance) && found.lifetime.valid.end > now_s())
+        };
+        let outcome = if is_issued() {
+            "exists already"
+        } else {
+            "is created"
+        };
         let until = Instant::now() + ORDER_TIMEOUT;
         // Until the next attempt may begin, the reason of the last failure is the answer.
-        if !self.is_locked(&host).await {
+        if !self.is_locked(&host, &instance.directory).await {
             self.known.set_failure(&host, None);
         }
         self.known.wish(Wish::Get(host.clone()));
         while Instant::now() < until {
-            if self.known.certificates.load().contains_key(&host) {
-                return message(201, &format!("certificate for host {host} is created"));
+            if is_issued() {
+                return message(201, &format!("certificate for host {host} {outcome}"));
             }
             if let Some(reason) = self.known.failure(&host) {
                 return message(500, &format!("failed to update certificate: {reason}"));
@@ -65,11 +75,15 @@ impl AcmeEndpoints {
         )
     }
 
-    async fn is_locked(&self, host: &str) -> bool {
+    async fn is_locked(&self, host: &str, directory: &str) -> bool {
         let Some(records) = self.known.records.get() else {
             return false;
         };
-        let lock = Storage(&**records).get::<Value>(&lock_key(host)).await;
+        let storage = Storage(&**records);
+        let Ok(key) = storage.order_lock(host, directory).await else {
+            return false;
+        };
+        let lock = storage.get::<Value>(&key).await;
         matches!(lock, Ok(Some(_)))
     }
 

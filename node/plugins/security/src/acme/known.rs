@@ -1,7 +1,7 @@
 //! What this node knows: instances, certificates, and challenges that the authority may ask for now.
 //! Handshakes and requests read it without a lock.
 
-use super::{instance::Instance, renewal::Lifetime, storage::StoredCertificate};
+use super::{fields::LETS_ENCRYPT, instance::Instance, renewal::Lifetime, storage::StoredCertificate};
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
@@ -61,6 +61,16 @@ pub(super) struct KnownCertificate {
     pub lifetime: Lifetime,
     /// What the authority knows it by; `None` if it does not name the authority's key.
     pub id: Option<CertificateIdentifier<'static>>,
+    /// Of the CA that issued it, if that is known.
+    directory: Option<String>,
+}
+
+impl KnownCertificate {
+    pub fn is_of_another_ca(&self, instance: &Instance) -> bool {
+        self.directory
+            .as_ref()
+            .is_some_and(|own| *own != instance.directory)
+    }
 }
 
 struct Challenge {
@@ -98,6 +108,15 @@ impl Default for Known {
 
 impl Known {
     pub fn add(&self, instance: &Arc<Instance>) {
+        // Failures at another CA say nothing about this one.
+        for name in self.failures.load().keys().filter(|name| instance.covers(name)) {
+            if self
+                .instance_for(name)
+                .is_some_and(|old| old.directory != instance.directory)
+            {
+                self.set_failure(name, None);
+            }
+        }
         self.instances.rcu(|instances| {
             let alive = instances.iter().filter(|own| own.strong_count() > 0).cloned();
             alive.chain([Arc::downgrade(instance)]).collect::<Vec<_>>()
@@ -200,6 +219,11 @@ impl Known {
             });
         let id = authority
             .map(|key| CertificateIdentifier::new(key.0.into(), parsed.raw_serial().into()).into_owned());
+        let issuer = parsed.issuer().to_string();
+        let directory = stored
+            .directory
+            .clone()
+            .or_else(|| self.assumed_directory(name, &issuer, &chain));
         let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes()).map_err(|_| "not a private key")?;
         let key = default_provider()
             .key_provider
@@ -213,6 +237,7 @@ impl Known {
                 early: stored.early,
             },
             id,
+            directory,
         });
         self.certificates.rcu(|all| {
             let mut next = HashMap::clone(all);
@@ -222,6 +247,24 @@ impl Known {
             next
         });
         Ok(())
+    }
+
+    /// A certificate of an earlier version is taken for one of the CA that is configured when it is first read, so
+    /// that an upgrade orders nothing.
+    fn assumed_directory(
+        &self,
+        name: &str,
+        issuer: &str,
+        chain: &[CertificateDer<'static>],
+    ) -> Option<String> {
+        if issuer.contains("(STAGING) Let's Encrypt") {
+            return Some(format!("{}/directory", LETS_ENCRYPT[1]));
+        }
+        let known = self.certificates.load().get(name).cloned();
+        known
+            .filter(|known| known.key.cert.as_slice() == chain)
+            .and_then(|known| known.directory.clone())
+            .or_else(|| Some(self.instance_for(name)?.directory.clone()))
     }
 }
 

@@ -22,6 +22,8 @@ pub(super) struct StoredCertificate {
     /// How many of its predecessors in a row were due when they arrived.
     #[serde(default)]
     pub early: u32,
+    /// Of the CA that issued it. Earlier versions do not store it.
+    pub directory: Option<String>,
 }
 
 pub(super) struct Storage<'a>(pub &'a dyn Records);
@@ -69,6 +71,18 @@ impl Storage<'_> {
             }
         }
         self.create(key, value, None).await.map(drop)
+    }
+
+    /// The key of the lock for an order. The pause after a failure at one CA does not delay an order at another.
+    pub async fn order_lock(&self, name: &str, directory: &str) -> Result<String, RecordError> {
+        let (usual, own) = (lock_key(name), lock_key(&format!("{name}:{directory}")));
+        let holder: Option<String> = self.get(&usual).await?;
+        let is_taken = holder.is_some_and(|holder| holder != directory);
+        Ok(if is_taken || self.find(&own).await?.is_some() {
+            own
+        } else {
+            usual
+        })
     }
 
     /// Makes a lock last for this time from now on, whether it is there or not.

@@ -351,3 +351,30 @@ async fn a_failed_order_is_in_the_verdict_until_its_plugin_is_removed() {
     drop(handlers);
     wait_until_named(false).await;
 }
+
+async fn call(node: &Acme, method: http::Method, target: &str) -> http::Response<Bytes> {
+    let request = AdminRequest {
+        method,
+        target: target.to_owned(),
+        headers: http::HeaderMap::new(),
+        body: Bytes::new(),
+        fields: json!({"host": "a.test"}).as_object().cloned().expect("an object"),
+        is_form: false,
+        client: None,
+    };
+    let endpoints = node.admin_endpoints().expect("endpoints");
+    endpoints.respond(request).await
+}
+
+#[tokio::test]
+async fn a_new_ca_gets_an_order_after_a_failure_and_after_a_certificate() {
+    let (cluster, mut kept) = (Cluster::start(1), Vec::new());
+    for (challenge, status) in [("none", 500), ("http-01", 201), ("http-01", 201)] {
+        let authority = TestAuthority::start(&cluster.nodes, challenge).await;
+        let handlers = cluster.configure(&authority, json!(["a.test"]));
+        let response = call(&cluster.nodes[0], http::Method::POST, "/acme").await;
+        assert_eq!(response.status().as_u16(), status, "{response:?}");
+        assert!(authority.orders() > 0);
+        kept.push((authority, handlers));
+    }
+}

@@ -6,7 +6,7 @@ use super::{
     authority::{Failure, OrderError, order},
     instance::Instance,
     known::{CERTIFICATES_MAX, Known, KnownCertificate, Message, WISHES_MAX, Wish},
-    storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, lock_key, pause_key},
+    storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, pause_key},
 };
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
@@ -183,7 +183,9 @@ impl Worker {
             Ok(_) => self.order_in_turn(name).await,
             Err(error) => Err(error.into()),
         };
-        if let Err(error) = result {
+        if let Err(error) = result
+            && !self.has_new_ca(name, &instance)
+        {
             tracing::warn!(name, %error, "no certificate");
             super::failed_orders::report(&self.known, name, &error, self.is_due(name, &instance));
             self.known.set_failure(name, Some(&error.to_string()));
@@ -195,16 +197,30 @@ impl Worker {
         self.known.certificates.load().get(name).cloned()
     }
 
+    /// `None` if the configured CA cannot be asked about the certificate.
     fn id(&self, name: &str) -> Option<String> {
-        Some(self.certificate(name)?.id.as_ref()?.to_string())
+        let (certificate, instance) = (self.certificate(name)?, self.known.instance_for(name)?);
+        if certificate.is_of_another_ca(&instance) {
+            return None;
+        }
+        certificate.id.as_ref().map(ToString::to_string)
     }
 
     fn advice(&self, name: &str) -> Option<Advice> {
         Some(self.advisor.known(name, &self.id(name)?))
     }
 
+    /// A certificate of another CA is due at once. The growing pause between such renewals keeps nodes whose
+    /// configurations differ from replacing each other's certificates in a loop.
+    fn advised_s(&self, name: &str, instance: &Instance) -> Option<u64> {
+        if self.certificate(name)?.is_of_another_ca(instance) {
+            return Some(0);
+        }
+        self.advice(name)?.renewal_s
+    }
+
     fn renewal_s(&self, name: &str, instance: &Instance) -> Option<u64> {
-        let advised_s = self.advice(name).and_then(|advice| advice.renewal_s);
+        let advised_s = self.advised_s(name, instance);
         Some(
             self.certificate(name)?
                 .lifetime
@@ -212,7 +228,16 @@ impl Worker {
         )
     }
 
+    fn has_new_ca(&self, name: &str, instance: &Instance) -> bool {
+        let newest = self.known.instance_for(name);
+        newest.is_some_and(|newest| newest.directory != instance.directory)
+    }
+
     fn next_look_s(&self, name: &str, instance: &Instance) -> Option<u64> {
+        // The check that followed the change has skipped this name, which was in progress.
+        if self.has_new_ca(name, instance) {
+            return Some(0);
+        }
         let (renewal_s, now_s) = (self.renewal_s(name, instance)?, now_s());
         if renewal_s > now_s {
             return Some(
@@ -254,7 +279,7 @@ impl Worker {
 
     async fn order(&self, name: &str, instance: &Instance) -> Result<(), OrderError> {
         let storage = Storage(&*self.records);
-        let lock = lock_key(name);
+        let lock = storage.order_lock(name, &instance.directory).await?;
         if storage
             .get::<Value>(&pause_key(&instance.directory))
             .await?
@@ -265,7 +290,7 @@ impl Worker {
             ));
         }
         if !storage
-            .create(&lock, &Value::Null, Some(instance.backoff))
+            .create(&lock, &json!(instance.directory), Some(instance.backoff))
             .await?
         {
             return Ok(());
@@ -275,14 +300,17 @@ impl Worker {
             return Ok(storage.remove(&lock).await?);
         }
         let old = self.certificate(name);
-        let advised_s = self.advice(name).and_then(|advice| advice.renewal_s);
+        let advised_s = self.advised_s(name, instance);
         let early = old.as_ref().map_or(0, |old| {
             old.lifetime.next_early(instance.renew_before_s, advised_s)
         });
-        let replaced = old.as_ref().and_then(|old| old.id.as_ref());
+        let replaced = old
+            .as_ref()
+            .filter(|old| !old.is_of_another_ca(instance))
+            .and_then(|old| old.id.as_ref());
         let certificate = match order(instance, &*self.records, name, replaced).await {
             Ok(certificate) => StoredCertificate { early, ..certificate },
-            Err(failure) => return Err(self.back_off(name, instance, failure).await),
+            Err(failure) => return Err(self.back_off(name, &lock, instance, failure).await),
         };
         self.known.put(name, &certificate).map_err(OrderError::Other)?;
         storage
@@ -298,12 +326,10 @@ impl Worker {
     }
 
     /// Keeps the lock until the next attempt may begin, on any node.
-    async fn back_off(&self, name: &str, instance: &Instance, failure: Failure) -> OrderError {
+    async fn back_off(&self, name: &str, lock: &str, instance: &Instance, failure: Failure) -> OrderError {
         let storage = Storage(&*self.records);
         let pause = failure.pause.unwrap_or_default();
-        let mut kept = storage
-            .keep_locked(&lock_key(name), pause.max(instance.backoff))
-            .await;
+        let mut kept = storage.keep_locked(lock, pause.max(instance.backoff)).await;
         if failure.is_for_all && pause.as_secs() > 0 {
             kept = kept.and(storage.keep_locked(&pause_key(&instance.directory), pause).await);
         }
