@@ -11,6 +11,7 @@
 
 mod arguments;
 pub mod cookie;
+pub mod local_names;
 pub mod lua_pattern;
 pub mod multipart;
 pub mod query;

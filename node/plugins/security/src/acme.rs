@@ -11,6 +11,7 @@ mod fields;
 mod handler;
 mod instance;
 mod known;
+mod local_ca;
 mod own_key;
 mod renewal;
 mod storage;
@@ -19,10 +20,11 @@ mod worker;
 use bytes::Bytes;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("Certificates come from a CA such as Let's Encrypt.")
+    .fields(&[("local_domains", Meaning::Level5)])
     .essential("account_email tos_accepted domains api_uri");
 
 #[derive(Default)]

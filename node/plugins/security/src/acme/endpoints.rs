@@ -2,7 +2,8 @@
 
 use super::{
     known::{Known, KnownCertificate, Wish},
-    storage::Storage,
+    local_ca::ROOT_KEY,
+    storage::{Storage, StoredCertificate},
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 /// An order takes up to some minutes. Clients wait for it.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const LOCAL_CA: &str = "/acme/local-ca";
 
 pub(super) struct AcmeEndpoints {
     pub known: Arc<Known>,
@@ -85,6 +87,24 @@ impl AcmeEndpoints {
         };
         let lock = storage.get::<Value>(&key).await;
         matches!(lock, Ok(Some(_)))
+    }
+
+    /// The certificate that clients have to trust, in PEM.
+    async fn local_ca(&self) -> Response<Bytes> {
+        let root = match self.known.records.get() {
+            Some(records) => Storage(&**records).get::<StoredCertificate>(ROOT_KEY).await,
+            None => Ok(None),
+        };
+        match root {
+            Ok(Some(root)) => {
+                let mut response = Response::new(Bytes::from(root.certificate));
+                let pem = HeaderValue::from_static("application/pem-certificate-chain");
+                response.headers_mut().insert(header::CONTENT_TYPE, pem);
+                response
+            }
+            Ok(None) => message(404, "no name of config.local_domains has a certificate yet"),
+            Err(error) => message(503, &format!("the local CA cannot be read: {error}")),
+        }
     }
 
     fn show(&self, path: &str, query: &str) -> Response<Bytes> {
@@ -154,7 +174,12 @@ fn message(status: u16, text: &str) -> Response<Bytes> {
 
 impl AdminEndpoints for AcmeEndpoints {
     fn paths(&self) -> Vec<String> {
-        let paths = ["/acme", "/acme/certificates", "/acme/certificates/{certificates}"];
+        let paths = [
+            "/acme",
+            "/acme/certificates",
+            "/acme/certificates/{certificates}",
+            LOCAL_CA,
+        ];
         paths.map(str::to_owned).to_vec()
     }
 
@@ -164,7 +189,7 @@ impl AdminEndpoints for AcmeEndpoints {
             return Some(vec![Method::POST, Method::PATCH]);
         }
         let is_list = path == "/acme/certificates" || path.starts_with("/acme/certificates/");
-        is_list.then(|| vec![Method::GET])
+        (is_list || path == LOCAL_CA).then(|| vec![Method::GET])
     }
 
     fn respond(&self, request: AdminRequest) -> BoxFuture<'_, Response<Bytes>> {
@@ -176,6 +201,7 @@ impl AdminEndpoints for AcmeEndpoints {
                     self.known.wish(Wish::AskAgain);
                     message(202, "Renewal process started successfully")
                 }
+                _ if path.trim_end_matches('/') == LOCAL_CA => self.local_ca().await,
                 _ => self.show(path, query),
             }
         })

@@ -1,7 +1,9 @@
 //! Kong's fields, defaults and checks.
 
+use serde_json::Value;
 use troop_plugins_shared::{config::flag, redis_fields};
-use troop_schema::{Check, Field, Match, PluginSchema, Shape, Shorthand, typedef};
+use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, Shorthand, typedef};
+use troop_web::local_names::{LOCAL_DOMAINS, is_local};
 
 pub(super) const LETS_ENCRYPT: [&str; 2] = [
     "https://acme-v02.api.letsencrypt.org",
@@ -89,6 +91,7 @@ fn fields() -> Vec<(&'static str, Field)> {
                 "Names that get certificates. With `*`, a name gets one when a client first asks for it.",
             ),
         ),
+        ("local_domains", local_domains()),
         (
             "allow_any_domain",
             Field::boolean()
@@ -120,6 +123,21 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .describe("Has no effect: a client that asks for an address sends no name to choose a certificate by."),
         ),
     ]
+}
+
+fn local_domains() -> Field {
+    Field::array(Field::string().custom(local_name))
+        .unlisted()
+        .describe("Like `domains`, for names such as `shop.localhost`: the cluster's own CA signs their certificates.")
+}
+
+fn local_name(value: &Value) -> Result<(), FieldError> {
+    let name = value.as_str().unwrap_or_default();
+    let name = name.strip_prefix("*.").unwrap_or(name).to_ascii_lowercase();
+    if is_local(&name) && rustls_pki_types::DnsName::try_from(name.as_str()).is_ok() {
+        return Ok(());
+    }
+    Err(format!("must be a host name in one of: {}", LOCAL_DOMAINS.join(", ")).into())
 }
 
 fn storage_config() -> Field {

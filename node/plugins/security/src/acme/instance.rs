@@ -2,7 +2,7 @@
 
 use super::fields::LETS_ENCRYPT;
 use serde::Deserialize;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::config::read_part;
 use troop_schema::Record;
@@ -10,7 +10,10 @@ use troop_schema::Record;
 /// An order takes up to some minutes, and another node must not begin it meanwhile.
 const BACKOFF_MIN: Duration = Duration::from_secs(300);
 
-#[derive(Deserialize)]
+/// Stands for the cluster's own CA. It is no URL, so `api_uri` cannot be this.
+pub(super) const LOCAL_DIRECTORY: &str = "local";
+
+#[derive(Clone, Deserialize)]
 struct Options {
     api_uri: String,
     account_email: Option<String>,
@@ -24,6 +27,7 @@ struct Options {
     renew_threshold_days: Option<f64>,
     fail_backoff_minutes: Option<f64>,
     domains: Option<Vec<String>>,
+    local_domains: Option<Vec<String>>,
     allow_any_domain: bool,
 }
 
@@ -43,10 +47,12 @@ pub(super) struct Instance {
     domains: Vec<String>,
     takes_any: bool,
     pub backoff: Duration,
+    /// The same for `local_domains`, which take precedence.
+    pub local: Option<Arc<Instance>>,
 }
 
 /// A record of the entity `keys`.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub(super) struct KeyName {
     #[serde(rename = "key_id")]
     pub id: String,
@@ -62,7 +68,17 @@ pub(super) enum KeyType {
 
 impl Instance {
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
-        let config: Options = read_part(config)?;
+        let mut options: Options = read_part(config)?;
+        let local = Options {
+            api_uri: LOCAL_DIRECTORY.to_owned(),
+            domains: options.local_domains.take(),
+            allow_any_domain: false,
+            ..options.clone()
+        };
+        Ok(Instance::new(options, Some(Arc::new(Instance::new(local, None)))))
+    }
+
+    fn new(config: Options, local: Option<Arc<Instance>>) -> Self {
         let minutes = config.fail_backoff_minutes.unwrap_or(5.0).max(0.0);
         let days = config.renew_threshold_days.unwrap_or(14.0);
         let key_type = match config.cert_type.as_deref() {
@@ -71,7 +87,8 @@ impl Instance {
         };
         let domains = config.domains.unwrap_or_default();
         let address = config.api_uri.as_str();
-        Ok(Instance {
+        Instance {
+            local,
             // Kong: these addresses may lack the last part.
             directory: if LETS_ENCRYPT.contains(&address) {
                 format!("{address}/directory")
@@ -92,7 +109,11 @@ impl Instance {
                 .collect(),
             takes_any: config.allow_any_domain,
             backoff: Duration::from_secs_f64((minutes * 60.0).min(1e9)).max(BACKOFF_MIN),
-        })
+        }
+    }
+
+    pub fn is_local(&self) -> bool {
+        self.directory == LOCAL_DIRECTORY
     }
 
     /// Names that get a certificate before a client asks.

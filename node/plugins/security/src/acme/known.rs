@@ -119,7 +119,11 @@ impl Known {
         }
         self.instances.rcu(|instances| {
             let alive = instances.iter().filter(|own| own.strong_count() > 0).cloned();
-            alive.chain([Arc::downgrade(instance)]).collect::<Vec<_>>()
+            let local = instance.local.as_ref().map(Arc::downgrade);
+            alive
+                .chain([Arc::downgrade(instance)])
+                .chain(local)
+                .collect::<Vec<_>>()
         });
         self.wish(Wish::CheckAll);
     }

@@ -6,6 +6,7 @@ use super::{
     authority::{Failure, OrderError, order},
     instance::Instance,
     known::{CERTIFICATES_MAX, Known, KnownCertificate, Message, WISHES_MAX, Wish},
+    local_ca,
     storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, pause_key},
 };
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
@@ -200,7 +201,7 @@ impl Worker {
     /// `None` if the configured CA cannot be asked about the certificate.
     fn id(&self, name: &str) -> Option<String> {
         let (certificate, instance) = (self.certificate(name)?, self.known.instance_for(name)?);
-        if certificate.is_of_another_ca(&instance) {
+        if instance.is_local() || certificate.is_of_another_ca(&instance) {
             return None;
         }
         certificate.id.as_ref().map(ToString::to_string)
@@ -308,7 +309,12 @@ impl Worker {
             .as_ref()
             .filter(|old| !old.is_of_another_ca(instance))
             .and_then(|old| old.id.as_ref());
-        let certificate = match order(instance, &*self.records, name, replaced).await {
+        let issued = if instance.is_local() {
+            Ok(local_ca::issue(&storage, name).await?)
+        } else {
+            order(instance, &*self.records, name, replaced).await
+        };
+        let certificate = match issued {
             Ok(certificate) => StoredCertificate { early, ..certificate },
             Err(failure) => return Err(self.back_off(name, &lock, instance, failure).await),
         };
