@@ -5,6 +5,7 @@
 //! selects the default, but not for secrets and protections. A value may be a vault reference.
 
 mod as_in_kong;
+mod as_typed;
 mod references;
 
 use std::collections::BTreeSet;
@@ -54,6 +55,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, InvalidSettings> {
     layers.add_kong_variables(sources);
     layers.add_variables(sources);
     layers.add_flags(sources.flags);
+    layers.check_paths();
     layers.split_log_formats();
     layers.translate_kong_settings(sources);
     layers.into_loaded(sources)
@@ -197,6 +199,17 @@ impl Layers {
         }
     }
 
+    fn check_paths(&mut self) {
+        for (setting, written) in table().iter().zip(&mut self.written) {
+            if let Some((value, origin)) = written
+                && let Some(warning) = as_typed::check_path(setting, value)
+            {
+                self.warnings
+                    .push(format!("{} ({origin}) {warning}", setting.name));
+            }
+        }
+    }
+
     /// A second word behind the path of an access log names its format.
     fn split_log_formats(&mut self) {
         for (log, format, directive, default) in [
@@ -310,6 +323,9 @@ impl Layers {
                 "vaults: {names} is not supported; references to it have no value"
             ));
         }
+        if let Some(read) = sources.read_file {
+            as_typed::find_files(&mut settings, read);
+        }
         check::check_rules(&settings, &written_at, &mut self.errors, &mut self.warnings);
         if !self.errors.is_empty() {
             return Err(InvalidSettings { errors: self.errors });
@@ -394,10 +410,12 @@ impl Layers {
         };
         if let Err(reason) = (setting.fill)(settings, &value) {
             // What was looked up may be a secret of another setting.
-            let reason = if value == written {
+            let reason = if value != written {
+                hide_value(&reason, &value)
+            } else if as_typed::bare(&value) == value {
                 reason
             } else {
-                hide_value(&reason, &value)
+                format!("{reason}; {}", as_typed::PUNCTUATION)
             };
             let value = if setting.secret {
                 "******".to_owned()

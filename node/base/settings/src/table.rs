@@ -462,7 +462,8 @@ settings! {
         ssl_cipher_suite: CipherSuite = "intermediate", kong "ssl_cipher_suite";
         /// PEM files with the certificate and its chain, presented if no SNI of the configuration matches. At
         /// most two, one per key type (ECDSA and RSA). Unset: a self-signed certificate, generated at every
-        /// start. A relative path starts in `data_dir`.
+        /// start. A relative path starts in `data_dir` or, if the file is not there, in the working directory; so do
+        /// those of all certificates, keys and error templates.
         ssl_cert: Vec<PemSource> = "", kong "ssl_cert";
         /// PEM files with the private keys of `ssl_cert`, in the same order.
         ssl_cert_key: Vec<PemSource> = "", kong "ssl_cert_key";

@@ -37,7 +37,7 @@ const SERVERS: &str = "server {
 /// Most files contain their own name.
 fn read_file(path: &str) -> Result<String, String> {
     match path {
-        "/missing" => Err("No such file or directory".to_owned()),
+        "/missing" | "/data/./l.crt" => Err("No such file or directory".to_owned()),
         "/servers.conf" => Ok(SERVERS.to_owned()),
         "/conf.d/health.conf" => Ok("location = /health { access_log off; return 200 'ok'; }".to_owned()),
         "/conf.d/private.inc" | "/usr/local/kong/private.inc" => {
@@ -258,3 +258,29 @@ mod containers;
 mod empty_values;
 mod kong;
 mod protections;
+
+#[test]
+fn semicolons_and_quotes_are_named() {
+    for value in ["off;", "\"off\"", "'off' ;"] {
+        let loaded = load_from(&format!("proxy_access_log = {value}"), &[], &[]).unwrap();
+        assert_eq!(loaded.settings.proxy_access_log, AccessLog::Off);
+        assert!(loaded.warnings.concat().contains("is read as off"));
+    }
+    let loaded = load_from("data_dir = /data;", &[], &[]).unwrap();
+    assert!(loaded.warnings.concat().contains("semicolon"));
+    let refused = load_from("log_level = info;", &[], &[]).unwrap_err();
+    assert!(refused.to_string().contains("semicolon"), "{refused}");
+}
+
+#[test]
+fn a_file_that_the_data_directory_lacks_is_found_in_the_working_directory() {
+    let flags = [
+        ("data_dir", "/data"),
+        ("ssl_cert", "./l.crt"),
+        ("ssl_cert_key", "l.key"),
+    ];
+    let settings = load_from("", &[], &flags).unwrap().settings;
+    let file = troop_stdx::PemSource::File;
+    assert_eq!(settings.ssl_cert, [file(std::path::absolute("l.crt").unwrap())]);
+    assert_eq!(settings.ssl_cert_key, [file("l.key".into())]);
+}
