@@ -21,6 +21,7 @@ mod change;
 mod constraints;
 mod deck;
 mod diagnostic;
+mod empty_config;
 mod enterprise;
 pub mod environment;
 mod export;

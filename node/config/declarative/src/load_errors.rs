@@ -173,6 +173,7 @@ impl LoadErrors {
             if let Some(hint) = for_plugin
                 .as_deref()
                 .or_else(|| enterprise::hint(&diagnostic.path))
+                .or_else(|| crate::empty_config::hint(&diagnostic.path.to_string(), &diagnostic.text))
             {
                 diagnostic.text = format!("{}; {hint}", diagnostic.text);
             }

@@ -59,8 +59,10 @@ fn read_with(text: &str, format: Format, packs: bool) -> Result<Reading, ReadErr
     match format {
         Format::Json => json(),
         Format::Yaml => yaml(),
-        Format::Either => json().or_else(|error| match error {
+        Format::Either => json().or_else(|error| match &error {
             ReadError::TooManyObjects => Err(error),
+            // YAML would take it for a part of the next key.
+            ReadError::Syntax { reason, .. } if reason == json::COMMENT => Err(error),
             _ => yaml(),
         }),
     }
@@ -138,6 +140,20 @@ mod tests {
     fn the_last_of_duplicate_keys_counts_with_a_warning() {
         check(r#"{"a": {"b": 1, "b": 2}}"#, json!({"a": {"b": 2}}), &["a.b"]);
         check("a:\n  b: 1\n  b: 2\n", json!({"a": {"b": 2}}), &["a.b"]);
+    }
+
+    #[test]
+    fn a_comment_in_json_is_named() {
+        for text in [
+            "//c\n{}",
+            "{\n // c\n \"a\": 1}",
+            "{\"a\": {\"b\": 1 /* c */}}",
+            "{} // c",
+        ] {
+            let error = read(text, Format::Either).unwrap_err().to_string();
+            assert!(error.ends_with(json::COMMENT), "{text}: {error}");
+        }
+        check(r#"{"a": [/*, "// b"]}"#, json!({"a": ["/*", "// b"]}), &[]);
     }
 
     #[test]

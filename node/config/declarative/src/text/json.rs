@@ -13,6 +13,9 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess,
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
+pub(super) const COMMENT: &str =
+    "JSON has no comments; remove this one, or use YAML, where they begin with #";
+
 pub(super) fn read(text: &str, packs: bool) -> Result<Reading, ReadError> {
     let mut json = serde_json::Deserializer::from_str(text);
     let mut reader = Reader {
@@ -28,8 +31,26 @@ pub(super) fn read(text: &str, packs: bool) -> Result<Reading, ReadError> {
             warnings: reader.warnings,
             second_document: None,
         }),
+        Err(error) if is_at_comment(text, &error) => Err(ReadError::Syntax {
+            position: Position {
+                line: error.line(),
+                column: error.column(),
+            },
+            reason: COMMENT.to_owned(),
+        }),
         Err(error) => Err(reader.refused(&error)),
     }
+}
+
+/// `{"paths": [/*]}` has none: it is YAML.
+fn is_at_comment(text: &str, error: &serde_json::Error) -> bool {
+    let line = text.lines().nth(error.line().saturating_sub(1));
+    let parts = line.and_then(|line| line.split_at_checked(error.column().saturating_sub(1)));
+    parts.is_some_and(|(before, rest)| {
+        let comment = rest.strip_prefix("//").or_else(|| rest.strip_prefix("/*"));
+        comment.is_some_and(|comment| comment.starts_with(' ') || before.trim().is_empty())
+            && text.contains('{')
+    })
 }
 
 #[derive(Default)]
