@@ -28,6 +28,7 @@ mod page_request;
 mod pages;
 mod record_form;
 mod references;
+mod route_text;
 mod route_url;
 mod saving;
 mod schema;

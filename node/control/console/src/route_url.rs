@@ -18,23 +18,6 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'|')
     .add(b'}');
 
-/// The paths of `match.rules`, written as in `paths`, and an exact one after `=`.
-pub(crate) fn paths_of_rules(route: &Value) -> Value {
-    let rules = route["match"]["rules"].as_array().into_iter().flatten();
-    let written = rules.filter_map(|rule| {
-        let kinds = [
-            ("exact", "="),
-            ("prefix", ""),
-            ("starts_with", ""),
-            ("regex", "~"),
-        ];
-        kinds
-            .iter()
-            .find_map(|(kind, sign)| Some(format!("{sign}{}", rule["path"][*kind].as_str()?)))
-    });
-    written.collect()
-}
-
 /// A path that the route matches. None if it has only regular expressions, or an expression in their place.
 pub(crate) fn path(route: &Value) -> Option<String> {
     if !route["expression"].is_null() {

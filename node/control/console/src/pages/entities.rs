@@ -4,6 +4,7 @@ mod choose_plugin;
 mod columns;
 mod dependents;
 mod edit;
+mod issued;
 mod list;
 mod memberships;
 mod record;

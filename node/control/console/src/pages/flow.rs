@@ -7,7 +7,7 @@ use crate::{
     icons::Icon,
     json::{name_of, sorted, text},
     pages::traffic::{figures, report::Report},
-    route_url, service_url, titles,
+    route_text, service_url, titles,
 };
 use maud::{Markup, html};
 use serde_json::Value;
@@ -126,8 +126,8 @@ pub(super) async fn of_route(
                 value => { dt { (field) } dd { code { (text(value)) } } },
             }
         }
-        @if let Some(rules) = route["match"]["rules"].as_array() {
-            dt { "rules" } dd { (rules.len()) " " (chips(&route_url::paths_of_rules(route), VALUES_SHOWN)) }
+        @if route["match"]["rules"].is_array() {
+            dt { "rules" } dd { (chips(&route_text::rules(&route["match"]["rules"]), VALUES_SHOWN)) }
         } }
         @if let Some(report) = traffic.routes { (figures::line(report, report.of_entity(&id))) }
     };

@@ -6,7 +6,7 @@ use crate::{
     badges::chips,
     json::text,
     references::{Names, Reference, parents},
-    route_url,
+    route_text,
     schema::{Field, Kinds, Shape},
     service_url,
     titles::capitalized,
@@ -87,7 +87,7 @@ impl<'a> Columns<'a> {
             Column::Requests => html! {
                 span.methods { (chips(&record["methods"], VALUES_SHOWN)) }
                 @for field in ["listeners", "hosts", "paths", "snis"] { (chips(&record[field], VALUES_SHOWN)) }
-                (chips(&route_url::paths_of_rules(record), VALUES_SHOWN))
+                (chips(&route_text::rules(&record["match"]["rules"]), VALUES_SHOWN))
                 @if let Some(expression) = record["expression"].as_str() { span.chip { (expression) } }
             },
             Column::Scope => match parents(record).as_slice() {
@@ -95,6 +95,9 @@ impl<'a> Columns<'a> {
                 parents => self.names.listed(parents),
             },
             Column::Field(field) => match (&field.shape, &record[&field.name]) {
+                (_, Value::Null) if field.name == "service" => {
+                    chips(&route_text::backends(&record["backends"]), VALUES_SHOWN)
+                }
                 (_, Value::Null) => html! {},
                 (Shape::Foreign(schema), other) => {
                     let reference: Reference = (schema.clone(), text(&other["id"]));

@@ -1,7 +1,7 @@
 //! Lists of records, sorted and counted, a hundred at a time. The script loads the next ones when somebody scrolls
 //! there, and shows what fits the words that somebody types.
 
-use super::{columns::Columns, dependents::link};
+use super::{columns::Columns, dependents::link, issued};
 use crate::{
     admin_api::{AdminApi, Refused, escape},
     badges::time,
@@ -41,6 +41,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind) -> P
     let own = format!("/entities/{}", kind.path);
     let fields = Schema::read(&request.api, &kind.schema, None).await?.fields;
     let table = table(&place, kinds, kind, &fields, &records.data).await;
+    let issued = issued::section(&request.api, kind, words).await;
     let about = html! { (titles::about(&kind.schema)) (manual_of_kind(&kind.schema)) };
     let new = html! { @if request.api.may_write() { a.button href=(format!("{own}/new")) { (Icon::Add) "New " (kind.one()) } } };
     let content = html! {
@@ -51,10 +52,12 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind) -> P
         }
         div #list data-live[place.skip == 0] data-every=[has_traffic(kind).then_some(10)] {
             @if !records.data.is_empty() { (table) }
+            @else if issued.is_some() { p.hint { "No uploaded certificates to show." } }
             @else if words.is_some() { p.empty { "Nothing has this in its name, hosts, paths, tags or id." } }
             @else { p.empty { "There are none yet." } }
             @if has_more_hits { p.hint { "There are more. Type more to see them." } }
             (place.more(&records))
+            @if let Some(issued) = &issued { (issued) }
         }
     };
     Ok(Page::new(kind.title(), content).into())

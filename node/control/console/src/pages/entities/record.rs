@@ -6,14 +6,14 @@ use super::{
 };
 use crate::{
     admin_api::{Refused, escape},
-    badges::{off, time},
+    badges::{chips, off, time},
     headings::{above, manual_of_fields},
     icons::Icon,
     json::{name_of, text},
     page_request::{Page, PageRequest, PageResult},
     pages::history,
     references::{self, Names},
-    route_url,
+    route_text, route_url,
     schema::{Descriptor, Field, Kind, Kinds, PARENTS, Schema, Shape},
     titles::capitalized,
 };
@@ -199,6 +199,8 @@ fn field_row(row: &Row<'_>, others: &HashMap<String, (String, String)>) -> Marku
             th scope="row" title=(row.field.description) { (row.name) }
             td { @match others.get(&row.name) {
                 Some((address, name)) => a.name href=(address) { (name) },
+                None if row.name == "match.rules" => (chips(&route_text::rules(row.value), usize::MAX)),
+                None if row.name == "backends" => (chips(&route_text::backends(row.value), usize::MAX)),
                 None => (value(row.value)),
             } }
         }
