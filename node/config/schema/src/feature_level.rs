@@ -12,6 +12,7 @@ use serde_json::Value;
 
 /// An entity, and the path of a field that needs level 5 while it has a value.
 const LEVEL_5_FIELDS: &[(&str, &str)] = &[
+    ("routes", "https_redirect_port"),
     ("services", "max_concurrent_requests"),
     ("services", "max_waiting_requests"),
     ("upstreams", "ejection_time"),

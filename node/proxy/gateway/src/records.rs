@@ -83,6 +83,7 @@ pub(crate) struct RouteRecord {
     pub preserve_host: Option<bool>,
     pub request_buffering: Option<bool>,
     pub https_redirect_status_code: Option<u16>,
+    pub https_redirect_port: Option<u16>,
     pub r#match: Option<MatchFields>,
     pub backends: Option<Vec<Backend>>,
     pub filters: Option<Arc<Filters>>,

@@ -91,6 +91,13 @@ fn fields() -> Vec<(&'static str, Field)> {
         ("name", typedef::unique_name().describe("Name of the route.")),
         ("protocols", protocols()),
         (
+            "https_redirect_port",
+            Field::integer()
+                .between(1, 65535)
+                .unlisted()
+                .describe("Port that the redirect to HTTPS leads to; null for 443."),
+        ),
+        (
             "https_redirect_status_code",
             Field::integer()
                 .one_of([426, 301, 302, 307, 308])

@@ -158,6 +158,7 @@ pub(crate) struct RouteSettings {
     pub request_buffering: bool,
     /// Response status for plain requests to a route that is for TLS only.
     pub redirect_status: u16,
+    pub redirect_port: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -268,6 +269,7 @@ impl RouteEntry {
                 preserve_host: record.preserve_host.unwrap_or(false),
                 request_buffering: record.request_buffering.unwrap_or(true),
                 redirect_status: record.https_redirect_status_code.unwrap_or(426),
+                redirect_port: record.https_redirect_port.unwrap_or(443),
             },
         }))
     }

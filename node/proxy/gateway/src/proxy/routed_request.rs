@@ -118,7 +118,11 @@ pub(crate) fn check_protocol(
                     let target = request.target();
                     // Its port is that for plain requests.
                     let host = forwarded("x-forwarded-host").map_or(host, host_name);
-                    ProxyError::Redirect(status, format!("https://{host}{target}"))
+                    let location = match route.settings.redirect_port {
+                        443 => format!("https://{host}{target}"),
+                        port => format!("https://{host}:{port}{target}"),
+                    };
+                    ProxyError::Redirect(status, location)
                 }
                 _ => ProxyError::UseHttps,
             })
