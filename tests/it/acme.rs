@@ -490,3 +490,24 @@ fn the_account_has_the_configured_key() {
         .text();
     assert!(unproven.contains("could not reach the nodes"), "{unproven}");
 }
+
+#[test]
+#[ignore = "needs pebble"]
+fn the_command_of_the_manual_publishes_a_domain() {
+    let api = api_certificate();
+    let trusted = api.path("authorities.pem").display().to_string();
+    let (plain, tls) = (ports::free(), ports::free());
+    let listen = format!("{plain}, {tls} ssl");
+    let node = Node::single(&[("trusted_certificates", &trusted), ("proxy_listen", &listen)]);
+    let authority = Authority::start(&api, plain, tls);
+    let mut page = include_str!("../../docs/src/start/https.md").lines();
+    let line = page.find(|line| line.starts_with("troop route add shop "));
+    let mut words: Vec<&str> = line.expect("the command").split(' ').skip(1).collect();
+    words.extend(["--acme-url", authority.directory.as_str()]);
+    node.run_command(&words).expecting(0);
+    let fetched = authority.fetch("shop.example", tls).expect("https works");
+    assert!(fetched.ends_with("200"), "{fetched}");
+    let redirect = curl(&["-i", "-H", "Host: shop.example", &format!("http://{plain}/")]);
+    let location = format!("https://shop.example:{}/", tls.port());
+    assert!(redirect.expect("a response").contains(&location));
+}

@@ -66,6 +66,7 @@ macro_rules! pages {
 pages! {
     the_readme_works: "README.md",
     start_quick_start_works: "docs/src/start/quick-start.md",
+    start_https_works: "docs/src/start/https.md",
     concepts_entities_works: "docs/src/concepts/entities.md",
     concepts_plugins_works: "docs/src/concepts/plugins.md",
     concepts_revisions_works: "docs/src/concepts/revisions.md",

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::entity::StoredCommand;
+use super::https::HttpsArgs;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
@@ -35,6 +36,8 @@ pub(crate) struct AddArgs {
     /// Route to this service, which exists, and create none.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["urls", "health_path"])]
     pub(crate) service: Option<String>,
+    #[command(flatten)]
+    pub(crate) tls: HttpsArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }

@@ -2,6 +2,7 @@
 
 mod add;
 mod explain;
+mod https;
 mod service;
 
 use std::io::Write;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 
-use super::service;
+use super::{https, service};
 use crate::args::AddArgs;
 use crate::batch::Batch;
 use crate::columns::{cell, print};
@@ -35,6 +35,7 @@ pub(super) fn run(
         }
         None => Some(service::add(args, &node, &mut batch)?),
     };
+    let tls = https::prepare(args, &node, &mut route, &mut batch)?;
     let route = batch.create("route", "/routes", route);
     let made = batch.send(target, errors)?;
     let mut service_status = None;
@@ -47,10 +48,15 @@ pub(super) fn run(
     document["route"] = made.body(route).clone();
     document["revision"] = json!(made.revision);
     document["curl"] = json!(curl(&proxies, target.admin(), &args.paths, &args.hosts));
+    if let Some(tls) = tls {
+        let words = tls.finish(args, &mut document, errors)?;
+        let words = words.map(|words| words.iter().map(|word| quoted(word)).collect::<Vec<_>>());
+        document["curl"] = json!(words.map(|words| words.join(" ")));
+    }
     print(
         target.output,
         &document,
-        |document| text(document, service_status),
+        |document| https::how_to_trust(document, target) + &text(document, service_status),
         output,
     )
 }

@@ -1,0 +1,287 @@
+//! `troop route add --https`: the route redirects to the TLS listener, and its hosts join the plugin `acme` in the
+//! same batch. No CA is called before its terms are accepted. The command succeeds once the certificates are issued.
+
+use std::io::Write;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use troop_web::local_names::is_local;
+
+use crate::args::{AddArgs, HttpsArgs, Target};
+use crate::batch::Batch;
+use crate::connect::AdminAddress;
+use crate::error::CommandError;
+use crate::listeners::listeners;
+use crate::records::id_of;
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// The plugin requires an address, and the local CA uses none.
+const NO_EMAIL: &str = "nobody@troop.internal";
+const CA_FILE: &str = "troop-ca.crt";
+/// The node waits three minutes for an order.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(190);
+
+pub(super) struct Https {
+    port: u64,
+    /// Hosts without an uploaded certificate.
+    names: Vec<String>,
+    has_local_ca: bool,
+}
+
+/// Adds to the route and the batch. `None` without `--https`.
+pub(super) fn prepare(
+    args: &AddArgs,
+    node: &Value,
+    route: &mut Value,
+    batch: &mut Batch,
+) -> Result<Option<Https>, CommandError> {
+    let (flags, target) = (&args.tls, &args.target);
+    if !flags.https {
+        return Ok(None);
+    }
+    let [plain, tls] = [false, true].map(|is_tls| published_ports(&node["configuration"], is_tls));
+    let own = tls.iter().copied().min_by_key(|port| *port != 443);
+    let port = flags.https_port.map(u64::from).or(own).ok_or_else(|| {
+        refused("the node has no TLS listener: add one to proxy_listen, such as `0.0.0.0:443 ssl http2`")
+    })?;
+    route["protocols"] = json!(["https"]);
+    // Unlike 301, it keeps the method and the body.
+    route["https_redirect_status_code"] = json!(308);
+    if port != 443 {
+        route["https_redirect_port"] = json!(port);
+    }
+    let names = without_certificate(target, &args.hosts)?;
+    let mut has_local_ca = false;
+    if !names.is_empty() {
+        let plugin = target
+            .all("/plugins")?
+            .into_iter()
+            .find(|plugin| plugin["name"] == "acme");
+        let plugin = plugin.unwrap_or(Value::Null);
+        let is_reachable = flags.https_port.is_some() || port == 443 || plain.contains(&80);
+        let config = changes(flags, &plugin, &names, is_reachable)?;
+        has_local_ca = config["local_domains"].is_array();
+        if plugin.is_null() {
+            batch.create("plugin", "/plugins", json!({"name": "acme", "config": config}));
+        } else {
+            batch.update("plugin", "/plugins", id_of(&plugin), json!({"config": config}));
+        }
+    }
+    Ok(Some(Https {
+        port,
+        names,
+        has_local_ca,
+    }))
+}
+
+impl Https {
+    /// Waits for the certificates, and returns the words of a `curl` command that reaches the route, if there is one.
+    pub(super) fn finish(
+        &self,
+        args: &AddArgs,
+        document: &mut Value,
+        errors: &mut dyn Write,
+    ) -> Result<Option<Vec<String>>, CommandError> {
+        let mut target = args.target.clone();
+        target.timeout = target.timeout.max(ORDER_TIMEOUT);
+        // A host that matches a wildcard gets its certificate when a client asks for it.
+        for name in self.names.iter().filter(|name| !name.contains('*')) {
+            writeln!(errors, "troop: waiting for the certificate of {name}")?;
+            let body = json!({"host": name}).to_string();
+            target.send_change("POST", "/acme", &body, errors).map_err(|error| {
+                refused(&format!(
+                    "the route {} was created, but {name} has no certificate yet: {error}. The cluster tries \
+                     again every hour; see `troop status`",
+                    args.name
+                ))
+            })?;
+        }
+        let local_ca = self.has_local_ca.then_some("/acme/local-ca");
+        document["https"] = json!({"port": self.port, "managed_hosts": self.names, "local_ca": local_ca});
+        let mut words = vec!["curl".to_owned(), "-i".to_owned()];
+        let host = args.hosts.first().map(|host| host.to_ascii_lowercase());
+        if self.has_local_ca && host.as_deref().is_some_and(is_local) {
+            words.extend(["--cacert".to_owned(), CA_FILE.to_owned()]);
+        }
+        let path = match args.paths.as_slice() {
+            [] => Some("/"),
+            paths => paths
+                .iter()
+                .map(String::as_str)
+                .find(|path| path.starts_with('/')),
+        };
+        let port = if self.port == 443 {
+            String::new()
+        } else {
+            format!(":{}", self.port)
+        };
+        Ok(host.zip(path).map(|(host, path)| {
+            words.push(format!("https://{}{port}{path}", host.replace('*', "example")));
+            words
+        }))
+    }
+}
+
+/// What is printed before the request to try.
+pub(super) fn how_to_trust(document: &Value, target: &Target) -> String {
+    let Some(path) = document["https"]["local_ca"].as_str() else {
+        return String::new();
+    };
+    let admin = match target.admin() {
+        AdminAddress::Unix(socket) => format!("--unix-socket {} localhost", socket.display()),
+        address => address.to_string(),
+    };
+    format!(
+        "The cluster's own CA signs for local names. Save its certificate, and import it into your browser or \
+         system:\n\n    curl -fo {CA_FILE} {admin}{path}\n\n"
+    )
+}
+
+fn published_ports(configuration: &Value, is_tls: bool) -> Vec<u64> {
+    let published = |port: u64| {
+        let mut maps = texts(&configuration["port_maps"]).into_iter().rev();
+        let end = format!(":{port}");
+        maps.find_map(|map| map.strip_suffix(end.as_str())?.parse::<u64>().ok())
+            .unwrap_or(port)
+    };
+    let all = listeners(configuration, "proxy_listeners").into_iter();
+    all.filter(|listener| listener.is_tls == is_tls)
+        .filter_map(|listener| listener.port)
+        .map(published)
+        .collect()
+}
+
+fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>, CommandError> {
+    let (snis, mut names) = (target.all("/snis")?, Vec::new());
+    for host in hosts {
+        let name = host.to_ascii_lowercase();
+        if name.contains(':') || name.parse::<Ipv4Addr>().is_ok() {
+            return Err(refused(&format!(
+                "--https needs host names without a port, such as shop.localhost, not {host}"
+            )));
+        }
+        let covering = [
+            Some(name.clone()),
+            name.split_once('.').map(|(_, rest)| format!("*.{rest}")),
+            name.rsplit_once('.').map(|(rest, _)| format!("{rest}.*")),
+        ];
+        let has_sni = |name: &str| snis.iter().any(|sni| sni["name"] == name);
+        if covering.iter().flatten().any(|name| has_sni(name)) {
+            continue;
+        }
+        if has_sni("*") {
+            return Err(refused(&format!(
+                "the certificate of the SNI * would hide a new one for {host}: remove that SNI, or add one for the host"
+            )));
+        }
+        names.push(name);
+    }
+    Ok(names)
+}
+
+/// The fields of the plugin's `config` to write. `plugin` is null if there is none.
+fn changes(
+    flags: &HttpsArgs,
+    plugin: &Value,
+    names: &[String],
+    is_reachable: bool,
+) -> Result<Value, CommandError> {
+    if plugin["enabled"] == false {
+        return Err(refused(
+            "the plugin acme is disabled, so no certificate would be issued",
+        ));
+    }
+    let (old, mut new) = (&plugin["config"], json!({}));
+    if plugin.is_null() {
+        new = json!({"account_email": NO_EMAIL, "cert_type": "ecc"});
+    }
+    let domains = texts(&old["domains"]);
+    let (local, public): (Vec<&str>, Vec<&str>) = names
+        .iter()
+        .map(String::as_str)
+        .partition(|name| is_local(name) && flags.acme_url.is_none() && !domains.contains(name));
+    for (field, added) in [("local_domains", &local), ("domains", &public)] {
+        if !added.is_empty() {
+            let mut all = texts(&old[field]);
+            all.retain(|name| !added.contains(name));
+            all.extend(added.iter().copied());
+            new[field] = json!(all);
+        }
+    }
+    let Some(name) = public.first() else {
+        return Ok(new);
+    };
+    let current = old["api_uri"].as_str().unwrap_or(LETS_ENCRYPT);
+    let ca = flags.acme_url.as_deref().unwrap_or(current);
+    if ca != current && (!domains.is_empty() || old["allow_any_domain"] == true) {
+        return Err(refused(&format!(
+            "the cluster uses the CA {current}; to move all its domains, change api_uri of the plugin acme"
+        )));
+    }
+    if flags.accept_tos {
+        new["api_uri"] = json!(ca);
+        new["tos_accepted"] = json!(true);
+        new["account_email"] = json!(flags.email);
+    } else if ca != current || old["tos_accepted"] != true {
+        let terms = if ca == LETS_ENCRYPT {
+            "https://letsencrypt.org/repository/"
+        } else {
+            ca
+        };
+        return Err(refused(&format!(
+            "a certificate for {name} needs your consent to the terms of the CA ({terms}): add --accept-tos \
+             --email ADDRESS. A local name such as shop.localhost needs neither"
+        )));
+    }
+    if ca.contains(".api.letsencrypt.org") && !is_reachable {
+        return Err(refused(
+            "Let's Encrypt connects to port 80 or 443, and the node listens on neither: set proxy_listen, or add \
+             --https-port 443 if these ports are forwarded to it",
+        ));
+    }
+    Ok(new)
+}
+
+fn texts(list: &Value) -> Vec<&str> {
+    list.as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect()
+}
+
+fn refused(reason: &str) -> CommandError {
+    CommandError::Inapplicable(reason.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_public_name_needs_accepted_terms_and_an_open_port_and_keeps_other_names() {
+        let flags = HttpsArgs {
+            https: true,
+            accept_tos: false,
+            email: None,
+            acme_url: None,
+            https_port: None,
+        };
+        let names = ["b.example".to_owned(), "b.localhost".to_owned()];
+        let error = changes(&flags, &Value::Null, &names, true).unwrap_err();
+        assert!(error.to_string().contains("--accept-tos"), "{error}");
+        let plugin = json!({"config": {"tos_accepted": true, "domains": ["a.example"]}});
+        assert!(changes(&flags, &plugin, &names, false).is_err());
+        let expected = json!({"domains": ["a.example", "b.example"], "local_domains": ["b.localhost"]});
+        assert_eq!(changes(&flags, &plugin, &names, true).unwrap(), expected);
+    }
+
+    #[test]
+    fn the_redirect_leads_to_the_published_port() {
+        let proxies = json!([{"port": 8000}, {"port": 8443, "ssl": true}]);
+        let configuration = json!({"proxy_listeners": proxies, "port_maps": ["443:8443"]});
+        assert_eq!(published_ports(&configuration, true), [443]);
+        assert_eq!(published_ports(&configuration, false), [8000]);
+    }
+}
