@@ -19,6 +19,9 @@ const RIVALS_MAX: usize = 32;
 /// Each is parsed while a write waits for its response.
 const AFFECTED_MAX: usize = 64;
 
+/// Thousands of sites may have the path `/`.
+const HOSTS_MAX: usize = 256;
+
 /// The scope of global plugins.
 pub(crate) const GLOBAL: Uuid = Uuid::nil();
 /// The service of routes with `backends`.
@@ -35,6 +38,8 @@ pub(crate) struct Index {
     disabled_services: HashSet<Uuid>,
     /// Hosts and routes by path: see [`route::keys`].
     by_path: BTreeMap<Box<str>, BTreeSet<(Box<str>, Uuid)>>,
+    /// By [`route::stream_key`].
+    streams: BTreeSet<(Box<str>, Uuid)>,
     routes_by_service: BTreeSet<(Uuid, Uuid)>,
     plugins_by_scope: BTreeSet<(Uuid, Uuid)>,
 }
@@ -46,6 +51,7 @@ pub(crate) struct Route {
     pub(crate) has_rules: bool,
     /// Whether its methods have OPTIONS; `None` if it takes any.
     pub(crate) lists_options: Option<bool>,
+    stream_key: Option<Box<str>>,
     keys: Vec<(Box<str>, Box<str>)>,
 }
 
@@ -53,7 +59,11 @@ pub(crate) struct Plugin {
     pub(crate) name: String,
     pub(crate) route: Option<Uuid>,
     pub(crate) service: Option<Uuid>,
-    pub(crate) protects: bool,
+    /// The consumer or group that it is limited to.
+    caller: Option<Uuid>,
+    pub(crate) effect: Effect,
+    pub(crate) before: Vec<String>,
+    pub(crate) after: Vec<String>,
     pub(crate) may_name_caller: bool,
     pub(crate) needs_caller: bool,
     pub(crate) needs_preflight: bool,
@@ -97,6 +107,9 @@ impl Index {
             if let Some(service) = route.service {
                 self.routes_by_service.remove(&(service, id));
             }
+            if let Some(key) = route.stream_key {
+                self.streams.remove(&(key, id));
+            }
             for (path, host) in route.keys {
                 let Some(hosts) = self.by_path.get_mut(&path) else {
                     continue;
@@ -119,6 +132,51 @@ impl Index {
 
     pub(crate) fn plugins_of(&self, scope: Uuid) -> impl Iterator<Item = &Plugin> {
         self.plugin_ids(scope).filter_map(|id| self.plugins.get(&id))
+    }
+
+    /// The most specific instance of each plugin, for a request without a consumer.
+    pub(crate) fn chain(&self, route: Option<Uuid>, service: Option<Uuid>) -> BTreeMap<&str, &Plugin> {
+        let scopes = [GLOBAL].into_iter().chain(service).chain(route);
+        let mut all: Vec<&Plugin> = scopes.flat_map(|scope| self.plugins_of(scope)).collect();
+        all.retain(|one| one.caller.is_none() && (one.service.is_none() || one.service == service));
+        all.sort_by_key(|one| (one.route, one.service));
+        all.into_iter().map(|one| (one.name.as_str(), one)).collect()
+    }
+
+    /// Those of a route and its service.
+    pub(crate) fn protections(&self, id: Uuid, route: &Route) -> impl Iterator<Item = &Plugin> {
+        [id].into_iter()
+            .chain(route.service)
+            .flat_map(move |scope| self.plugins_of(scope))
+            .filter(|plugin| plugin.protects())
+    }
+
+    /// Another stream route with the same conditions.
+    pub(crate) fn twin(&self, id: Uuid, route: &Route) -> Option<Uuid> {
+        let key = route.stream_key.as_deref().filter(|_| self.is_served(route))?;
+        with_host(&self.streams, key)
+            .find(|other| *other != id && self.routes.get(other).is_some_and(|other| self.is_served(other)))
+    }
+
+    /// The routes of its service that might take some of the hosts that it does not name.
+    pub(crate) fn siblings(&self, route: &Route) -> Vec<Uuid> {
+        let mut found = Vec::new();
+        for (path, _) in route
+            .keys
+            .iter()
+            .filter(|(_, host)| host.is_empty() || host.contains('*'))
+        {
+            for hosts in (0..=path.len()).filter_map(|end| self.by_path.get(path.get(..end)?)) {
+                found.extend(hosts.iter().take(HOSTS_MAX).map(|(_, id)| *id));
+            }
+        }
+        found.retain(|id| {
+            self.routes
+                .get(id)
+                .is_some_and(|other| route.shares_service(other))
+        });
+        found.truncate(RIVALS_MAX);
+        found
     }
 
     /// Kong: the routes of a disabled service match nothing.
@@ -228,12 +286,15 @@ impl Index {
             .iter()
             .flat_map(|rule| texts(&rule["methods"]))
             .any(|method| method == "OPTIONS");
+        let stream_key = matching.is_none().then(|| route::stream_key(record));
+        self.streams.extend(stream_key.clone().map(|key| (key, id)));
         let route = Route {
             label: label(subject, record),
             service,
             matching,
             has_rules: !record["match"].is_null(),
             lists_options: lists_methods.then_some(has_options),
+            stream_key,
             keys,
         };
         self.routes.insert(id, route);
@@ -259,13 +320,19 @@ impl Index {
                 self.add_name(subject, "config".to_owned(), "upstreams", upstream);
             }
         }
+        let ordered = |side: &str| {
+            texts(&record["ordering"][side]["access"])
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
         let plugin = Plugin {
             name: name.to_owned(),
             route: referred(&record["route"]),
             service: referred(&record["service"]),
-            protects: descriptor.effect.protects()
-                && record["consumer"].is_null()
-                && record["consumer_group"].is_null(),
+            caller: referred(&record["consumer"]).or_else(|| referred(&record["consumer_group"])),
+            effect: descriptor.effect,
+            before: ordered("before"),
+            after: ordered("after"),
             may_name_caller: descriptor.has(Property::NamesCaller)
                 || descriptor.effect == Effect::Unknown
                 || descriptor.privilege == Some(Privilege::RunsCode),
@@ -290,7 +357,17 @@ impl Index {
     }
 }
 
+impl Route {
+    pub(crate) fn shares_service(&self, other: &Route) -> bool {
+        self.service == other.service && self.service != Some(ANY_SERVICE)
+    }
+}
+
 impl Plugin {
+    pub(crate) fn protects(&self) -> bool {
+        self.effect.protects() && self.caller.is_none()
+    }
+
     pub(crate) fn scope(&self) -> Uuid {
         self.route.or(self.service).unwrap_or(GLOBAL)
     }

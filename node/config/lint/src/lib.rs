@@ -5,6 +5,8 @@
 
 mod document;
 mod index;
+mod ordering;
+mod partial;
 mod relations;
 mod route;
 mod stored;

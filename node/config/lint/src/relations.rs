@@ -2,6 +2,8 @@
 
 use crate::{
     index::{ANY_SERVICE, GLOBAL, Index, Plugin, Route},
+    ordering::is_in_circle,
+    partial::partly_hidden,
     route::Parsed,
     warning::{Subject, Warning},
 };
@@ -15,6 +17,8 @@ use uuid::Uuid;
 
 /// A parsed route takes some KiB.
 const PARSED_MAX: usize = 1_024;
+/// Routes of the same service, which may lose a host to a written one. Its response waits for them.
+const SIBLINGS_MAX: usize = 32;
 
 /// Whether a collection has an entity with this name or id.
 type Exists<'a> = &'a dyn Fn(&'static str, &str) -> bool;
@@ -62,14 +66,27 @@ impl<'a> Check<'a> {
         if entity == "routes"
             && let Some(route) = index.routes.get(&id)
         {
-            for other in index.affected(route).into_iter().filter(|other| *other != id) {
-                found.extend(self.hidden(other, &[id]));
+            let siblings = route
+                .service
+                .into_iter()
+                .flat_map(|service| index.routes_of(service));
+            for other in index
+                .affected(route)
+                .into_iter()
+                .chain(siblings.take(SIBLINGS_MAX))
+                .filter(|other| *other != id)
+            {
+                let hidden = self.hidden(other, &[id]);
+                if hidden.is_empty() {
+                    found.extend(self.partly_hidden(other).filter(|warning| warning.causes == [id]));
+                }
+                found.extend(hidden);
             }
             for plugin in index.plugin_ids(id) {
                 found.extend(self.one(("plugins", plugin)));
             }
         } else if entity == "plugins"
-            && let Some(plugin) = index.plugins.get(&id).filter(|plugin| plugin.protects)
+            && let Some(plugin) = index.plugins.get(&id).filter(|plugin| plugin.protects())
         {
             for route in plugin
                 .route
@@ -77,7 +94,9 @@ impl<'a> Check<'a> {
                 .chain(index.routes_of(plugin.scope()).take(PARSED_MAX))
             {
                 let of_route = self.one(("routes", route)).into_iter();
-                found.extend(of_route.filter(|warning| warning.code == Code::HiddenProtection));
+                found.extend(of_route.filter(|warning| {
+                    matches!(warning.code, Code::HiddenProtection | Code::PartialProtection)
+                }));
             }
         }
         found
@@ -89,7 +108,18 @@ impl<'a> Check<'a> {
         let label = if entity == "routes"
             && let Some(route) = index.routes.get(&id)
         {
-            found.extend(self.hidden(id, &index.rivals(id, route)));
+            let hidden = self.hidden(id, &index.rivals(id, route));
+            if hidden.is_empty() {
+                found.extend(self.partly_hidden(id));
+            }
+            found.extend(hidden);
+            if let Some(twin) = index.twin(id, route) {
+                let loss = Loss {
+                    winners: BTreeSet::from([twin]),
+                    is_tie: true,
+                };
+                found.push(loss.warning(index, id, route, ""));
+            }
             route.label.clone()
         } else if entity == "plugins"
             && let Some(plugin) = index.plugins.get(&id)
@@ -143,6 +173,26 @@ impl<'a> Check<'a> {
             winners: losses.into_iter().flat_map(|(_, loss)| loss.winners).collect(),
         };
         vec![whole.warning(index, id, route, "")]
+    }
+
+    fn partly_hidden(&mut self, id: Uuid) -> Option<Warning> {
+        let index = self.index;
+        let route = index.routes.get(&id)?;
+        index.protections(id, route).next()?;
+        let ids: BTreeSet<Uuid> = [id]
+            .into_iter()
+            .chain(index.rivals(id, route))
+            .chain(index.siblings(route))
+            .collect();
+        if ids.len() == 1 {
+            return None;
+        }
+        let own = self.parse(id)?;
+        let routes = ids
+            .into_iter()
+            .filter_map(|other| Some((other, self.parse(other)?)));
+        let routes: Vec<_> = routes.filter(|(_, other)| other.admits(&own)).collect();
+        partly_hidden(index, id, &own, &routes)
     }
 
     /// `None` for a route that is not in the HTTP router.
@@ -214,7 +264,7 @@ impl Loss {
         let scopes = [id].into_iter().chain(route.service.filter(is_left));
         let lost = scopes
             .flat_map(|scope| index.plugins_of(scope))
-            .filter(|plugin| plugin.protects);
+            .filter(|plugin| plugin.protects());
         let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
         if !lost.is_empty() {
             code = Code::HiddenProtection;
@@ -231,6 +281,12 @@ impl Loss {
 }
 
 fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> {
+    if is_in_circle(index, plugin) {
+        return Some((
+            Code::OrderingCircle,
+            "has an `ordering` that forms a circle with other plugins, so requests that meet them all get a 500",
+        ));
+    }
     if plugin.needs_caller && !may_have_caller(index, plugin) {
         return Some((
             Code::NoAuthentication,

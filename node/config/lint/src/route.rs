@@ -77,6 +77,15 @@ impl Matching {
     }
 }
 
+/// Equal for stream routes with the same conditions.
+pub(crate) fn stream_key(route: &Value) -> Box<str> {
+    let fields = FIELDS
+        .split(' ')
+        .chain(["protocols"])
+        .map(|name| route[name].clone());
+    Value::Array(fields.collect()).to_string().into()
+}
+
 /// Paths with hosts, to find the routes worth comparing: the path of one that hides another begins the other's.
 pub(crate) fn keys(route: &Value) -> Vec<(Box<str>, Box<str>)> {
     let of_rules = list(&route["match"]["rules"]).iter().map(|rule| {

@@ -43,7 +43,10 @@ impl Warning {
 
     /// Whether only those can know it who see the whole configuration.
     pub fn is_about_absence(&self) -> bool {
-        matches!(self.code, Code::MissingEntity | Code::NoAuthentication)
+        matches!(
+            self.code,
+            Code::MissingEntity | Code::NoAuthentication | Code::OrderingCircle
+        )
     }
 
     /// All entities that it tells of, its subject first.

@@ -30,6 +30,7 @@ fn load(text: &str, outside: Outside<'_>) -> Document {
             "allow",
             of(Effect::Authorizes).properties(&[Property::NeedsCaller]),
         ),
+        PluginSchema::new("session", vec![("secret", Field::string())]),
         plugin("key-auth", "key_names", of(Effect::Authenticates)),
     ];
     let registry = Registry::new(plugins).expect("valid schemas");
@@ -279,4 +280,44 @@ fn the_reference_has_every_code() {
     for code in Code::ALL {
         assert!(page.contains(&format!("\n| `{}` |", code.name())), "{code:?}");
     }
+}
+
+#[test]
+fn a_protection_that_some_methods_or_hosts_skip_is_a_warning() {
+    let beside = |other: &str, expected: &[&str]| {
+        check(
+            &format!("routes: [{{paths: [/admin], plugins: [{{name: key-auth}}]}}, {{{other}}}]"),
+            expected,
+        );
+    };
+    beside("paths: [/], methods: [GET]", &["[partial-protection]"]);
+    beside("paths: [/], hosts: [a.test]", &["[partial-protection]"]);
+    beside("paths: [/]", &[]);
+    beside("paths: [/], methods: [OPTIONS]", &[]);
+    beside("paths: [/admin], methods: [GET]", &[]);
+    beside("paths: [/], methods: [GET], plugins: [{name: key-auth}]", &[]);
+    beside(
+        "paths: [/], methods: [GET]}, {paths: [/admin], methods: [GET]",
+        &[],
+    );
+}
+
+#[test]
+fn a_circle_of_orderings_is_a_warning() {
+    let text = "plugins: [{name: cors, ordering: {before: {access: [guard]}}}, {name: guard, ordering: {after: {access: [cors]}}}]";
+    check(text, &[]);
+    check(&text.replace("after", "before"), &["[ordering-circle]"; 2]);
+}
+
+#[test]
+fn equal_stream_routes_are_a_warning() {
+    let text = "routes: [{protocols: [tcp], destinations: [{port: 1}]}, {protocols: [udp], destinations: [{port: 1}]}]";
+    check(text, &[]);
+    check(&text.replace("udp", "tcp"), &["[duplicate-route]"]);
+}
+
+#[test]
+fn a_session_without_a_secret_is_a_warning() {
+    check("plugins: [{name: session}]", &["[random-secret]"]);
+    check("plugins: [{name: session, config: {secret: s}}]", &[]);
 }

@@ -26,6 +26,7 @@ macro_rules! codes {
 
 codes! {
     HiddenProtection "hidden-protection" "narrow the other route, or write both with `match` or both without it",
+    PartialProtection "partial-protection" "give this route the `hosts` and `methods` of the other too, or protect the other",
     HiddenRoute "hidden-route" "narrow the other route, or remove this one; `troop route explain` shows the order",
     DuplicateRoute "duplicate-route" "remove one of them, or give it another host, path or method",
     MissingEntity "missing-entity" "correct the name, or create the entity",
@@ -33,6 +34,7 @@ codes! {
     NeverUnhealthy "never-unhealthy" "in `active`, set `healthy.interval`, and `tcp_failures`, `timeouts` and `http_failures` of `unhealthy`",
     NeverHealthy "never-healthy" "set `active.unhealthy.interval` and `active.healthy.successes`; for passive checks, `ejection_time` is enough",
     AlwaysFails "always-fails" "correct the value",
+    OrderingCircle "ordering-circle" "remove one `before` or `after`",
     LiteralPath "literal-path" "a prefix such as /api needs no wildcard; for a parameter write ~/u/[^/]+ in `paths`, or `regex` in a rule",
     QueryInPath "query-in-path" "use `query` in `match.rules`",
     RegexPriority "regex-priority" "use a value from 0 to 1023",
@@ -40,6 +42,7 @@ codes! {
     CorsPreflight "cors-preflight" "add OPTIONS to the methods of the route",
     LiteralReference "literal-reference" "write the value itself; the reference of entities and plugins says which fields take a reference",
     HashedTwice "hashed-twice" "set `_transform: false` if the secrets of the file are hashed",
+    RandomSecret "random-secret" "set `config.secret`, for example to a vault reference",
     DuplicateKey "duplicate-key" "join the two values, or remove one",
     SecondDocument "second-document" "move the others to files of their own",
     OutsideReference "outside-reference" "`troop config diff` checks that",

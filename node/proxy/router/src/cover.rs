@@ -108,6 +108,23 @@ impl RoutePart {
         covers.then_some(order)
     }
 
+    /// Whether it matches the requests of `other` for some of its hosts, methods aside.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.path.covers(&other.path)
+            && (self.covers_host(other) || other.covers_host(self))
+            && self.covers_values(other)
+    }
+
+    /// `Greater` if it is tried before `other`.
+    pub fn order(&self, other: &Self) -> Ordering {
+        self.rank.cmp(&other.rank)
+    }
+
+    /// Whether it matches all paths of `other`, and more.
+    pub fn has_wider_path(&self, other: &Self) -> bool {
+        self.path.covers(&other.path) && !other.path.covers(&self.path)
+    }
+
     fn for_hosts(self, hosts: &[HostRule]) -> Vec<Self> {
         if hosts.is_empty() {
             return vec![self];
@@ -123,7 +140,8 @@ impl RoutePart {
         hosts.iter().map(for_host).collect()
     }
 
-    fn covers_host(&self, other: &Self) -> bool {
+    /// Whether it matches all hosts of `other`.
+    pub fn covers_host(&self, other: &Self) -> bool {
         use HostPattern::{Exact, Prefix, Suffix};
         let (Some(own), Some(theirs)) = (&self.host, &other.host) else {
             return self.host.is_none();
@@ -147,9 +165,14 @@ impl RoutePart {
             return self.rule.is_none();
         };
         let has_methods = !theirs.methods.is_empty() && theirs.methods.iter().all(|one| own.has_method(one));
-        (own.methods.is_empty() || has_methods)
-            && follow_from(&own.headers, &theirs.headers)
-            && follow_from(&own.query, &theirs.query)
+        (own.methods.is_empty() || has_methods) && self.covers_values(other)
+    }
+
+    fn covers_values(&self, other: &Self) -> bool {
+        let (Some(own), Some(theirs)) = (&self.rule, &other.rule) else {
+            return self.rule.is_none();
+        };
+        follow_from(&own.headers, &theirs.headers) && follow_from(&own.query, &theirs.query)
     }
 }
 

@@ -1,0 +1,91 @@
+//! Protected routes that lose some methods or hosts to a route with a wider path and without such a protection.
+
+use crate::{
+    index::{ANY_SERVICE, Index, Route},
+    route::Parsed,
+    warning::Warning,
+};
+use serde_json::Value;
+use std::{collections::BTreeSet, rc::Rc};
+use troop_router::RoutePart;
+use troop_schema::Code;
+use uuid::Uuid;
+
+/// Stand for any method. A route that takes only OPTIONS is there to let preflight requests pass.
+const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD"];
+
+/// `routes`: the route itself, and the rivals that admit it.
+pub(crate) fn partly_hidden(
+    index: &Index,
+    id: Uuid,
+    own: &Parsed,
+    routes: &[(Uuid, Rc<Parsed>)],
+) -> Option<Warning> {
+    let route = index.routes.get(&id)?;
+    let about = |part: &RoutePart, method: &str| {
+        let (other, first) = first_for(routes, part, method)?;
+        let winner = index.routes.get(&other)?;
+        // A host that the route does not name, with another service, is another site.
+        let is_same_site = first.covers_host(part) || route.shares_service(winner);
+        if !is_same_site || first.order(part).is_le() || !first.has_wider_path(part) {
+            return None;
+        }
+        let lost = skipped(index, (id, route), (other, winner))?;
+        let message = format!(
+            "loses some requests, such as with {method}: the route {} has a wider path but is tried first for its hosts and methods; requests that go there skip this route's {lost}",
+            winner.label
+        );
+        Some(Warning {
+            causes: vec![other],
+            ..Warning::new(
+                Code::PartialProtection,
+                ("routes", id),
+                &route.label,
+                "",
+                &message,
+            )
+        })
+    };
+    own.parts.iter().enumerate().find_map(|(at, parts)| {
+        let mut methods: Vec<&str> = own.methods(at).iter().filter_map(Value::as_str).collect();
+        if methods.is_empty() {
+            methods.extend(METHODS);
+        }
+        methods
+            .into_iter()
+            .filter(|method| *method != "OPTIONS")
+            .find_map(|method| parts.iter().find_map(|part| about(part, method)))
+    })
+}
+
+fn first_for<'a>(
+    routes: &'a [(Uuid, Rc<Parsed>)],
+    part: &RoutePart,
+    method: &str,
+) -> Option<(Uuid, &'a RoutePart)> {
+    let mut found: Vec<(Uuid, &RoutePart)> = Vec::new();
+    for (id, route) in routes {
+        for (at, parts) in route.parts.iter().enumerate() {
+            let methods = route.methods(at);
+            if methods.is_empty() || methods.iter().any(|one| one == method) {
+                found.extend(
+                    parts
+                        .iter()
+                        .filter(|one| one.overlaps(part))
+                        .map(|one| (*id, one)),
+                );
+            }
+        }
+    }
+    found.into_iter().max_by(|a, b| a.1.order(b.1))
+}
+
+/// The protections for which the winner has none with the same effect. Those of its backends are not known.
+fn skipped(index: &Index, own: (Uuid, &Route), winner: (Uuid, &Route)) -> Option<String> {
+    let kept = index.chain(Some(winner.0), winner.1.service);
+    let lost = index
+        .protections(own.0, own.1)
+        .filter(|plugin| kept.values().all(|other| other.effect != plugin.effect));
+    let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
+    (!lost.is_empty() && winner.1.service != Some(ANY_SERVICE)).then(|| Vec::from_iter(lost).join(", "))
+}
