@@ -27,7 +27,7 @@ pub(crate) const GLOBAL: Uuid = Uuid::nil();
 /// The service of routes with `backends`.
 pub(crate) const ANY_SERVICE: Uuid = Uuid::max();
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Index {
     pub(crate) routes: HashMap<Uuid, Route>,
     /// Those that are enabled.
@@ -44,6 +44,7 @@ pub(crate) struct Index {
     plugins_by_scope: BTreeSet<(Uuid, Uuid)>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) label: String,
     pub(crate) service: Option<Uuid>,
@@ -55,6 +56,7 @@ pub(crate) struct Route {
     keys: Vec<(Box<str>, Box<str>)>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Plugin {
     pub(crate) name: String,
     pub(crate) route: Option<Uuid>,
@@ -70,6 +72,7 @@ pub(crate) struct Plugin {
 }
 
 /// A reference by name or id that the store does not check.
+#[derive(Clone)]
 pub(crate) struct Name {
     pub(crate) field: String,
     pub(crate) entity: &'static str,

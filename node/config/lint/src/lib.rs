@@ -14,6 +14,6 @@ mod values;
 mod warning;
 
 pub use document::of_document;
-pub use stored::StoreLint;
+pub use stored::{FullPass, StoreLint};
 pub use values::of_record;
 pub use warning::{Subject, Warning};

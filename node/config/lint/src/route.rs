@@ -12,6 +12,7 @@ const FIELDS: &str = "hosts paths methods headers snis sources destinations list
 const PARTS_MAX: usize = 1_024;
 
 /// The fields that decide what a route matches, as JSON. A tree of values would take eight times the memory.
+#[derive(Clone)]
 pub(crate) struct Matching(Box<str>);
 
 pub(crate) struct Parsed {

@@ -7,6 +7,7 @@ use crate::{
     warning::{Subject, Warning, drop_repeated},
 };
 use serde_json::Value;
+use std::sync::{Arc, OnceLock};
 use troop_catalog::{Catalog, CatalogError, decode};
 use troop_store::{Event, EventBody, EventsError, Revision, Store, read};
 use uuid::Uuid;
@@ -25,26 +26,48 @@ pub struct StoreLint(Option<State>);
 struct State {
     generation: u64,
     revision: Revision,
-    index: Index,
-    /// Until an entity changes that they may depend on.
-    all: Option<Vec<Warning>>,
+    pass: FullPass,
+}
+
+/// A check of everything, which does not need the [`StoreLint`] while it runs. A change meanwhile copies the index.
+#[derive(Clone, Default)]
+pub struct FullPass {
+    index: Arc<Index>,
+    /// Shared until an entity changes that they may depend on.
+    found: Arc<OnceLock<Vec<Warning>>>,
+}
+
+impl FullPass {
+    /// The gravest first.
+    pub fn run(&self, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
+        self.found
+            .get_or_init(|| checked(&self.index, store, catalog, now_ms, |check| check.all()))
+            .clone()
+    }
+
+    fn changed(&mut self) -> &mut Index {
+        self.found = Arc::default();
+        Arc::make_mut(&mut self.index)
+    }
 }
 
 impl StoreLint {
-    /// The gravest first.
-    ///
     /// # Errors
     /// If the store cannot be read.
-    pub fn all(
+    pub fn full_pass(
         &mut self,
         store: &dyn Store,
         catalog: &Catalog,
         now_ms: u64,
-    ) -> Result<Vec<Warning>, CatalogError> {
-        let State { index, all, .. } = self.current(store, catalog, now_ms)?;
-        Ok(all
-            .get_or_insert_with(|| checked(index, store, catalog, now_ms, |check| check.all()))
-            .clone())
+    ) -> Result<FullPass, CatalogError> {
+        Ok(self.current(store, catalog, now_ms)?.pass.clone())
+    }
+
+    /// Whether nothing was written since the last call.
+    pub fn is_current(&self, store: &dyn Store) -> bool {
+        self.0.as_ref().is_some_and(|state| {
+            state.generation == store.generation() && state.revision == read(store, |view| view.revision())
+        })
     }
 
     /// About what a revision has written, and what that does to other entities.
@@ -83,7 +106,7 @@ impl StoreLint {
         if written.is_empty() && gone.is_empty() {
             return Ok(Vec::new());
         }
-        let index = &self.current(store, catalog, now_ms)?.index;
+        let index = &*self.current(store, catalog, now_ms)?.pass.index;
         Ok(checked(index, store, catalog, now_ms, |check| {
             let mut found: Vec<Warning> = written
                 .iter()
@@ -160,8 +183,10 @@ impl State {
             Ok(State {
                 generation,
                 revision: view.revision(),
-                index,
-                all: None,
+                pass: FullPass {
+                    index: Arc::new(index),
+                    found: Arc::default(),
+                },
             })
         })
     }
@@ -176,11 +201,23 @@ impl State {
             let page = store.events(self.revision, EVENTS_PER_READ).ok();
             let page = page.filter(|page| page.upto > self.revision)?;
             for change in page.events.iter().filter_map(Change::of) {
-                self.all = None;
-                if change.after.is_none() {
-                    self.index.remove(change.subject);
-                } else if INDEXED.contains(&change.subject.0) {
-                    self.index
+                let entity = change.subject.0;
+                if !INDEXED.contains(&entity) {
+                    if self
+                        .pass
+                        .index
+                        .names
+                        .values()
+                        .flatten()
+                        .any(|name| name.entity == entity)
+                    {
+                        self.pass.found = Arc::default();
+                    }
+                } else if change.after.is_none() {
+                    self.pass.changed().remove(change.subject);
+                } else {
+                    self.pass
+                        .changed()
                         .put(catalog.registry(), change.subject, &value(change.after).ok()?);
                 }
             }
@@ -223,4 +260,24 @@ impl<'e> Change<'e> {
 
 fn value(bytes: Option<&[u8]>) -> Result<Value, CatalogError> {
     Ok(bytes.map(decode).transpose()?.map_or(Value::Null, Value::Object))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_schema::Registry;
+    use troop_store::MemoryStore;
+
+    #[test]
+    fn a_pass_is_kept_until_a_change_which_does_not_wait_for_it() {
+        let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
+        let (store, mut lint) = (MemoryStore::new(), StoreLint::default());
+        assert!(!lint.is_current(&store));
+        let first = lint.full_pass(&store, &catalog, 0).unwrap();
+        let mut second = lint.full_pass(&store, &catalog, 0).unwrap();
+        assert!(first.run(&store, &catalog, 0).is_empty());
+        assert!(lint.is_current(&store) && second.found.get().is_some());
+        second.changed().own.insert(("routes", Uuid::nil()), Vec::new());
+        assert!(second.found.get().is_none() && first.index.own.is_empty());
+    }
 }

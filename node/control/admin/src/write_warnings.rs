@@ -54,6 +54,12 @@ pub(crate) async fn linted(
     api: &ApiContext,
     revision: Option<Revision>,
 ) -> Result<Vec<Warning>, CatalogError> {
+    // One at a time: each takes a core, and may keep a copy of the index.
+    static FULL_PASS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let turn = match revision {
+        Some(_) => None,
+        None => Some(FULL_PASS.lock().await),
+    };
     let mut lint = Arc::clone(&api.lint).lock_owned().await;
     let (whole, visible, catalog) = (
         Arc::clone(&api.whole_store),
@@ -62,11 +68,14 @@ pub(crate) async fn linted(
     );
     let sees_all = api.role.limits().is_none_or(|rights| rights.all);
     let found = spawn_blocking(move || {
-        let mut found = match revision {
-            Some(revision) => lint.of_revision(&*whole, &catalog, revision, now_ms())?,
-            None => lint.all(&*whole, &catalog, now_ms())?,
+        let mut found = if let Some(revision) = revision {
+            lint.of_revision(&*whole, &catalog, revision, now_ms())?
+        } else {
+            let pass = lint.full_pass(&*whole, &catalog, now_ms())?;
+            drop(lint);
+            pass.run(&*whole, &catalog, now_ms())
         };
-        drop(lint);
+        drop(turn);
         let sees = |(entity, id): Subject| {
             let row = read(&*visible, |view| view.get(&Key::record(entity, id.as_bytes())));
             matches!(row, Ok(Some(_)))

@@ -30,11 +30,13 @@ pub struct Linting {
 impl Linting {
     /// Returns the problems that are new.
     pub fn advance(&mut self, parts: &Parts, wanted: &Wanted) -> Vec<Problem> {
-        if self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE) {
+        let is_due = self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE);
+        if is_due && !self.lint.is_current(&*parts.store) {
             let (store, catalog) = (Arc::clone(&parts.store), parts.catalog.load());
             let mut lint = std::mem::take(&mut self.lint);
             self.running.spawn_blocking(move || {
-                let found = lint.all(&*store, &catalog, now_ms());
+                let pass = lint.full_pass(&*store, &catalog, now_ms());
+                let found = pass.map(|pass| pass.run(&*store, &catalog, now_ms()));
                 (lint, found)
             });
         }
@@ -66,4 +68,32 @@ fn problem(warning: &Warning, wanted: &Wanted) -> Option<Problem> {
         reason: warning.code.reason(),
         message: warning.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::UnitId,
+        model::{Key, Kind, ObjectRef, Output},
+        testing::REGISTRY,
+    };
+
+    #[test]
+    fn a_warning_is_an_event_of_the_resource_that_owns_the_entity() {
+        const KIND: &Kind = &Kind::new("test", &["v1"], "Thing", "things");
+        let key = Key::new("shop", "web");
+        let unit = UnitId {
+            object: Arc::new(ObjectRef { kind: KIND, key }),
+            translator: 0,
+        };
+        let (mut output, mut wanted) = (Output::default(), Wanted::default());
+        let route = serde_json::json!({"paths": ["/a/*"]});
+        let id = output.entity(&*unit.object, "routes", "web", route.clone());
+        let warnings = troop_lint::of_record(&REGISTRY, ("routes", id), &route);
+        assert!(problem(&warnings[0], &wanted).is_none());
+        wanted.set(&REGISTRY, &unit, output.entities, output.refusal);
+        let event = problem(&warnings[0], &wanted).unwrap();
+        assert_eq!((&event.object, event.reason), (&*unit.object, "LiteralPath"));
+    }
 }
