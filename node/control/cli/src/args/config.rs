@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use troop_schema::Code;
 
 use super::guard::GuardArgs;
 use super::history::{HistoryArgs, RollbackArgs};
@@ -125,6 +126,9 @@ pub(crate) struct DocumentArgs {
     /// Exit with code 1, and change nothing, if there is a warning about the configuration.
     #[arg(long)]
     pub(crate) fail_on_warnings: bool,
+    /// Do not fail for warnings with this code, such as literal-path; may be repeated.
+    #[arg(long, value_name = "CODE", requires = "fail_on_warnings", value_parser = warning_code)]
+    pub(crate) accept_warning: Vec<Code>,
     /// Manage only entities with this tag, and add it to all entities of the file; may be repeated.
     #[arg(long = "select-tag", value_name = "TAG")]
     pub(crate) select_tags: Vec<String>,
@@ -136,4 +140,9 @@ pub(crate) enum TextFormat {
     Yaml,
     /// JSON.
     Json,
+}
+
+fn warning_code(name: &str) -> Result<Code, &'static str> {
+    let code = Code::ALL.iter().copied().find(|code| code.name() == name);
+    code.ok_or("no warning has this code")
 }

@@ -112,6 +112,11 @@ fn a_warning_fails_only_with_the_flag() {
     let strict = run_command(&["config", "validate", "--fail-on-warnings", file.path()]);
     assert_eq!(strict.code, 1);
     assert!(strict.errors.contains("[literal-path]"), "{}", strict.errors);
+    for (accepted, code) in [("literal-path", 0), ("no-effect", 1)] {
+        let flag = format!("--accept-warning={accepted}");
+        let words = ["config", "validate", "--fail-on-warnings", &flag, file.path()];
+        assert_eq!(run_command(&words).code, code);
+    }
 }
 
 #[test]

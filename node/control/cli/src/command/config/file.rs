@@ -116,6 +116,13 @@ impl<'a> Texts<'a> {
     }
 
     fn check(&self, warnings: &[String]) -> Result<(), CommandError> {
+        let mut warnings = warnings.to_vec();
+        // A list that was cut off may lack warnings with other codes.
+        if warnings.len() < troop_declarative::limits::WARNINGS_MAX {
+            for code in &self.args.accept_warning {
+                warnings.retain(|line| !line.contains(&code.explain("")));
+            }
+        }
         if warnings.is_empty() || !self.args.fail_on_warnings {
             return Ok(());
         }
