@@ -78,3 +78,21 @@ fn a_rotation_never_prolongs_a_key() {
     );
     assert_eq!(done(&node, "key list anna")["data"], json!([]));
 }
+
+#[test]
+fn domains_come_and_go_with_their_routes() {
+    let node = Node::single(&[]);
+    let add = |name: &str| format!("route add {name} --host {name}.localhost --https --https-port 443");
+    std::thread::scope(|scope| {
+        scope.spawn(|| done(&node, &add("a")));
+        scope.spawn(|| done(&node, &add("b")));
+        done(&node, &add("c"));
+    });
+    done(&node, "route add more --host a.localhost --path /more");
+    let domains = || node.admin().get("/plugins").json()["data"][0]["config"]["local_domains"].take();
+    assert_eq!(domains().as_array().map(Vec::len), Some(3));
+    for name in ["a", "b", "c"] {
+        done(&node, &format!("route remove {name}"));
+    }
+    assert_eq!(domains(), json!(["a.localhost"]));
+}

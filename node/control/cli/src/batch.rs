@@ -38,6 +38,11 @@ impl Batch {
         self.push((noun, "removed"), json!({"method": "DELETE", "path": path}));
     }
 
+    /// The batch is refused with 412 unless the entity of this operation is at the revision.
+    pub(crate) fn only_at(&mut self, at: usize, revision: u64) {
+        self.operations[at]["if_match"] = json!(revision);
+    }
+
     pub(crate) fn send(
         &self,
         target: &Target,
@@ -55,12 +60,16 @@ impl Batch {
     }
 
     fn reason(&self, error: &CommandError) -> Option<String> {
-        let CommandError::Refused { message, .. } = error else {
+        let CommandError::Refused { status, message, .. } = error else {
             return None;
         };
         let (at, reason) = message.strip_prefix("operation ")?.split_once(": ")?;
         let at: usize = at.parse().ok()?;
         let (noun, done) = self.words.get(at)?;
+        // Another command wrote it first. The caller may try again.
+        if *noun == "plugin" && matches!(*status, 409 | 412) {
+            return None;
+        }
         let body = &self.operations[at]["body"];
         Some(
             if reason.starts_with("UNIQUE") && matches!(*noun, "route" | "service") {

@@ -1,6 +1,7 @@
 //! The commands, one file each.
 
 mod access;
+mod acme_domains;
 mod audit;
 mod cert;
 mod completions;

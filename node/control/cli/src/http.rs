@@ -28,6 +28,8 @@ pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
     pub(crate) warnings: Vec<String>,
+    /// The revision of an entity.
+    pub(crate) etag: Option<u64>,
 }
 
 #[derive(Debug, Error)]
@@ -134,10 +136,12 @@ impl Exchange {
         let status = self.response.status().as_u16();
         let warnings = self.response.headers().get_all("x-troop-warning").iter();
         let warnings = warnings.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
+        let etag = self.response.headers().get("etag");
         Ok(Response {
             status,
             body,
             warnings: warnings.collect(),
+            etag: etag.and_then(|tag| tag.to_str().ok()?.trim_matches(['W', '/', '"']).parse().ok()),
         })
     }
 

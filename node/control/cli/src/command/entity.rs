@@ -11,6 +11,7 @@ use troop_schema::{Entity, Registry};
 
 use crate::args::{EntityCommand, StoredCommand, Target};
 use crate::columns::print;
+use crate::command::acme_domains::retried;
 use crate::error::CommandError;
 use crate::records::{id_of, member, name_of};
 
@@ -54,7 +55,7 @@ pub(super) fn run(
             return read::show(&registry, entity, target.existing(noun, &name)?, &target, output);
         }
         EntityCommand::Stored(StoredCommand::Remove { name, target }) => {
-            return remove::run(noun, &name, &target, output, errors);
+            return retried(|| remove::run(noun, &name, &target, output, errors));
         }
     };
     let record = target.send_fields(method, &path, &with_ids(entity, fields, &target)?, errors)?;

@@ -8,7 +8,7 @@ mod service;
 use std::io::Write;
 
 use crate::args::{EntityCommand, RouteCommand};
-use crate::command::entity;
+use crate::command::{acme_domains::retried, entity};
 use crate::error::CommandError;
 
 pub(super) fn run(
@@ -17,7 +17,7 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        RouteCommand::Add(args) => add::run(&args, output, errors),
+        RouteCommand::Add(args) => retried(|| add::run(&args, output, errors)),
         RouteCommand::Stored(command) => entity::run("route", EntityCommand::Stored(command), output, errors),
         RouteCommand::Explain(args) => explain::run(args, output),
     }

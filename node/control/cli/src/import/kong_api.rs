@@ -354,6 +354,7 @@ impl KongApi {
                     status,
                     body,
                     warnings: Vec::new(),
+                    etag: None,
                 });
             }
         };

@@ -35,6 +35,7 @@ mod tests {
             status,
             body: Vec::new(),
             warnings: Vec::new(),
+            etag: None,
         }
     }
 

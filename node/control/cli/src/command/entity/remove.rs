@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::args::Target;
 use crate::batch::Batch;
 use crate::columns::{cell, print};
+use crate::command::acme_domains::release;
 use crate::command::references::{own_upstream, user_of_service, user_of_upstream};
 use crate::error::CommandError;
 use crate::records::{id_of, name_of};
@@ -31,6 +32,7 @@ pub(super) fn run(
         )));
     }
     let (mut batch, mut removed) = (Batch::default(), Vec::new());
+    let domains = release(target, &record, &mut batch)?;
     let mut next = Some((noun, record));
     while let Some((noun, record)) = next {
         batch.delete(noun, &format!("/{noun}s"), id_of(&record));
@@ -41,6 +43,11 @@ pub(super) fn run(
             _ => None,
         };
     }
+    removed.extend(
+        domains
+            .iter()
+            .map(|name| json!({"entity": "acme domain", "name": name})),
+    );
     let revision = batch.send(target, errors)?.revision;
     let line = |one: &Value| {
         format!(

@@ -10,10 +10,10 @@ use troop_web::local_names::is_local;
 
 use crate::args::{AddArgs, HttpsArgs, Target};
 use crate::batch::Batch;
+use crate::command::acme_domains::Acme;
 use crate::connect::AdminAddress;
 use crate::error::CommandError;
 use crate::listeners::listeners;
-use crate::records::id_of;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// The plugin requires an address, and the local CA uses none.
@@ -54,19 +54,11 @@ pub(super) fn prepare(
     let names = without_certificate(target, &args.hosts)?;
     let mut has_local_ca = false;
     if !names.is_empty() {
-        let plugin = target
-            .all("/plugins")?
-            .into_iter()
-            .find(|plugin| plugin["name"] == "acme");
-        let plugin = plugin.unwrap_or(Value::Null);
+        let acme = Acme::read(target)?;
         let is_reachable = flags.https_port.is_some() || port == 443 || plain.contains(&80);
-        let config = changes(flags, &plugin, &names, is_reachable)?;
+        let config = changes(flags, &acme.plugin, &names, is_reachable)?;
         has_local_ca = config["local_domains"].is_array();
-        if plugin.is_null() {
-            batch.create("plugin", "/plugins", json!({"name": "acme", "config": config}));
-        } else {
-            batch.update("plugin", "/plugins", id_of(&plugin), json!({"config": config}));
-        }
+        acme.write(&config, batch);
     }
     Ok(Some(Https {
         port,
