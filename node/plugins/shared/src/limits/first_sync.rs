@@ -1,5 +1,6 @@
-//! Holds requests after a start until the counts of the other nodes have arrived. Otherwise each new node would admit
-//! a whole limit again. It waits once, for a second at most.
+//! Holds requests after a start until a majority of the members have replied. It waits once, for a second at most.
+//! The replies to an edge have the counts of the other nodes; otherwise each new edge would admit a whole limit again.
+//! A member gets the counts only after the next heartbeat of each node, about a second later at most.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::SeqCst},
