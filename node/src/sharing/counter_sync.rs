@@ -70,6 +70,10 @@ impl Exchange for Counters {
         false
     }
 
+    fn is_delivered(&self) -> bool {
+        self.sender.is_delivered()
+    }
+
     fn is_synchronized(&self) -> bool {
         !self.counters.is_cut_off()
     }

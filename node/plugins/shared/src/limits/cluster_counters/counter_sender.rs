@@ -37,6 +37,7 @@ struct Pending {
     /// Of an edge, in the change log of the member.
     progress: Progress,
     acked_at: Instant,
+    was_last_lost: bool,
 }
 
 impl CounterSender {
@@ -135,6 +136,7 @@ impl CounterSender {
         };
         pending.under_way = None;
         pending.acked_at = now;
+        pending.was_last_lost = false;
         pending.progress = progress.unwrap_or_default();
         let known = pending.incarnation.replace(ack.incarnation);
         if known.is_some_and(|incarnation| incarnation != ack.incarnation) {
@@ -155,6 +157,13 @@ impl CounterSender {
         self.acknowledged(node, ack, progress, now);
     }
 
+    /// Whether each node that responds has the counts up to the last round.
+    pub fn is_delivered(&self) -> bool {
+        self.pending_by_node.values().all(|pending| {
+            pending.was_last_lost || (pending.rows.is_empty() && pending.under_way.iter().all(Rows::is_empty))
+        })
+    }
+
     /// There was no valid acknowledgement. The node may have received the update or not.
     pub fn lost(&mut self, node: u64) {
         self.cluster_counters.failed_updates.fetch_add(1, Relaxed);
@@ -162,6 +171,7 @@ impl CounterSender {
         if let Some(pending) = self.pending_by_node.get_mut(&node)
             && let Some(rows) = pending.under_way.take()
         {
+            pending.was_last_lost = true;
             pending.rows.add(&rows);
         }
     }
@@ -177,6 +187,7 @@ impl Pending {
             incarnation: None,
             progress: Progress::default(),
             acked_at: now,
+            was_last_lost: false,
         }
     }
 }

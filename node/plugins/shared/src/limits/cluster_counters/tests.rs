@@ -94,6 +94,22 @@ fn after_a_round_every_node_knows_the_sum() {
     assert_eq!([0, 1, 2].map(|node| cluster.known(node, "a")), [6, 6, 6]);
 }
 
+#[test]
+fn the_last_counts_are_delivered_when_the_nodes_that_respond_have_acknowledged_them() {
+    let mut cluster = TestCluster::with(3);
+    cluster.round(|_, _| false);
+    cluster.round(|_, to| to != 2);
+    assert!(cluster.admit(0, "a", 1));
+    let (sender, now) = (&mut cluster.senders[0], cluster.now);
+    sender.round(&[1, 2], now);
+    assert!(!sender.is_delivered());
+    let update = sender.update_for(1, NOW_S, now).unwrap();
+    assert!(!sender.is_delivered());
+    sender.delivered(1, &cluster.members[1].receive(&update, NOW_S).unwrap(), now);
+    assert!(sender.is_delivered());
+    assert_eq!(cluster.known(1, "a"), 1);
+}
+
 /// The bound in the header of `cluster_counters.rs`, for several request rates.
 #[test]
 fn at_most_the_limit_and_what_the_others_admit_within_a_round_is_admitted() {
