@@ -8,9 +8,10 @@ use crate::{
     members::MemberStatus,
     token::Role,
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use thiserror::Error;
 use tokio::time::Instant;
+use troop_stdx::clock::now_ms;
 use troop_store::{
     Guard, Outcome, ProposeError, Store, ViewError,
     feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FIRST_LEVEL, FeatureLevel, level_guard},
@@ -167,7 +168,11 @@ impl Cluster {
             return Ok(Some("the configuration or its history is encrypted, which older versions cannot read: run `troop encryption off` first, then `troop config history purge --before 0s`".into()));
         }
         let edges = nodes.iter().filter(|node| node.row.role == Role::Edge);
-        let edges: Vec<String> = edges.map(|node| node.id.to_string()).collect();
+        let mut edges: BTreeSet<u64> = edges.map(|node| node.id).collect();
+        // One that is restarting is off the list, and would be listed again.
+        let stopped = self.recently_stopped_edges(&edges, now_ms())?;
+        edges.extend(stopped.iter().map(|edge| edge.id));
+        let edges: Vec<String> = edges.iter().map(u64::to_string).collect();
         if !edges.is_empty() {
             return Ok(Some(format!(
                 "older versions do not know edges: remove them first (`troop node remove`): {}",

@@ -173,6 +173,16 @@ async fn a_rotation_waits_some_time_for_a_stopped_edge_that_it_would_lock_out() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_downgrade_is_refused_while_an_edge_may_be_restarting() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    let refusal = cluster.allow_downgrade(true).await.unwrap_err().to_string();
+    assert!(refusal.ends_with("(`troop node remove`): 100"), "{refusal}");
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_return() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = start(directory.path()).await;
