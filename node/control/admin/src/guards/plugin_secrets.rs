@@ -1,10 +1,13 @@
 //! Whether a change revokes a credential in the configuration of a plugin that may decide who gets in. Such a credential
-//! is whatever readers see as asterisks, or a reference to a vault.
+//! is whatever readers see as asterisks, or a reference to a vault. To shut somebody out by a list counts, too.
 
 use super::ways::Versions;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use troop_schema::{Effect, Record, Registry};
+
+/// Lists of who gets in, or of who may vouch for a client.
+const ALLOW_LISTS: [&str; 4] = ["allow", "allowed_iss", "issuers_allowed", "ca_certificates"];
 
 type Secrets = BTreeSet<String>;
 
@@ -20,7 +23,9 @@ impl PluginSecrets {
     /// Takes a changed instance.
     pub(super) fn add(&mut self, registry: &Registry, versions: &Versions) {
         match versions.each_ref().map(|own| secrets_of(registry, own.as_ref()?)) {
-            [Some((_, old)), Some((_, new))] => self.is_replaced |= !old.is_subset(&new),
+            [Some((_, old)), Some((_, new))] => {
+                self.is_replaced |= !old.is_subset(&new) || shuts_out(versions)
+            }
             [Some((name, old)), None] => self.deleted.entry(name).or_default().extend(old),
             [None, Some((name, new))] => self.created.entry(name).or_default().extend(new),
             [None, None] => {}
@@ -32,6 +37,30 @@ impl PluginSecrets {
         self.is_replaced
             || deleted.any(|(name, old)| self.created.get(name).is_some_and(|new| !old.is_subset(new)))
     }
+}
+
+/// Whether an allow list has only lost entries, or a deny list has only gained some. An entry that is replaced may be
+/// a typo, which a guard is there to undo.
+fn shuts_out(versions: &Versions) -> bool {
+    let entries = |name: &str| {
+        versions.each_ref().map(|plugin| {
+            let list = plugin
+                .as_ref()
+                .and_then(|own| own.get("config")?.get(name)?.as_array());
+            list.into_iter()
+                .flatten()
+                .map(Value::to_string)
+                .collect::<BTreeSet<String>>()
+        })
+    };
+    let is_part =
+        |part: &BTreeSet<String>, all: &BTreeSet<String>| part.len() < all.len() && part.is_subset(all);
+    let [denied_before, denied] = entries("deny");
+    is_part(&denied_before, &denied)
+        || ALLOW_LISTS
+            .into_iter()
+            .map(entries)
+            .any(|[old, new]| !new.is_empty() && is_part(&new, &old))
 }
 
 /// With the name of the plugin.

@@ -426,3 +426,23 @@ async fn errors_do_not_bring_the_secret_of_a_plugin_back() {
         assert_eq!(cluster.admin.get(&path).await.body["config"]["secret_v1"], secret);
     }
 }
+
+#[tokio::test]
+async fn errors_do_not_let_in_whom_a_list_has_shut_out() {
+    for (list, entries, state) in [
+        ("allow", json!(["a"]), "undo_failed"),
+        ("deny", json!(["a", "b", "c"]), "undo_failed"),
+        ("allow", json!(["a", "typo"]), "undone"),
+        ("deny", json!(["a"]), "undone"),
+    ] {
+        let mut cluster = Cluster::new().await;
+        let plugin = json!({"name": "acl", "config": {list: ["a", "b"]}});
+        let made = cluster.admin.post("/services/s/plugins", plugin).await.body;
+        let path = format!("/plugins/{}?guard=30m", made["id"].as_str().unwrap());
+        let body = json!({"config": {list: entries}});
+        let response = cluster.admin.send("PATCH", &path, Some(body)).await;
+        cluster.rollout = response.header("x-troop-guard").parse().unwrap();
+        cluster.serve([10, 530]);
+        cluster.after(0, state, "5xx").await;
+    }
+}
