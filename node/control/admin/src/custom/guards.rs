@@ -64,9 +64,9 @@ pub(crate) async fn guarded(
         let may_be_repeated = request.idempotency_key.is_some() && stored.row.role == guard.role;
         stored.row.id == guard.id || may_be_repeated
     };
-    if guard.rollout.is_some() && read(&*api.whole_store, |view| view.revision()) < revision {
+    if read(&*api.whole_store, |view| view.revision()) < revision {
         // Only its own write can be ahead of this node.
-        mark(&mut response, revision, true);
+        mark(&mut response, revision, guard.rollout.is_some());
     }
     let stored = read(&*api.whole_store, |view| StoredGuard::find(view, revision));
     if let Some(stored) = stored.ok().flatten().filter(is_own) {

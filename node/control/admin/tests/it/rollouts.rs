@@ -446,3 +446,15 @@ async fn errors_do_not_let_in_whom_a_list_has_shut_out() {
         cluster.after(0, state, "5xx").await;
     }
 }
+
+#[tokio::test]
+async fn a_node_that_lags_names_the_guard_of_a_write() {
+    for argument in ["guard", "confirm_within", "rollout"] {
+        let (admin, store) = TestAdmin::behind();
+        store.slow.store(true, Ordering::SeqCst);
+        let path = format!("/services?{argument}=5s&wait=local&timeout=0");
+        let response = admin.post(&path, service("s")).await;
+        let named: u64 = response.header("x-troop-guard").parse().expect(argument);
+        assert!(named > read(&*store, |view| view.revision().get()));
+    }
+}
