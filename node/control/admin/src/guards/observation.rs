@@ -28,11 +28,15 @@ const SLACK_S: u64 = 60;
 const LISTED_ROUTES_MAX: usize = 1_000;
 /// The counts of edges come so much later. Before that, an incident would show on one side of a roll-out only.
 const LAG_S: u64 = 2;
+/// Fewer requests of a route may be strays, for which a roll-out would wait in vain.
+const USED_MIN: u64 = 4;
 
 pub(super) struct Observation {
     pub(super) finding: Finding,
     pub(super) traffic: GuardTraffic,
     pub(super) text: String,
+    /// Names a changed route that clients use, but only without the change.
+    pub(super) untried: Option<String>,
 }
 
 /// Before the change against after it.
@@ -152,7 +156,14 @@ fn judge(
             finding = Finding::TooLittleTraffic;
         }
     }
+    let untried = evidence.routes.iter().find(|route| {
+        route.before.requests >= USED_MIN
+            && route.after.requests == 0
+            && !route.is_narrowed
+            && touched.is_aimed_at(route.id)
+    });
     Observation {
+        untried: untried.map(|route| wording.route(route.id)),
         finding,
         traffic,
         text,

@@ -193,7 +193,7 @@ impl RolloutWatch {
         let age_ms = now_ms.saturating_sub(rollout.stage_began_ms);
         let window = Duration::from_millis(age_ms.max(1_000));
         let observing = observe_rollout(api, guard, &self.touched, window);
-        let (reports, seen) = join(api.cluster.rollout_reports(), observing).await;
+        let (reports, mut seen) = join(api.cluster.rollout_reports(), observing).await;
         guard.row.traffic = Some(seen.traffic);
         let is_steady = matches!(seen.finding, Finding::Steady);
         if !is_steady && !matches!(seen.finding, Finding::TooLittleTraffic) {
@@ -216,7 +216,9 @@ impl RolloutWatch {
             if let Some(step) = self.advance(api, rollout, now_ms).await? {
                 return Ok(step);
             }
-            if guard.row.confirm_ms.is_none() {
+            if let Some(route) = &seen.untried {
+                seen.text = format!("too little traffic: {route} had requests, but none with the change");
+            } else if guard.row.confirm_ms.is_none() {
                 return Ok(Step::Commit(seen.text));
             }
         }

@@ -152,6 +152,11 @@ impl TouchedRoutes {
         self.ways_to_all | self.ways.get(&route).copied().unwrap_or_default()
     }
 
+    /// Whether it can harm this route otherwise than all others.
+    pub(super) fn is_aimed_at(&self, route: Uuid) -> bool {
+        self.ways.get(&route).is_some_and(|ways| *ways != Ways::NONE)
+    }
+
     pub(super) fn moves_requests(&self) -> bool {
         !self.narrowed.is_empty() || !self.widened.is_empty()
     }

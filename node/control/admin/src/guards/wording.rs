@@ -182,7 +182,7 @@ impl Wording<'_> {
         Some(format!(" ({}: {})", error.status, error.message))
     }
 
-    fn route(&self, id: Uuid) -> String {
+    pub(super) fn route(&self, id: Uuid) -> String {
         if !self.touched.may_name(id) {
             return "another route".to_owned();
         }

@@ -458,3 +458,35 @@ async fn a_node_that_lags_names_the_guard_of_a_write() {
         assert!(named > read(&*store, |view| view.revision().get()));
     }
 }
+
+#[tokio::test]
+async fn a_rare_route_that_has_not_met_the_change_holds_the_commit_back() {
+    for (status_5xx, state, reason) in [(0, "passed", "no rise"), (4, "pending", "100 % of 4 requests")] {
+        let mut cluster = Cluster::new().await;
+        let rare = json!({"name": "rare", "paths": ["/rare"]});
+        let rare = cluster.admin.post("/services/s/routes", rare).await.body;
+        let id = rare["id"].as_str().unwrap().parse().unwrap();
+        cluster.begin("PATCH", "/services/s", json!({"port": 81})).await;
+        cluster.after(0, "pending", "stage 1").await;
+        let count = |side: usize, status_5xx: u64| {
+            let row = TrafficRow {
+                route: Some(TrafficEntity { id, name: None }),
+                stats: TrafficStats {
+                    requests: 4,
+                    status_5xx,
+                    ..TrafficStats::default()
+                },
+                ..TrafficRow::default()
+            };
+            cluster.admin.node.counted.lock().unwrap()[side].rows.push(row);
+        };
+        cluster.serve([0, 0]);
+        count(0, 0);
+        for next in ["stage 2", "route rare had requests, but none with"] {
+            cluster.after(0, "pending", "no rise").await;
+            cluster.after(STAGE_S, "pending", next).await;
+        }
+        count(1, status_5xx);
+        cluster.after(0, state, reason).await;
+    }
+}
