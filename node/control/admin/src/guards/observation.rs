@@ -148,6 +148,8 @@ fn judge(
     if touched.revokes && !matches!(finding, Finding::Steady | Finding::TooLittleTraffic) {
         text += if touched.goes_beyond_callers && before_s.is_none() {
             "; the credentials that it was to revoke are still valid"
+        } else if before_s.is_none() {
+            "; errors never bring a revoked credential back, but without a commit it stays valid"
         } else {
             ", but errors never bring a revoked credential back"
         };

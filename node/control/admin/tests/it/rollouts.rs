@@ -490,3 +490,20 @@ async fn a_rare_route_that_has_not_met_the_change_holds_the_commit_back() {
         cluster.after(0, state, reason).await;
     }
 }
+
+#[tokio::test]
+async fn a_rollout_says_that_a_key_stays_valid_without_a_commit() {
+    let mut cluster = Cluster::new().await;
+    cluster.admin.post("/consumers", json!({"username": "c"})).await;
+    cluster
+        .admin
+        .post("/consumers/c/key-auth", json!({"key": "k"}))
+        .await;
+    cluster
+        .begin("DELETE", "/consumers/c/key-auth/k", json!({}))
+        .await;
+    cluster.after(0, "pending", "stage 1").await;
+    cluster.serve([10, 530]);
+    cluster.after(0, "pending", "it stays valid").await;
+    cluster.after(2 * STAGE_S, "undone", "it stays valid").await;
+}
