@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct HttpsArgs {
     /// Get a certificate for each host, and redirect HTTP to HTTPS. The cluster's own CA signs for local names such as
     /// shop.localhost, and Let's Encrypt for others.

@@ -120,7 +120,7 @@ fn names(list: &Value) -> Vec<String> {
         .collect()
 }
 
-fn covers(pattern: &str, host: &str) -> bool {
+pub(super) fn covers(pattern: &str, host: &str) -> bool {
     let [pattern, host] = [pattern, host].map(|name| name.split(':').next().unwrap_or(name));
     pattern.split_once('*').map_or(pattern == host, |(start, end)| {
         host.starts_with(start) && host.ends_with(end)

@@ -10,7 +10,7 @@ use troop_web::local_names::is_local;
 
 use crate::args::{AddArgs, HttpsArgs, Target};
 use crate::batch::Batch;
-use crate::command::acme_domains::Acme;
+use crate::command::acme_domains::{Acme, covers};
 use crate::connect::AdminAddress;
 use crate::error::CommandError;
 use crate::listeners::listeners;
@@ -189,10 +189,19 @@ fn changes(
         new = json!({"account_email": NO_EMAIL, "cert_type": "ecc"});
     }
     let domains = texts(&old["domains"]);
+    let current = old["api_uri"].as_str().unwrap_or(LETS_ENCRYPT);
+    // Clients trust the private CA that signs for such a name already, and would not trust the local one.
+    let has_ca = |name: &str| {
+        !current.contains(".api.letsencrypt.org")
+            && (old["allow_any_domain"] == true
+                || domains
+                    .iter()
+                    .any(|domain| covers(&domain.to_ascii_lowercase(), name)))
+    };
     let (local, public): (Vec<&str>, Vec<&str>) = names
         .iter()
         .map(String::as_str)
-        .partition(|name| is_local(name) && flags.acme_url.is_none() && !domains.contains(name));
+        .partition(|name| is_local(name) && flags.acme_url.is_none() && !has_ca(name));
     for (field, added) in [("local_domains", &local), ("domains", &public)] {
         if !added.is_empty() {
             let mut all = texts(&old[field]);
@@ -204,7 +213,6 @@ fn changes(
     let Some(name) = public.first() else {
         return Ok(new);
     };
-    let current = old["api_uri"].as_str().unwrap_or(LETS_ENCRYPT);
     let ca = flags.acme_url.as_deref().unwrap_or(current);
     if ca != current && (!domains.is_empty() || old["allow_any_domain"] == true) {
         return Err(refused(&format!(
@@ -267,6 +275,22 @@ mod tests {
         assert!(changes(&flags, &plugin, &names, false).is_err());
         let expected = json!({"domains": ["a.example", "b.example"], "local_domains": ["b.localhost"]});
         assert_eq!(changes(&flags, &plugin, &names, true).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_local_name_stays_with_the_private_ca_that_covers_it() {
+        for (ca, domain, takes_any, field) in [
+            ("https://ca.internal", "*.internal", false, "domains"),
+            ("https://ca.internal", "b.internal", true, "domains"),
+            ("https://ca.internal", "b.internal", false, "local_domains"),
+            (LETS_ENCRYPT, "b.example", true, "local_domains"),
+        ] {
+            let plugin = json!({"config": {
+                "api_uri": ca, "tos_accepted": true, "domains": [domain], "allow_any_domain": takes_any,
+            }});
+            let new = changes(&HttpsArgs::default(), &plugin, &["a.internal".to_owned()], true).unwrap();
+            assert!(texts(&new[field]).contains(&"a.internal"), "{plugin}: {new}");
+        }
     }
 
     #[test]
