@@ -37,6 +37,26 @@ fn warnings_of_a_write_go_to_standard_error() {
 }
 
 #[test]
+fn a_role_that_cannot_wait_for_a_certificate_gets_a_warning() {
+    let (address, node) = node(vec![
+        (200, "{}"), // the node
+        (200, "{}"), // no service of this name
+        (200, r#"{"data":[]}"#),
+        (200, r#"{"data":[]}"#),
+        (
+            200,
+            r#"{"revision":1,"results":[{"status":201,"body":{}},{"status":201,"body":{}},{"status":201,"body":{}}]}"#,
+        ),
+        (403, r#"{"message":"this endpoint needs the role 'admin'"}"#),
+    ]);
+    let line = format!("route add a --host a.localhost --https --https-port 443 --admin {address}");
+    let result = run_command(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(result.code, exit::OK, "{}", result.errors);
+    assert!(result.errors.contains("only the role admin"), "{}", result.errors);
+    node.join().unwrap();
+}
+
+#[test]
 fn incomplete_or_contradictory_command_lines_are_refused() {
     for line in [
         "route add shop",

@@ -1,5 +1,5 @@
 //! `troop route add --https`: the route redirects to the TLS listener, and its hosts join the plugin `acme` in the
-//! same batch. No CA is called before its terms are accepted. The command succeeds once the certificates are issued.
+//! same batch. No CA is called before its terms are accepted. The command waits for the certificates.
 
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -75,20 +75,12 @@ impl Https {
         document: &mut Value,
         errors: &mut dyn Write,
     ) -> Result<Option<Vec<String>>, CommandError> {
-        let mut target = args.target.clone();
-        target.timeout = target.timeout.max(ORDER_TIMEOUT);
-        // A host that matches a wildcard gets its certificate when a client asks for it.
-        for name in self.names.iter().filter(|name| !name.contains('*')) {
-            writeln!(errors, "troop: waiting for the certificate of {name}")?;
-            let body = json!({"host": name}).to_string();
-            target.send_change("POST", "/acme", &body, errors).map_err(|error| {
-                refused(&format!(
-                    "the route {} was created, but {name} has no certificate yet: {error}. The cluster tries \
-                     again every hour; see `troop status`",
-                    args.name
-                ))
-            })?;
-        }
+        wait(
+            &args.target,
+            &self.names,
+            &format!("the route {} was created", args.name),
+            errors,
+        )?;
         let local_ca = self.has_local_ca.then_some("/acme/local-ca");
         document["https"] = json!({"port": self.port, "managed_hosts": self.names, "local_ca": local_ca});
         let mut words = vec!["curl".to_owned(), "-i".to_owned()];
@@ -113,6 +105,36 @@ impl Https {
             words
         }))
     }
+}
+
+/// Waits for the certificates. `done` is what an error says has happened all the same.
+pub(super) fn wait(
+    target: &Target,
+    names: &[String],
+    done: &str,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut target = target.clone();
+    target.timeout = target.timeout.max(ORDER_TIMEOUT);
+    // A host that matches a wildcard gets its certificate when a client asks for it.
+    for name in names.iter().filter(|name| !name.contains('*')) {
+        writeln!(errors, "troop: waiting for the certificate of {name}")?;
+        let body = json!({"host": name}).to_string();
+        match target.send_change("POST", "/acme", &body, errors) {
+            Ok(_) => {}
+            Err(CommandError::Refused { status: 403, .. }) => writeln!(
+                errors,
+                "troop: warning: the cluster orders it, but only the role admin can see whether it is issued"
+            )?,
+            Err(error) => {
+                return Err(refused(&format!(
+                    "{done}, but {name} has no certificate yet: {error}. The cluster tries again every hour; \
+                     see `troop status`"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// What is printed before the request to try.
