@@ -95,4 +95,9 @@ fn domains_come_and_go_with_their_routes() {
         done(&node, &format!("route remove {name}"));
     }
     assert_eq!(domains(), json!(["a.localhost"]));
+    refused(&node, "route set more hosts=a.example", "tos_accepted=true");
+    done(&node, "route set more hosts=a.localhost hosts=d.localhost");
+    assert_eq!(domains(), json!(["a.localhost", "d.localhost"]));
+    done(&node, "route set more hosts=d.localhost");
+    assert_eq!(domains(), json!(["d.localhost"]));
 }

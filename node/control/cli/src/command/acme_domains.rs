@@ -111,7 +111,7 @@ pub(super) fn release(
     Ok(released)
 }
 
-fn names(list: &Value) -> Vec<String> {
+pub(super) fn names(list: &Value) -> Vec<String> {
     list.as_array()
         .into_iter()
         .flatten()

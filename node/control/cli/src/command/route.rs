@@ -4,10 +4,11 @@ mod add;
 mod explain;
 mod https;
 mod service;
+mod set;
 
 use std::io::Write;
 
-use crate::args::{EntityCommand, RouteCommand};
+use crate::args::{EntityCommand, RouteCommand, StoredCommand};
 use crate::command::{acme_domains::retried, entity};
 use crate::error::CommandError;
 
@@ -18,6 +19,9 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     match command {
         RouteCommand::Add(args) => retried(|| add::run(&args, output, errors)),
+        RouteCommand::Stored(StoredCommand::Set { name, fields, target }) => {
+            set::run(&name, fields, &target, output, errors)
+        }
         RouteCommand::Stored(command) => entity::run("route", EntityCommand::Stored(command), output, errors),
         RouteCommand::Explain(args) => explain::run(args, output),
     }

@@ -166,13 +166,13 @@ fn published_ports(configuration: &Value, is_tls: bool) -> Vec<u64> {
         .collect()
 }
 
-fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>, CommandError> {
+pub(super) fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>, CommandError> {
     let (snis, mut names) = (target.all("/snis")?, Vec::new());
     for host in hosts {
         let name = host.to_ascii_lowercase();
         if name.contains(':') || name.parse::<Ipv4Addr>().is_ok() {
             return Err(refused(&format!(
-                "--https needs host names without a port, such as shop.localhost, not {host}"
+                "certificates need host names without a port, such as shop.localhost, not {host}"
             )));
         }
         let covering = [
@@ -195,7 +195,7 @@ fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>,
 }
 
 /// The fields of the plugin's `config` to write. `plugin` is null if there is none.
-fn changes(
+pub(super) fn changes(
     flags: &HttpsArgs,
     plugin: &Value,
     names: &[String],
@@ -251,9 +251,14 @@ fn changes(
         } else {
             ca
         };
+        let way = if flags.https {
+            "add --accept-tos --email ADDRESS"
+        } else {
+            "run `troop plugin enable acme --global tos_accepted=true account_email=ADDRESS`"
+        };
         return Err(refused(&format!(
-            "a certificate for {name} needs your consent to the terms of the CA ({terms}): add --accept-tos \
-             --email ADDRESS. A local name such as shop.localhost needs neither"
+            "a certificate for {name} needs your consent to the terms of the CA ({terms}): {way}. \
+             A local name such as shop.localhost needs neither"
         )));
     }
     if ca.contains(".api.letsencrypt.org") && !is_reachable {
