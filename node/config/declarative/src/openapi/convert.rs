@@ -187,9 +187,18 @@ impl<'s> Converter<'s> {
         if route["strip_path"].is_null() {
             route["strip_path"] = false.into();
         }
-        let mut plugins = extensions::security(self.spec, operation, &mut self.warnings)?;
+        let mut plugins = Record::new();
         for level in &operation.levels[1..] {
             plugins.extend(extensions::plugins(self.spec, level)?);
+        }
+        for (name, plugin) in extensions::security(self.spec, operation, &mut self.warnings)? {
+            // Only one instance runs, so the scopes or other demands of the second would be lost.
+            if plugins.contains_key(&name) || self.shared_plugins.contains_key(&name) {
+                return Err(format!(
+                    "`x-kong-security-{name}` and `x-kong-plugin-{name}` both apply; keep one"
+                ));
+            }
+            plugins.insert(name, plugin);
         }
         if let Some(mut validator) = plugins.remove(VALIDATOR).or_else(|| self.validator.clone())
             && extensions::complete_validator(&mut validator["config"], operation, &mut self.requests)?

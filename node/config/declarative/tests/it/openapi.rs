@@ -69,6 +69,8 @@ fn what_cannot_be_converted_is_named() {
         ("#/components/x-kong/cors", "cors.yaml", "another document"),
         ("[{key: []}]", "[{key: []}, {}]", "alternatives"),
         ("[{key: []}]", "[{key: [write]}]", "scopes"),
+        ("x-kong-plugin-cors", "x-kong-plugin-key-auth", "both apply"),
+        ("put: {", "put: {x-kong-plugin-key-auth: {}, ", "both apply"),
         ("all.json", "all?a=b", "cannot have `?`"),
         ("put:", "PUT:", "`PUT` is neither"),
     ] {
