@@ -6,18 +6,23 @@ use crate::{
     json::{rows, text},
 };
 use maud::{Markup, html};
+use std::time::Duration;
 
 /// More would push the traffic off the screen.
 const SHOWN: usize = 5;
+/// The overview waits for it. A check that has begun goes on, and a later update of the page gets its result.
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Empty if there are none.
+/// Empty only if there are known to be none.
 pub(super) async fn notices(api: &AdminApi) -> Markup {
-    shown(&api.local("/troop/lint").await.unwrap_or_default())
+    let found = tokio::time::timeout(WAIT_MAX, api.local("/troop/lint")).await;
+    shown(&found.ok().flatten().unwrap_or_default())
 }
 
 fn shown(found: &serde_json::Value) -> Markup {
     let more = found["total"].as_u64().unwrap_or(0).saturating_sub(SHOWN as u64);
     html! {
+        @if found.is_null() { p.hint { "The configuration was not checked for warnings: see " code { "GET /troop/lint" } "." } }
         @for warning in rows(found, "warnings").iter().take(SHOWN) {
             div.notice.warn { (Icon::Alert) div {
                 strong.name { (text(&warning["place"])) } " " (text(&warning["message"]))
@@ -32,6 +37,11 @@ fn shown(found: &serde_json::Value) -> Markup {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_check_without_a_result_is_named() {
+        assert!(shown(&json!(null)).0.contains("was not checked"));
+    }
 
     #[test]
     fn the_first_warnings_are_shown_and_the_others_counted() {
