@@ -1,7 +1,7 @@
 //! Protected routes that lose some methods or hosts to a route with a wider path and without such a protection.
 
 use crate::{
-    index::{ANY_SERVICE, Index, Route},
+    index::{ANY_SERVICE, Index, Plugin, Route},
     route::Parsed,
     warning::Warning,
 };
@@ -80,12 +80,17 @@ fn first_for<'a>(
     found.into_iter().max_by(|a, b| a.1.order(b.1))
 }
 
-/// The protections for which the winner has none with the same effect. Those of its backends are not known.
+/// The protections for which the winner has none with the same effect in their place. A plugin that both routes have
+/// replaces no other. Those of its backends are not known.
 fn skipped(index: &Index, own: (Uuid, &Route), winner: (Uuid, &Route)) -> Option<String> {
     let kept = index.chain(Some(winner.0), winner.1.service);
+    let had = index.chain(Some(own.0), own.1.service);
+    let replaces = |other: &Plugin, plugin: &Plugin| {
+        other.name == plugin.name || (other.effect == plugin.effect && !had.contains_key(other.name.as_str()))
+    };
     let lost = index
         .protections(own.0, own.1)
-        .filter(|plugin| kept.values().all(|other| other.effect != plugin.effect));
+        .filter(|plugin| !kept.values().any(|other| replaces(other, plugin)));
     let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
     (!lost.is_empty() && winner.1.service != Some(ANY_SERVICE)).then(|| Vec::from_iter(lost).join(", "))
 }

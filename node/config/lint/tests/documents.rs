@@ -321,3 +321,11 @@ fn a_session_without_a_secret_is_a_warning() {
     check("plugins: [{name: session}]", &["[random-secret]"]);
     check("plugins: [{name: session, config: {secret: s}}]", &[]);
 }
+
+#[test]
+fn a_plugin_of_both_routes_replaces_no_protection() {
+    check(
+        "plugins: [{name: key-auth}, {name: guard}]\nroutes: [{paths: [/admin], plugins: [{name: acl}]}, {paths: [/], methods: [GET]}]",
+        &["skip this route's acl"],
+    );
+}
