@@ -7,6 +7,7 @@ mod document;
 mod index;
 mod ordering;
 mod partial;
+mod plugins;
 mod relations;
 mod route;
 mod stored;

@@ -1,6 +1,9 @@
 //! What can be seen in one entity alone.
 
-use crate::warning::{Subject, Warning, label};
+use crate::{
+    plugins::{ANY_ORIGIN, trap},
+    warning::{Subject, Warning, label},
+};
 use serde_json::Value;
 use troop_schema::{
     Code, Descriptor, Flavor, Meaning, Registry,
@@ -30,12 +33,27 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
             flavored(record, registry.flavor(), &mut warn);
             forwarding(record, &mut warn);
         }
-        "upstreams" => health_checks(record, &mut warn),
-        "plugins" => patterns(
-            registry.descriptors().of_instance(fields),
-            &record["config"],
-            &mut warn,
-        ),
+        "services" => verification(record, &mut warn),
+        "upstreams" => {
+            health_checks(record, &mut warn);
+            if record["algorithm"] == "consistent-hashing" && record["hash_on"] == "none" {
+                warn(
+                    Code::NoEffect,
+                    "algorithm",
+                    "has no key to hash, because `hash_on` is none",
+                );
+            }
+        }
+        "plugins" => {
+            patterns(
+                registry.descriptors().of_instance(fields),
+                &record["config"],
+                &mut warn,
+            );
+            if let Some((code, field, message)) = trap(record) {
+                warn(code, field, message);
+            }
+        }
         _ => {}
     }
     for field in entity.literal_references(fields) {
@@ -137,6 +155,9 @@ fn forwarding(route: &Value, warn: Warn<'_>) {
     }
     for (field, own) in filters(route) {
         let cors = &own["cors"];
+        if cors["credentials"] == true && texts(&cors["origins"]).any(|origin| origin == "*") {
+            warn(Code::AnyOrigin, &format!("{field}.cors.credentials"), ANY_ORIGIN);
+        }
         if cors["credentials"] == true && texts(&cors["exposed_headers"]).any(|name| name == "*") {
             warn(
                 Code::NoEffect,
@@ -144,6 +165,17 @@ fn forwarding(route: &Value, warn: Warn<'_>) {
                 "has *, which is no wildcard with `credentials`",
             );
         }
+    }
+}
+
+/// If `tls_verify` is null, a setting of each node decides.
+fn verification(service: &Value, warn: Warn<'_>) {
+    if service["tls_verify"] == false && !list(&service["ca_certificates"]).is_empty() {
+        warn(
+            Code::NoEffect,
+            "ca_certificates",
+            "are not used: with `tls_verify: false`, any certificate is accepted",
+        );
     }
 }
 
@@ -197,6 +229,13 @@ fn health_checks(upstream: &Value, warn: Warn<'_>) {
             Code::NeverHealthy,
             "healthchecks",
             "never bring back a target that passive checks mark unhealthy",
+        );
+    }
+    if is_on(&upstream["ejection_time"]) && !counts_any(passive) {
+        warn(
+            Code::NoEffect,
+            "ejection_time",
+            "applies only to passive checks, whose limits of failures are all 0",
         );
     }
     if checks["threshold"]

@@ -329,3 +329,34 @@ fn a_plugin_of_both_routes_replaces_no_protection() {
         &["skip this route's acl"],
     );
 }
+
+#[test]
+fn fields_that_do_not_fit_together_are_a_warning() {
+    let registry = Registry::new(Vec::new()).unwrap();
+    for (entity, record, code) in [
+        (
+            "routes",
+            r#"{"filters": {"cors": {"origins": ["*"], "credentials": true}}}"#,
+            Code::AnyOrigin,
+        ),
+        (
+            "services",
+            r#"{"tls_verify": false, "ca_certificates": ["a"]}"#,
+            Code::NoEffect,
+        ),
+        (
+            "upstreams",
+            r#"{"algorithm": "consistent-hashing", "hash_on": "none"}"#,
+            Code::NoEffect,
+        ),
+        ("upstreams", r#"{"ejection_time": 30}"#, Code::NoEffect),
+    ] {
+        let record: serde_json::Value = serde_json::from_str(record).unwrap();
+        let found = troop_lint::of_record(&registry, (entity, uuid::Uuid::nil()), &record);
+        assert_eq!(
+            found.iter().map(|one| one.code).collect::<Vec<_>>(),
+            [code],
+            "{record}"
+        );
+    }
+}
