@@ -574,6 +574,10 @@ fn a_consumer_group_gets_members_and_a_plugin_that_routes_show_as_conditional() 
     admin
         .post("/routes", &json!({"name": "cart", "paths": ["/"]}))
         .expecting(201);
+    // Without it, a plugin of a group is saved with a warning.
+    admin
+        .post("/plugins", &json!({"name": "key-auth"}))
+        .expecting(201);
     console
         .post("/entities/consumer_groups/new", "name=gold")
         .expecting(303);

@@ -36,12 +36,19 @@ pub(crate) struct Index {
     pub(crate) own: HashMap<Subject, Vec<Warning>>,
     pub(crate) names: HashMap<Subject, Vec<Name>>,
     disabled_services: HashSet<Uuid>,
+    /// The labels of the others, and the reverse.
+    services: HashMap<Uuid, Box<str>>,
+    services_by_label: BTreeSet<(Box<str>, Uuid)>,
     /// Hosts and routes by path: see [`route::keys`].
     by_path: BTreeMap<Box<str>, BTreeSet<(Box<str>, Uuid)>>,
     /// By [`route::stream_key`].
     streams: BTreeSet<(Box<str>, Uuid)>,
     routes_by_service: BTreeSet<(Uuid, Uuid)>,
     plugins_by_scope: BTreeSet<(Uuid, Uuid)>,
+    /// Those of them that may say who is calling. A scope can have a plugin for each consumer, too many to search.
+    pub(crate) naming_callers: BTreeSet<(Uuid, Uuid)>,
+    /// The plugins with an anonymous consumer.
+    pub(crate) anonymous: HashSet<Uuid>,
 }
 
 #[derive(Clone)]
@@ -52,6 +59,9 @@ pub(crate) struct Route {
     pub(crate) has_rules: bool,
     /// Whether its methods have OPTIONS; `None` if it takes any.
     pub(crate) lists_options: Option<bool>,
+    pub(crate) has_cors: bool,
+    /// Names or ids of the services that get a share.
+    pub(crate) backends: Vec<String>,
     stream_key: Option<Box<str>>,
     keys: Vec<(Box<str>, Box<str>)>,
 }
@@ -62,7 +72,7 @@ pub(crate) struct Plugin {
     pub(crate) route: Option<Uuid>,
     pub(crate) service: Option<Uuid>,
     /// The consumer or group that it is limited to.
-    caller: Option<Uuid>,
+    pub(crate) caller: Option<Uuid>,
     pub(crate) effect: Effect,
     pub(crate) before: Vec<String>,
     pub(crate) after: Vec<String>,
@@ -90,6 +100,11 @@ impl Index {
             ("routes", _) => self.put_route(registry, subject, record),
             ("plugins", true) => self.put_plugin(registry, subject, record),
             ("services", false) => self.disabled_services.extend([subject.1]),
+            ("services", true) => {
+                let name = label(subject, record).into_boxed_str();
+                self.services_by_label.insert((name.clone(), subject.1));
+                self.services.insert(subject.1, name);
+            }
             _ => {}
         }
     }
@@ -100,10 +115,15 @@ impl Index {
         self.names.remove(&subject);
         if entity == "services" {
             self.disabled_services.remove(&id);
+            if let Some(name) = self.services.remove(&id) {
+                self.services_by_label.remove(&(name, id));
+            }
         } else if entity == "plugins"
             && let Some(plugin) = self.plugins.remove(&id)
         {
             self.plugins_by_scope.remove(&(plugin.scope(), id));
+            self.naming_callers.remove(&(plugin.scope(), id));
+            self.anonymous.remove(&id);
         } else if entity == "routes"
             && let Some(route) = self.routes.remove(&id)
         {
@@ -123,6 +143,15 @@ impl Index {
                 }
             }
         }
+    }
+
+    /// An enabled one, by name or id.
+    pub(crate) fn service(&self, name: &str) -> Option<Uuid> {
+        let id = name
+            .parse::<Uuid>()
+            .ok()
+            .filter(|id| self.services.contains_key(id));
+        id.or_else(|| with_host(&self.services_by_label, name).next())
     }
 
     pub(crate) fn routes_of(&self, service: Uuid) -> impl Iterator<Item = Uuid> {
@@ -297,6 +326,12 @@ impl Index {
             matching,
             has_rules: !record["match"].is_null(),
             lists_options: lists_methods.then_some(has_options),
+            has_cors: !list(&record["filters"]["cors"]["origins"]).is_empty(),
+            backends: backends
+                .iter()
+                .filter(|backend| backend["weight"] != 0)
+                .filter_map(|backend| backend["service"].as_str().map(str::to_owned))
+                .collect(),
             stream_key,
             keys,
         };
@@ -343,6 +378,12 @@ impl Index {
             needs_preflight: descriptor.paths(Meaning::Origins).next().is_some(),
         };
         self.plugins_by_scope.insert((plugin.scope(), subject.1));
+        if plugin.may_name_caller {
+            self.naming_callers.insert((plugin.scope(), subject.1));
+        }
+        if config["anonymous"].as_str().is_some_and(|name| !name.is_empty()) {
+            self.anonymous.insert(subject.1);
+        }
         self.plugins.insert(subject.1, plugin);
     }
 
@@ -390,7 +431,7 @@ pub(crate) fn referred(reference: &Value) -> Option<Uuid> {
     reference["id"].as_str()?.parse().ok()
 }
 
-fn children(pairs: &BTreeSet<(Uuid, Uuid)>, parent: Uuid) -> impl Iterator<Item = Uuid> {
+pub(crate) fn children(pairs: &BTreeSet<(Uuid, Uuid)>, parent: Uuid) -> impl Iterator<Item = Uuid> {
     pairs
         .range((parent, Uuid::nil())..=(parent, Uuid::max()))
         .map(|(_, id)| *id)

@@ -1,7 +1,7 @@
 //! What follows from several entities: routes that hide others, names that lead nowhere, plugins that cannot work.
 
 use crate::{
-    index::{ANY_SERVICE, GLOBAL, Index, Plugin, Route},
+    index::{ANY_SERVICE, GLOBAL, Index, Plugin, Route, children},
     ordering::is_in_circle,
     partial::partly_hidden,
     route::Parsed,
@@ -12,13 +12,16 @@ use std::{
     collections::{BTreeSet, HashMap},
     rc::Rc,
 };
-use troop_schema::{Code, Flavor};
+use troop_schema::{Code, Effect, Flavor};
 use uuid::Uuid;
 
 /// A parsed route takes some KiB.
 const PARSED_MAX: usize = 1_024;
 /// Routes of the same service, which may lose a host to a written one. Its response waits for them.
 const SIBLINGS_MAX: usize = 32;
+
+const NO_PREFLIGHT: &str =
+    "does not get the preflight requests of browsers, because the `methods` of its route lack OPTIONS";
 
 /// Whether a collection has an entity with this name or id.
 type Exists<'a> = &'a dyn Fn(&'static str, &str) -> bool;
@@ -120,6 +123,7 @@ impl<'a> Check<'a> {
                 };
                 found.push(loss.warning(index, id, route, ""));
             }
+            found.extend(about_route(index, id, route));
             route.label.clone()
         } else if entity == "plugins"
             && let Some(plugin) = index.plugins.get(&id)
@@ -280,6 +284,37 @@ impl Loss {
     }
 }
 
+fn about_route(index: &Index, id: Uuid, route: &Route) -> Vec<Warning> {
+    let mut found = Vec::new();
+    let mut warn = |code: Code, field: &str, message: &str| {
+        found.push(Warning::new(code, ("routes", id), &route.label, field, message));
+    };
+    if route.has_cors && lacks_preflight(index, id, route) {
+        warn(Code::CorsPreflight, "filters.cors", NO_PREFLIGHT);
+    }
+    let (mut open, mut protected) = (None, None);
+    for name in &route.backends {
+        let Some(service) = index.service(name) else {
+            continue;
+        };
+        let chain = index.chain(Some(id), Some(service));
+        if chain
+            .values()
+            .any(|plugin| plugin.effect == Effect::Authenticates)
+        {
+            protected = Some(name);
+        } else if !chain.values().any(|plugin| plugin.may_name_caller) {
+            open = Some(name);
+        }
+    }
+    if let (Some(open), Some(protected)) = (open, protected) {
+        let message =
+            format!("authenticate the requests that go to {protected}, but not those that go to {open}");
+        warn(Code::OpenBackend, "backends", &message);
+    }
+    found
+}
+
 fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> {
     if is_in_circle(index, plugin) {
         return Some((
@@ -293,6 +328,18 @@ fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> 
             "refuses every request, because no plugin says who is calling",
         ));
     }
+    if plugin.caller.is_some() && !may_have_caller(index, plugin) {
+        return Some((
+            Code::NoAuthentication,
+            "never runs: it is for a consumer or a group, and no plugin says who is calling",
+        ));
+    }
+    if plugin.name == "session" && needs_credentials(index, plugin) {
+        return Some((
+            Code::NoAnonymous,
+            "keeps nobody logged in, because the authentication beside it refuses requests that have only a session",
+        ));
+    }
     let id = plugin.route?;
     let route = index.routes.get(&id)?;
     if plugin.service.is_some() && ![plugin.service, Some(ANY_SERVICE)].contains(&route.service) {
@@ -301,24 +348,31 @@ fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> 
             "never runs, because its route does not belong to its service",
         ));
     }
+    (plugin.needs_preflight && lacks_preflight(index, id, route))
+        .then_some((Code::CorsPreflight, NO_PREFLIGHT))
+}
+
+fn lacks_preflight(index: &Index, id: Uuid, route: &Route) -> bool {
     let takes_preflight = |other: &Uuid| {
         index
             .routes
             .get(other)
             .is_some_and(|other| other.lists_options == Some(true))
     };
-    let lacks_preflight = plugin.needs_preflight
-        && route.lists_options == Some(false)
-        && !index.rivals(id, route).iter().any(takes_preflight);
-    lacks_preflight.then_some((
-        Code::CorsPreflight,
-        "does not get the preflight requests of browsers, because the `methods` of its route lack OPTIONS",
-    ))
+    route.lists_options == Some(false) && !index.rivals(id, route).iter().any(takes_preflight)
+}
+
+/// A session of a login route may be meant for another route, so `anonymous` counts in any scope.
+fn needs_credentials(index: &Index, plugin: &Plugin) -> bool {
+    index
+        .plugins_of(plugin.scope())
+        .any(|other| other.effect == Effect::Authenticates)
+        && index.anonymous.is_empty()
 }
 
 /// For any request that the plugin gets.
 fn may_have_caller(index: &Index, plugin: &Plugin) -> bool {
-    let names_caller = |scope: Uuid| index.plugins_of(scope).any(|other| other.may_name_caller);
+    let names_caller = |scope: Uuid| children(&index.naming_callers, scope).next().is_some();
     if names_caller(GLOBAL) || names_caller(plugin.scope()) {
         return true;
     }
@@ -332,6 +386,6 @@ fn may_have_caller(index: &Index, plugin: &Plugin) -> bool {
             .routes_of(service)
             .chain(index.routes_of(ANY_SERVICE))
             .any(names_caller),
-        (None, None) => index.plugins.values().any(|other| other.may_name_caller),
+        (None, None) => !index.naming_callers.is_empty(),
     }
 }

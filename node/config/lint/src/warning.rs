@@ -45,7 +45,11 @@ impl Warning {
     pub fn is_about_absence(&self) -> bool {
         matches!(
             self.code,
-            Code::MissingEntity | Code::NoAuthentication | Code::OrderingCircle
+            Code::MissingEntity
+                | Code::NoAuthentication
+                | Code::OrderingCircle
+                | Code::OpenBackend
+                | Code::NoAnonymous
         )
     }
 

@@ -360,3 +360,27 @@ fn fields_that_do_not_fit_together_are_a_warning() {
         );
     }
 }
+
+#[test]
+fn authentication_on_only_some_backends_is_a_warning() {
+    let text = "services: [{name: a, host: a.test, plugins: [{name: key-auth}]}, {name: b, host: b.test}]\nroutes: [{paths: [/], backends: [{service: a}, {service: b, weight: 1}]}]";
+    check(text, &["but not those that go to b"]);
+    check(&text.replace("weight: 1", "weight: 0"), &[]);
+    check(&format!("{text}\nplugins: [{{name: key-auth}}]"), &[]);
+}
+
+#[test]
+fn a_plugin_or_filter_that_lacks_its_counterpart_is_a_warning() {
+    let text = "consumers: [{username: c, plugins: [{name: guard}]}]";
+    check(text, &["[no-authentication]"]);
+    check(&format!("{text}\nplugins: [{{name: key-auth}}]"), &[]);
+
+    let text =
+        "consumers: [{username: c}]\nplugins: [{name: session, config: {secret: s}}, {name: key-auth}]";
+    check(text, &["[no-anonymous]"]);
+    check(&text.replace("key-auth", "key-auth, config: {anonymous: c}"), &[]);
+
+    let text = "routes: [{methods: [PUT], filters: {cors: {origins: ['https://a.test']}}}]";
+    check(text, &["[cors-preflight]"]);
+    check(&text.replace("PUT", "PUT, OPTIONS"), &[]);
+}

@@ -27,10 +27,12 @@ macro_rules! codes {
 codes! {
     HiddenProtection "hidden-protection" "narrow the other route, or write both with `match` or both without it",
     PartialProtection "partial-protection" "give this route the `hosts` and `methods` of the other too, or protect the other",
+    OpenBackend "open-backend" "put the authentication on the route, or on each service",
     HiddenRoute "hidden-route" "narrow the other route, or remove this one; `troop route explain` shows the order",
     DuplicateRoute "duplicate-route" "remove one of them, or give it another host, path or method",
     MissingEntity "missing-entity" "correct the name, or create the entity",
     NoAuthentication "no-authentication" "add an authentication plugin, such as key-auth",
+    NoAnonymous "no-anonymous" "set `anonymous` in the authentication plugin, and deny that consumer with acl or request-termination",
     NeverUnhealthy "never-unhealthy" "in `active`, set `healthy.interval`, and `tcp_failures`, `timeouts` and `http_failures` of `unhealthy`",
     NeverHealthy "never-healthy" "set `active.unhealthy.interval` and `active.healthy.successes`; for passive checks, `ejection_time` is enough",
     AlwaysFails "always-fails" "correct the value",
