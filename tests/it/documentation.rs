@@ -28,10 +28,10 @@ use troop_tests::{
 const TIMEOUT: Duration = Duration::from_secs(480);
 /// Limits of the pages, with the seconds after which their counters begin anew.
 const PERIODS: [(&str, u64); 5] = [
-    (".hour=", 3_600),
+    ("hour=", 3_600),
     ("{hour:", 3_600),
-    ("window_size[]=3600", 3_600),
-    (".day=", 86_400),
+    ("window_size=3600", 3_600),
+    ("day=", 86_400),
     (r#""period": "day""#, 86_400),
 ];
 /// troop's default ports.
