@@ -132,7 +132,7 @@ fn the_route_examples_of_the_guide_work() {
 #[test]
 fn the_expression_examples_of_the_guide_work() {
     let node = Node::single(&[("router_flavor", "expressions")]);
-    check_examples(section(&page("guides/expressions.md"), "Examples"), &node);
+    check_examples(section(&page("guides/routing.md"), "Expressions"), &node);
     let root = node.admin().get("/").expecting(200).json();
     assert_eq!(root["configuration"]["router_flavor"], "expressions");
 }

@@ -224,7 +224,7 @@ settings! {
         /// File with the configuration of the cluster (services, routes, plugins …) in Kong's format. It is
         /// validated before anything starts and applied before the proxy listens. Without `database = off` it
         /// is applied only while the cluster has no configuration. A relative path starts in the working
-        /// directory. See [Starting from a file](../guides/db-less.md).
+        /// directory. See [Starting from a file](../guides/declarative.md#starting-from-a-file).
         declarative_config: Option<PathBuf> = "", kong "declarative_config";
         /// The text of such a file, if `declarative_config` is not set.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;
@@ -351,7 +351,7 @@ settings! {
         /// Dictionaries in `ngx.shared` besides those of Kong, such as `tokens 10m, keys 1m`. The workers of a node
         /// share them. Unset: those that `lua_shared_dict` declares in Kong's `nginx_http_*` settings and included files.
         lua_shared_dicts: SharedDicts = "";
-        /// The types of [vaults](../guides/vaults.md) that this node reads. References to others have no value on it.
+        /// The types of [vaults](../guides/secrets.md) that this node reads. References to others have no value on it.
         vaults: Vaults = "bundled", kong "vaults";
         /// Beginning of the environment variables that references such as `{vault://env/KEY}` mean: with
         /// `SHOP_`, this one is `SHOP_KEY`. Counts for settings and for fields of entities; a `vaults` entity

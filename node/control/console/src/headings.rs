@@ -15,7 +15,7 @@ const GUIDES: [(&str, &str); 11] = [
     ("certificates", "guides/tls"),
     ("snis", "guides/tls"),
     ("ca_certificates", "guides/upstream-tls"),
-    ("vaults", "guides/vaults"),
+    ("vaults", "guides/secrets"),
 ];
 
 pub(crate) fn heading(title: &str, about: &Markup, actions: &Markup) -> Markup {
