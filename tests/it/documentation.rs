@@ -138,6 +138,7 @@ pages! {
     kong_settings_works: "docs/src/kong/settings.md",
     reference_http_works: "docs/src/reference/http.md",
     reference_limits_works: "docs/src/reference/limits.md",
+    reference_lint_works: "docs/src/reference/lint.md",
 }
 
 fn has_commands(page: &str) -> bool {
