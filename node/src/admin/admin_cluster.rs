@@ -203,6 +203,10 @@ impl ClusterControl for AdminCluster {
         cluster_tail::fetch(&self.cluster, watch, filter).boxed()
     }
 
+    fn running_nodes(&self) -> Option<Vec<u64>> {
+        self.cluster.running_nodes()
+    }
+
     fn count_traffic(&self, query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {
         cluster_traffic::count(&self.cluster, query).boxed()
     }

@@ -43,6 +43,17 @@ impl Cluster {
         (troop_health::verdict(&seen), troop_health::members(&seen))
     }
 
+    /// The nodes that are not known to be down. Nobody is called. `None` if this node cannot tell, as on an edge.
+    pub fn running_nodes(&self) -> Option<Vec<u64>> {
+        if self.is_edge() {
+            return None;
+        }
+        let nodes = self.remembered(None).nodes.into_iter();
+        let running = nodes.filter(|node| !matches!(node.contact, Contact::Silent));
+        let ids: Vec<u64> = running.map(|node| node.id).collect();
+        ids.contains(&self.node_id()).then_some(ids)
+    }
+
     /// Asks all nodes, unless `alone`. `flavors` has those of members that are too old to report theirs.
     pub async fn judged_status(
         &self,

@@ -9,6 +9,7 @@ mod measures;
 mod observation;
 mod plugin_secrets;
 mod rollout;
+mod silence;
 mod stages;
 mod touched_routes;
 mod ways;

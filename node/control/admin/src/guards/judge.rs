@@ -7,12 +7,13 @@ use super::{
     ending::{ACTOR, Undo, audit, keep, one_line, undo, write_rows},
     observation::observe,
     rollout::{RolloutWatch, check_rollout},
+    silence::{Presence, STALL_MAX_MS, Silences},
     touched_routes::TouchedRoutes,
 };
 use crate::{context::ApiContext, error::ApiError, history::each_event};
 use futures_util::future::{join, join_all};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -37,6 +38,7 @@ pub(crate) struct Judge {
     /// Found once for each guard: it may read all routes.
     touched: Mutex<HashMap<Revision, Arc<TouchedRoutes>>>,
     rollout: Mutex<Option<RolloutWatch>>,
+    silences: Mutex<Silences>,
 }
 
 enum Decision {
@@ -48,6 +50,7 @@ enum Decision {
 
 impl Judge {
     pub(crate) async fn check(&self, api: &ApiContext, is_leader: bool) {
+        let running = api.cluster.running_nodes().map(BTreeSet::from_iter);
         let mut pending = match read(&*api.whole_store, StoredGuard::pending) {
             Ok(pending) => pending,
             Err(error) => {
@@ -56,6 +59,7 @@ impl Judge {
             }
         };
         api.guard_timers.retain(&pending);
+        self.silences().begin_round(&pending, running);
         self.touched()
             .retain(|revision, _| pending.iter().any(|guard| guard.revision == *revision));
         let now = Instant::now();
@@ -125,16 +129,30 @@ impl Judge {
         let unstored_ms = elapsed_ms.saturating_sub(std::mem::replace(&mut guard.row.elapsed_ms, elapsed_ms));
         let mut is_stored = unstored_ms >= STORED_EVERY_MS;
         if guard.row.is_comparing {
-            let seen = observe(api, guard, &touched, elapsed).await;
+            let (mut seen, report) = observe(api, guard, &touched, elapsed).await;
             guard.row.traffic = Some(seen.traffic);
-            let state = match seen.finding {
+            let mut state = match seen.finding {
                 Finding::Steady => GuardState::Passed,
                 Finding::TooLittleTraffic => GuardState::Inconclusive,
                 _ if touched.revokes => GuardState::UndoFailed,
                 _ => return Ok(Decision::Undo(seen.text)),
             };
-            guard.row.is_comparing =
-                state != GuardState::UndoFailed && guard.row.watch_ms.is_some_and(|time| elapsed_ms < time);
+            let presence = self.silences().presence(guard, &report);
+            let extra_ms = match (&presence, state) {
+                (Presence::Stalled(_), GuardState::Passed) => STALL_MAX_MS,
+                _ => 0,
+            };
+            if let Presence::Stalled(text) | Presence::Lost(text) = presence
+                && state != GuardState::UndoFailed
+            {
+                state = GuardState::Inconclusive;
+                seen.text = format!("{text}; {}", seen.text);
+            }
+            guard.row.is_comparing = state != GuardState::UndoFailed
+                && guard
+                    .row
+                    .watch_ms
+                    .is_some_and(|time| elapsed_ms < time + extra_ms);
             guard.row.reason = match (guard.row.is_comparing, guard.row.confirm_ms) {
                 (true, _) => seen.text,
                 (false, Some(_)) => format!("waits for a confirmation; {}", seen.text),
@@ -168,6 +186,10 @@ impl Judge {
             self.touched().insert(guard.revision, Arc::clone(touched));
         }
         Ok(found)
+    }
+
+    fn silences(&self) -> MutexGuard<'_, Silences> {
+        self.silences.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn touched(&self) -> MutexGuard<'_, HashMap<Revision, Arc<TouchedRoutes>>> {

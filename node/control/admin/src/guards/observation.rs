@@ -39,13 +39,13 @@ pub(super) struct Observation {
     pub(super) untried: Option<String>,
 }
 
-/// Before the change against after it.
+/// Before the change against after it. Also returns the report of the time after it.
 pub(super) async fn observe(
     api: &ApiContext,
     guard: &StoredGuard,
     touched: &TouchedRoutes,
     elapsed: Duration,
-) -> Observation {
+) -> (Observation, TrafficReport) {
     // After a restart the timer is behind. Within limits, the wall clock may tell by how much.
     let by_clock = now_ms().saturating_sub(guard.row.at_ms).div_ceil(1_000);
     let age_s = by_clock.clamp(elapsed.as_secs() + 1, elapsed.as_secs() + SLACK_S);
@@ -75,7 +75,9 @@ pub(super) async fn observe(
         .unwrap_or_default();
     let before_s = before.until.saturating_sub(counted_since).saturating_sub(age_s);
     let reports = [before, after, TrafficReport::default()];
-    judge(api, touched, &reports, Some(before_s.min(BASELINE_S)), age_s)
+    let seen = judge(api, touched, &reports, Some(before_s.min(BASELINE_S)), age_s);
+    let [_, after, _] = reports;
+    (seen, after)
 }
 
 /// What was served without the pending change against what was served with it, in the last `window`.

@@ -120,6 +120,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         Box::pin(ready(Vec::new()))
     }
 
+    /// The nodes that are not known to be down, if this node can tell. Nobody is called.
+    fn running_nodes(&self) -> Option<Vec<NodeId>> {
+        None
+    }
+
     /// The requests of all nodes, with all rows, without names, whatever the role. It needs no quorum.
     fn count_traffic(&self, _query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {
         Box::pin(ready(TrafficReport::default()))

@@ -127,7 +127,8 @@ impl Cluster {
         let parts = read(&*self.store, |view| {
             view.scan(&Key::system(ROLLOUT_TABLE, &[]), None, 1)
         });
-        assert_eq!(parts.expect("readable").is_empty(), state != "pending");
+        let is_staged = state == "pending" && guard["rollout"].is_object();
+        assert_eq!(parts.expect("readable").is_empty(), !is_staged);
         guard
     }
 
@@ -461,7 +462,10 @@ async fn a_node_that_lags_names_the_guard_of_a_write() {
 
 #[tokio::test]
 async fn a_rare_route_that_has_not_met_the_change_holds_the_commit_back() {
-    for (status_5xx, state, reason) in [(0, "passed", "no rise"), (4, "pending", "100 % of 4 requests")] {
+    for (status_5xx, state, reason) in [
+        (0, "passed", "no rise"),
+        (4, "pending", "waits for a confirmation"),
+    ] {
         let mut cluster = Cluster::new().await;
         let rare = json!({"name": "rare", "paths": ["/rare"]});
         let rare = cluster.admin.post("/services/s/routes", rare).await.body;
@@ -506,4 +510,31 @@ async fn a_rollout_says_that_a_key_stays_valid_without_a_commit() {
     cluster.serve([10, 530]);
     cluster.after(0, "pending", "it stays valid").await;
     cluster.after(2 * STAGE_S, "undone", "it stays valid").await;
+}
+
+#[tokio::test]
+async fn a_plain_guard_outlasts_a_stall_but_does_not_pass_after_silence_or_a_restart() {
+    let silent = json!({"missing": [{"id": 2}]});
+    let counting = |since: u64| json!({"nodes": [{"id": 2, "since": since}]});
+    for last in [
+        (counting(0), "passed", "no rise of errors"),
+        (counting(u64::MAX), "inconclusive", "node 2 restarted"),
+        (silent.clone(), "inconclusive", "node 2 went silent"),
+    ] {
+        let mut cluster = Cluster::new().await;
+        let body = Some(json!({"port": 81}));
+        let response = cluster.admin.send("PATCH", "/services/s?guard=10m", body).await;
+        cluster.rollout = response.header("x-troop-guard").parse().unwrap();
+        cluster.serve([0, 0]);
+        // The reason of a pending guard is stored only every few seconds.
+        for (nodes, state, reason) in [(silent.clone(), "pending", ""), last] {
+            let nodes: TrafficReport = serde_json::from_value(nodes).unwrap();
+            cluster.admin.node.counted.lock().unwrap()[1].nodes = nodes.nodes;
+            cluster.admin.node.counted.lock().unwrap()[1].missing = nodes.missing;
+            let mut guard = read(&*cluster.store, StoredGuard::pending).unwrap().remove(0);
+            guard.row.elapsed_ms += 600_000;
+            cluster.apply(guard.update().1);
+            cluster.after(0, state, reason).await;
+        }
+    }
 }
