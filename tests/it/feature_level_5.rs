@@ -59,3 +59,24 @@ fn a_limit_waits_for_the_last_node_with_level_4() {
         }
     });
 }
+
+#[test]
+fn a_cluster_goes_back_to_level_4_after_a_rollout() {
+    let node = Node::single(&[]);
+    let (admin, downgrade) = (node.admin(), ["downgrade", "--level", "4"]);
+    let begun = admin
+        .post("/services?rollout=30m", &json!({"host": "a.test"}))
+        .expecting(202);
+    let guard = begun.required_header("X-Troop-Guard");
+    // A stall may have aborted it already.
+    let _undone = admin.post(&format!("/troop/guards/{guard}/undo"), &json!({}));
+    assert_eq!(admin.status().expect("a status")["feature_level"], 5);
+    eventually(DEADLINE, "the level is lowered", || {
+        let output = node.run_command(&downgrade);
+        if output.stdout.contains("feature level 4") {
+            Ok(())
+        } else {
+            Err(output.stderr)
+        }
+    });
+}

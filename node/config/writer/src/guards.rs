@@ -9,7 +9,7 @@ mod request;
 mod stored;
 mod timers;
 
-pub use level::release_level;
+pub use level::{release_level, release_level_5};
 pub(crate) use pending_change::PENDING_MAX_BYTES;
 pub use pending_change::PendingChange;
 pub use request::{CONFIRM_TIMES, GuardRequest, WATCH_TIMES};

@@ -77,7 +77,11 @@ pub(crate) fn run(
         Command::Node(command) => node::run(command, output, errors),
         Command::Cert(command) => cert::run(command, output),
         Command::Encryption(command) => encryption::run(command, output),
-        Command::Downgrade { cancel, target } => cert::downgrade(cancel, &target, output),
+        Command::Downgrade {
+            cancel,
+            level,
+            target,
+        } => cert::downgrade(cancel, level, &target, output),
         Command::Plugin(command) => plugin::run(command, output, errors),
         Command::Route(command) => route::run(command, output, errors),
         Command::Service(command) => entity::run("service", command, output, errors),

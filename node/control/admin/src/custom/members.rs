@@ -13,6 +13,15 @@ use crate::{
 use http::StatusCode;
 use serde_json::{Value, json};
 use troop_api_types::members::{ChangedVoters, Downgrade};
+use troop_store::{
+    feature_level::{CLAIMS_LEVEL, read_level},
+    read,
+};
+use troop_writer::{
+    ChangeError,
+    guards::{release_level, release_level_5},
+    no_change,
+};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::post("/troop/voters", Needs::Admin, handler!(change_voters))
@@ -101,10 +110,29 @@ async fn replace_authority(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     Ok(response::json(StatusCode::ACCEPTED, &json!(certificates)))
 }
 
+/// `{"level": 4}` names the level that the older version knows.
 async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (id, within) = (api.request_ids.next(), api.options.write_timeout);
-    troop_writer::guards::release_level(&*api.whole_store, id, &request.actor, within).await?;
-    let level = api.cluster.allow_downgrade(true).await?;
+    let wanted: Option<u64> = match request.payload.fields().get("level") {
+        None | Some(Value::Null) => Some(1),
+        Some(value) => value.as_u64().or_else(|| value.as_str()?.parse().ok()),
+    };
+    let level = match wanted {
+        Some(1) => {
+            release_level(&*api.whole_store, id, &request.actor, within).await?;
+            api.cluster.allow_downgrade(true).await?
+        }
+        Some(4) => {
+            release_level_5(&*api.whole_store, id, &request.actor, within).await?;
+            api.whole_store.linearize(within).await.map_err(no_change)?;
+            read(&*api.whole_store, read_level)?.level
+        }
+        _ => return Err(ApiError::bad("level: expected 1 or 4")),
+    };
+    if level > CLAIMS_LEVEL {
+        let text = format!("the cluster still has feature level {level}: try again");
+        return Err(ChangeError::Unavailable(text).into());
+    }
     Ok(response::ok(&json!(Downgrade { feature_level: level })))
 }
 

@@ -538,3 +538,19 @@ async fn a_plain_guard_outlasts_a_stall_but_does_not_pass_after_silence_or_a_res
         }
     }
 }
+
+#[tokio::test]
+async fn level_5_is_given_up_only_after_the_rollout() {
+    let cluster = Cluster::rolling().await;
+    for (level, status) in [(3, 400), (4, 409)] {
+        let refused = cluster
+            .admin
+            .post("/troop/downgrade", json!({"level": level}))
+            .await;
+        assert_eq!(refused.status, status);
+    }
+    cluster.act("undo").await;
+    cluster.admin.post("/troop/downgrade", json!({"level": 4})).await;
+    assert!(!read(&*cluster.store, level_marks::any_of_level_5).unwrap());
+    assert!(read(&*cluster.store, level_marks::any).unwrap());
+}

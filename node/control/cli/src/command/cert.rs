@@ -67,14 +67,20 @@ fn text(certificates: &Certificates) -> String {
     )
 }
 
-pub(super) fn downgrade(cancel: bool, target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn downgrade(
+    cancel: bool,
+    level: Option<u32>,
+    target: &Target,
+    output: &mut dyn Write,
+) -> Result<(), CommandError> {
     if cancel {
         target.delete("/troop/downgrade")?;
         let document = json!({"allows_downgrade": false});
         let text = "the feature level rises again when all nodes know a higher one\n";
         return print(target.output, &document, |_| text.to_owned(), output);
     }
-    let lowered = target.post("/troop/downgrade", &json!({}))?;
+    let body = level.map_or_else(|| json!({}), |level| json!({"level": level}));
+    let lowered = target.post("/troop/downgrade", &body)?;
     let text = |lowered: &Downgrade| {
         format!(
             "the cluster uses feature level {}: start the nodes one by one with the older version\n",
