@@ -17,6 +17,8 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 /// Log entries per check. Each removes up to 4,096 events, and holds up writes for as long as that takes.
 const ENTRIES_PER_CHECK: usize = 8;
 
+const NOT_LIMITED: &str = "the history cannot be limited";
+
 /// Runs until Raft stops.
 pub async fn run(cluster: Arc<Cluster>, catalog: CurrentCatalog, retention: Retention) {
     let (mut compactor, mut is_behind) = (Compactor::default(), false);
@@ -33,7 +35,7 @@ pub async fn run(cluster: Arc<Cluster>, catalog: CurrentCatalog, retention: Rete
         }
         let checked = check(&cluster, &catalog.load(), &mut compactor, retention).await;
         is_behind = checked.unwrap_or_else(|error| {
-            troop_telemetry::background::retrying("the history cannot be limited", &error);
+            troop_telemetry::background::retrying(NOT_LIMITED, &error);
             tracing::warn!(%error, "cannot read the history to limit its size");
             false
         });
@@ -63,8 +65,9 @@ async fn check(
             return Ok(is_behind);
         };
         if let Err(error) = cluster.writer.write(vec![step.guard], step.ops).await {
-            tracing::debug!(%error, "cannot compact the event history; retrying");
-            return Ok(is_behind);
+            troop_telemetry::background::retrying(NOT_LIMITED, &error);
+            tracing::warn!(%error, "cannot compact the event history; retrying");
+            return Ok(false);
         }
     }
     Ok(true)
