@@ -5,6 +5,7 @@
 
 use crate::{
     cluster::{CALL_TIMEOUT, Cluster},
+    feature_levels::SECOND_LEVEL,
     member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
     stopped_edges::{self, ROWS_PER_READ, StoppedEdge},
     token::Role,
@@ -131,7 +132,12 @@ impl Cluster {
         }
         returned.dedup_by_key(|(id, ..)| *id);
         returned.truncate(BATCH_MAX.min(MEMBER_RECORDS_MAX - nodes));
-        let (mut ids, mut guards, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+        let level = self.require_level(SECOND_LEVEL, "an edge").inspect_err(|_| {
+            let cause =
+                "the cluster is prepared for an older version; stop the edge, or cancel the downgrade";
+            troop_telemetry::background::retrying("an edge has returned and cannot be listed", &cause);
+        })?;
+        let (mut ids, mut guards, mut ops) = (Vec::new(), vec![level], Vec::new());
         for (id, guard, value) in returned {
             ids.push(id);
             guards.push(guard);

@@ -248,3 +248,23 @@ async fn the_topics_of_a_source_keep_their_released_names_and_encodings() {
     assert!((1..1_000).contains(&index), "{index}");
     cluster.store.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_absent_edge_is_not_listed_again_during_a_downgrade() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    for (level, at_most, listed) in [(1, Some(1), 0), (3, None, 1)] {
+        let put = troop_store::feature_level::FeatureLevel { level, at_most }.put();
+        cluster.writer.write(Vec::new(), vec![put]).await.unwrap();
+        let report = wire::EdgeReport {
+            node_id: 100,
+            applied_index: u64::MAX,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(100, 1, vec![report]);
+        let updated = cluster.update_edge_list().await;
+        assert_eq!(cluster.admitted_edges().unwrap().len(), listed, "{updated:?}");
+    }
+    cluster.store.stop().await;
+}
