@@ -65,6 +65,8 @@ fn add_others(
     for entity in NAMED.into_iter().chain(["routes", "plugins"]) {
         for (id, record, stays) in document.stored(entity) {
             let mut record = Value::Object(record);
+            // They have no name, and may be skipped.
+            let stays = stays || entity == "ca_certificates";
             let own = names_of(&record).find_map(|name| names.get(&(entity, name.to_owned())).copied());
             if let Some(own) = own {
                 replaced.insert(id, own);

@@ -2,8 +2,9 @@
 //! without a look at the rest. It holds no secret and no compiled regex.
 
 use crate::{
+    needs::Needs,
     route::{self, Matching},
-    values::{filters, list, of_record, texts},
+    values::{filters, has_health_checks, list, of_record, texts},
     warning::{Subject, Warning, label},
 };
 use serde_json::Value;
@@ -49,6 +50,15 @@ pub(crate) struct Index {
     pub(crate) naming_callers: BTreeSet<(Uuid, Uuid)>,
     /// The plugins with an anonymous consumer.
     pub(crate) anonymous: HashSet<Uuid>,
+    /// The upstream of each target with `failover`.
+    pub(crate) failovers: HashMap<Uuid, Uuid>,
+    /// The upstreams without health checks.
+    pub(crate) unchecked: HashSet<Uuid>,
+    /// Their labels and [`family`], and the reverse.
+    listeners: HashMap<Uuid, (Box<str>, &'static str)>,
+    listeners_by_label: BTreeSet<(Box<str>, Uuid)>,
+    /// The HTTP routes that may match paths which do not begin with their keys.
+    irregular: HashSet<Uuid>,
 }
 
 #[derive(Clone)]
@@ -62,6 +72,8 @@ pub(crate) struct Route {
     pub(crate) has_cors: bool,
     /// Names or ids of the services that get a share.
     pub(crate) backends: Vec<String>,
+    /// The [`family`] of each protocol.
+    families: Vec<&'static str>,
     stream_key: Option<Box<str>>,
     keys: Vec<(Box<str>, Box<str>)>,
 }
@@ -79,6 +91,7 @@ pub(crate) struct Plugin {
     pub(crate) may_name_caller: bool,
     pub(crate) needs_caller: bool,
     pub(crate) needs_preflight: bool,
+    pub(crate) needs: Needs,
 }
 
 /// A reference by name or id that the store does not check.
@@ -105,6 +118,19 @@ impl Index {
                 self.services_by_label.insert((name.clone(), subject.1));
                 self.services.insert(subject.1, name);
             }
+            ("upstreams", _) if !has_health_checks(record) => self.unchecked.extend([subject.1]),
+            ("targets", _) if record["failover"] == true => {
+                self.failovers
+                    .extend(referred(&record["upstream"]).map(|upstream| (subject.1, upstream)));
+            }
+            ("listeners", _) => {
+                let name = label(subject, record).into_boxed_str();
+                self.listeners_by_label.insert((name.clone(), subject.1));
+                self.listeners.insert(
+                    subject.1,
+                    (name, family(record["protocol"].as_str().unwrap_or(""))),
+                );
+            }
             _ => {}
         }
     }
@@ -118,6 +144,14 @@ impl Index {
             if let Some(name) = self.services.remove(&id) {
                 self.services_by_label.remove(&(name, id));
             }
+        } else if entity == "upstreams" {
+            self.unchecked.remove(&id);
+        } else if entity == "targets" {
+            self.failovers.remove(&id);
+        } else if entity == "listeners"
+            && let Some((name, _)) = self.listeners.remove(&id)
+        {
+            self.listeners_by_label.remove(&(name, id));
         } else if entity == "plugins"
             && let Some(plugin) = self.plugins.remove(&id)
         {
@@ -127,6 +161,7 @@ impl Index {
         } else if entity == "routes"
             && let Some(route) = self.routes.remove(&id)
         {
+            self.irregular.remove(&id);
             if let Some(service) = route.service {
                 self.routes_by_service.remove(&(service, id));
             }
@@ -152,6 +187,25 @@ impl Index {
             .ok()
             .filter(|id| self.services.contains_key(id));
         id.or_else(|| with_host(&self.services_by_label, name).next())
+    }
+
+    /// Whether a listener, by name or id, exists and is for other traffic than the route.
+    pub(crate) fn is_wrong_listener(&self, route: Uuid, name: &str) -> bool {
+        let id = with_host(&self.listeners_by_label, name)
+            .next()
+            .or_else(|| name.parse().ok());
+        let both = id
+            .and_then(|id| self.listeners.get(&id))
+            .zip(self.routes.get(&route));
+        both.is_some_and(|((_, family), route)| !route.families.contains(family))
+    }
+
+    /// Whether there are routes, and surely none of them matches the path.
+    pub(crate) fn lacks_route(&self, path: &str) -> bool {
+        let mut starts = (0..=path.len()).filter_map(|end| path.get(..end));
+        !self.by_path.is_empty()
+            && self.irregular.is_empty()
+            && !starts.any(|start| self.by_path.contains_key(start))
     }
 
     pub(crate) fn routes_of(&self, service: Uuid) -> impl Iterator<Item = Uuid> {
@@ -296,6 +350,12 @@ impl Index {
         } else {
             Vec::new()
         };
+        let is_irregular = keys.is_empty()
+            || !record["match"].is_null()
+            || record["expression"].is_string()
+            || texts(&record["paths"]).any(|path| path.contains(['~', '%']));
+        self.irregular
+            .extend((is_irregular && matching.is_some()).then_some(id));
         for (path, host) in &keys {
             self.by_path
                 .entry(path.clone())
@@ -332,6 +392,7 @@ impl Index {
                 .filter(|backend| backend["weight"] != 0)
                 .filter_map(|backend| backend["service"].as_str().map(str::to_owned))
                 .collect(),
+            families: texts(&record["protocols"]).map(family).collect(),
             stream_key,
             keys,
         };
@@ -348,6 +409,16 @@ impl Index {
                 "consumers",
                 &config["anonymous"],
             );
+        }
+        if name == "mtls-auth" {
+            for (at, id) in list(&config["ca_certificates"]).iter().enumerate() {
+                self.add_name(
+                    subject,
+                    format!("config.ca_certificates.{at}"),
+                    "ca_certificates",
+                    id,
+                );
+            }
         }
         // The other fields with this meaning may be names in DNS.
         for field in descriptor
@@ -374,6 +445,7 @@ impl Index {
             may_name_caller: descriptor.has(Property::NamesCaller)
                 || descriptor.effect == Effect::Unknown
                 || descriptor.privilege == Some(Privilege::RunsCode),
+            needs: Needs::of(name, config),
             needs_caller: descriptor.has(Property::NeedsCaller),
             needs_preflight: descriptor.paths(Meaning::Origins).next().is_some(),
         };
@@ -417,6 +489,15 @@ impl Plugin {
     }
 }
 
+/// Within one, a difference may be meant: an `https` route on an `http` listener redirects.
+fn family(protocol: &str) -> &'static str {
+    match protocol {
+        "udp" => "udp",
+        "tcp" | "tls" | "tls_passthrough" => "tcp",
+        _ => "http",
+    }
+}
+
 /// What a [`Name`] may call an entity.
 pub(crate) fn names_of(record: &Value) -> impl Iterator<Item = &str> {
     ["id", "name", "username"]
@@ -425,7 +506,13 @@ pub(crate) fn names_of(record: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// The collections that a [`Name`] may refer to.
-pub(crate) const NAMED: [&str; 4] = ["services", "upstreams", "listeners", "consumers"];
+pub(crate) const NAMED: [&str; 5] = [
+    "services",
+    "upstreams",
+    "listeners",
+    "consumers",
+    "ca_certificates",
+];
 
 pub(crate) fn referred(reference: &Value) -> Option<Uuid> {
     reference["id"].as_str()?.parse().ok()

@@ -4,7 +4,9 @@
 //! `document` feeds them from files, and `stored` from the store. The codes are [`troop_schema::Code`].
 
 mod document;
+mod expression;
 mod index;
+mod needs;
 mod ordering;
 mod partial;
 mod plugins;

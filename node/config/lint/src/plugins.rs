@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use std::net::IpAddr;
-use troop_schema::Code;
+use troop_schema::{Code, values_at};
 
 pub(crate) const ANY_ORIGIN: &str = "lets every website act as the user, because all origins are allowed";
 
@@ -60,6 +60,32 @@ pub(crate) fn trap(plugin: &Value) -> Option<(Code, &'static str, &'static str)>
                 "sends the passwords of clients to the LDAP server without TLS",
             ))
         }
+        "request-transformer" => {
+            let is_forwarded = |entry: &str| {
+                let name = entry.split(':').next().unwrap_or("").to_ascii_lowercase();
+                matches!(
+                    name.strip_prefix("x-forwarded-"),
+                    Some("proto" | "host" | "port" | "path")
+                )
+            };
+            let fields = [
+                "config.remove.headers",
+                "config.replace.headers",
+                "config.add.headers",
+                "config.append.headers",
+            ];
+            let field = fields.into_iter().find(|field| {
+                values_at(plugin, field)
+                    .into_iter()
+                    .filter_map(Value::as_str)
+                    .any(is_forwarded)
+            })?;
+            Some((
+                Code::NoEffect,
+                field,
+                "cannot change the X-Forwarded-Proto, -Host, -Port or -Path of requests from outside `trusted_ips`; a pre-function can",
+            ))
+        }
         "pre-function" | "post-function" => (is_scoped && has("rewrite")).then_some((
             Code::NoEffect,
             "config.rewrite",
@@ -97,6 +123,13 @@ mod tests {
                 Code::AnyHost,
                 "host",
                 json!("$(headers.to).a.test"),
+            ),
+            (
+                "request-transformer",
+                json!({"add": {"headers": ["X-Forwarded-Proto:https"]}}),
+                Code::NoEffect,
+                "add",
+                json!({"headers": ["X-Forwarded-User:a"]}),
             ),
             (
                 "ldap-auth",

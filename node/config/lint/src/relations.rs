@@ -56,6 +56,7 @@ impl<'a> Check<'a> {
         let mut subjects: BTreeSet<Subject> = self.index.own.keys().copied().collect();
         subjects.extend(self.index.routes.keys().map(|id| ("routes", *id)));
         subjects.extend(self.index.plugins.keys().map(|id| ("plugins", *id)));
+        subjects.extend(self.index.failovers.keys().map(|id| ("targets", *id)));
         subjects
             .into_iter()
             .flat_map(|subject| self.one(subject))
@@ -101,6 +102,9 @@ impl<'a> Check<'a> {
                     matches!(warning.code, Code::HiddenProtection | Code::PartialProtection)
                 }));
             }
+        } else if entity == "upstreams" {
+            let own = index.failovers.iter().filter(|(_, upstream)| **upstream == id);
+            found.extend(own.min().and_then(|(target, _)| about_target(index, *target)));
         }
         found
     }
@@ -131,8 +135,21 @@ impl<'a> Check<'a> {
             let label = format!("{id} ({})", plugin.name);
             let about = about_plugin(index, plugin);
             found.extend(about.map(|(code, message)| Warning::new(code, subject, &label, "", message)));
+            if plugin.needs.callbacks.iter().any(|path| index.lacks_route(path)) {
+                let message = "has a path that no route matches, so browsers cannot finish a login here";
+                found.push(Warning::new(
+                    Code::MissingEntity,
+                    subject,
+                    &label,
+                    "config.redirect_uri",
+                    message,
+                ));
+            }
             label
         } else {
+            if entity == "targets" {
+                found.extend(about_target(index, id));
+            }
             return found;
         };
         for name in index.names.get(&subject).into_iter().flatten() {
@@ -144,6 +161,15 @@ impl<'a> Check<'a> {
                     &label,
                     &name.field,
                     &message,
+                ));
+            } else if name.entity == "listeners" && index.is_wrong_listener(id, &name.name) {
+                let message = "names a listener that serves none of the route's `protocols`";
+                found.push(Warning::new(
+                    Code::NoEffect,
+                    subject,
+                    &label,
+                    &name.field,
+                    message,
                 ));
             }
         }
@@ -284,6 +310,30 @@ impl Loss {
     }
 }
 
+fn about_target(index: &Index, id: Uuid) -> Option<Warning> {
+    let message = "does not take over from targets that fail, because its upstream has no health checks";
+    index.unchecked.contains(index.failovers.get(&id)?).then(|| {
+        Warning::new(
+            Code::NeverUnhealthy,
+            ("targets", id),
+            &id.to_string(),
+            "failover",
+            message,
+        )
+    })
+}
+
+fn lacks_prices(index: &Index, plugin: &Plugin) -> bool {
+    let service = plugin
+        .service
+        .or_else(|| index.routes.get(&plugin.route?)?.service);
+    plugin.caller.is_none()
+        && plugin.needs.concerns_prices()
+        && index.chain(plugin.route, service).values().any(|other| {
+            plugin.needs.lacks_prices_of(&other.needs) || other.needs.lacks_prices_of(&plugin.needs)
+        })
+}
+
 fn about_route(index: &Index, id: Uuid, route: &Route) -> Vec<Warning> {
     let mut found = Vec::new();
     let mut warn = |code: Code, field: &str, message: &str| {
@@ -340,6 +390,12 @@ fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> 
             "keeps nobody logged in, because the authentication beside it refuses requests that have only a session",
         ));
     }
+    if lacks_prices(index, plugin) {
+        return Some((
+            Code::AlwaysFails,
+            "cannot serve a model that lacks `input_cost` or `output_cost` while costs are limited: its calls get a 500",
+        ));
+    }
     let id = plugin.route?;
     let route = index.routes.get(&id)?;
     if plugin.service.is_some() && ![plugin.service, Some(ANY_SERVICE)].contains(&route.service) {
@@ -387,5 +443,75 @@ fn may_have_caller(index: &Index, plugin: &Plugin) -> bool {
             .chain(index.routes_of(ANY_SERVICE))
             .any(names_caller),
         (None, None) => !index.naming_callers.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use troop_schema::Registry;
+
+    /// Each line is an entity, with its number as id. `ID` is that of the first.
+    #[track_caller]
+    fn check(text: &str, code: Code, wrong: &str, right: &str) {
+        let (registry, mut index) = (Registry::new(Vec::new()).unwrap(), Index::default());
+        let first = Uuid::from_u128(1).to_string();
+        for (text, expected) in [
+            (text.to_owned(), vec![code]),
+            (text.replace(wrong, right), Vec::new()),
+        ] {
+            for (id, line) in (1..).zip(text.replace("ID", &first).lines()) {
+                let (entity, record) = line.trim().split_once(' ').unwrap();
+                let subject = (registry.entity(entity).unwrap().name(), Uuid::from_u128(id));
+                index.put(
+                    &registry,
+                    subject,
+                    &serde_json::from_str::<Value>(record).unwrap(),
+                );
+            }
+            let found = Check::new(&index, registry.flavor(), &|_, name| name != "gone").all();
+            let mut codes: Vec<_> = found.iter().map(|one| one.code).collect();
+            codes.dedup();
+            assert_eq!(codes, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_lacks_its_counterpart_is_named_until_it_is_corrected() {
+        let text = r#"upstreams {"name": "u"}
+            targets {"failover": true, "upstream": {"id": "ID"}}"#;
+        let checks =
+            r#""u", "ejection_time": 9, "healthchecks": {"passive": {"unhealthy": {"timeouts": 1}}}"#;
+        check(text, Code::NeverUnhealthy, r#""u""#, checks);
+        let text = r#"listeners {"name": "l", "protocol": "tcp"}
+            routes {"protocols": ["https"], "listeners": ["l"]}"#;
+        check(text, Code::NoEffect, "tcp", "http");
+        let text = r#"plugins {"name": "mtls-auth", "config": {"ca_certificates": ["gone"]}}"#;
+        check(text, Code::MissingEntity, "gone", "ID");
+        let text = r#"plugins {"name": "ai-budget", "config": {"budgets": [{"tokens_count_strategy": "cost"}]}}
+            plugins {"name": "ai-proxy", "config": {"model": {"provider": "p", "options": {}}}}"#;
+        check(
+            text,
+            Code::AlwaysFails,
+            "{}",
+            r#"{"input_cost": 1, "output_cost": 1}"#,
+        );
+        let text = r#"routes {"protocols": ["http"], "paths": ["/app"]}
+            plugins {"name": "oidcify", "config": {"redirect_unauthenticated": true, "redirect_uri": "http://a/cb"}}"#;
+        check(text, Code::MissingEntity, "/cb", "/app/cb");
+        check(text, Code::MissingEntity, "/app", "~/(app|cb)");
+    }
+
+    #[test]
+    fn traps_of_matching_are_named_until_they_are_corrected() {
+        let text = r#"routes {"paths": ["~/a"], "headers": {"a": ["b"]}, "regex_priority": 2}"#;
+        check(text, Code::RegexPriority, "2", "8");
+        let text = r#"routes {"expression": "a || b && c"}"#;
+        for right in ["(a || b)", r#"a == \"||\""#, r##"a ~ r#\"\"|\"#"##] {
+            check(text, Code::MixedOperators, "a || b", right);
+        }
+        let text = r#"routes {"expression": "http.path =^ \".png\"", "strip_path": true}"#;
+        check(text, Code::StrippedPath, "true", "false");
+        check(text, Code::StrippedPath, "=^", "^=");
     }
 }

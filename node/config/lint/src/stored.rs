@@ -1,4 +1,4 @@
-//! The warnings about what is stored. The first call reads routes, services, plugins and upstreams; each later one
+//! The warnings about what is stored. The first call reads the indexed entities; each later one
 //! applies only the changes since the last. All calls block.
 
 use crate::{
@@ -13,7 +13,14 @@ use troop_store::{Event, EventBody, EventsError, Revision, Store, read};
 use uuid::Uuid;
 
 /// Consumers and credentials may be millions; they are looked up.
-const INDEXED: [&str; 4] = ["services", "routes", "plugins", "upstreams"];
+const INDEXED: [&str; 6] = [
+    "services",
+    "routes",
+    "plugins",
+    "upstreams",
+    "targets",
+    "listeners",
+];
 const EVENTS_PER_READ: usize = 1_000;
 /// Of one change, whose response waits for them.
 const CHECKED_MAX: usize = 100;

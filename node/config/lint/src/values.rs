@@ -32,6 +32,7 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
             paths(record, &mut warn);
             flavored(record, registry.flavor(), &mut warn);
             forwarding(record, &mut warn);
+            crate::expression::traps(record, &mut warn);
         }
         "services" => verification(record, &mut warn),
         "upstreams" => {
@@ -138,9 +139,21 @@ fn flavored(route: &Value, flavor: Flavor, warn: Warn<'_>) {
         warn(Code::NoEffect, "path_handling", message);
     }
     let priority = route["regex_priority"].as_i64().unwrap_or(0);
-    if !(0..1024).contains(&priority) && texts(&route["paths"]).any(|path| path.starts_with('~')) {
+    if !texts(&route["paths"]).any(|path| path.starts_with('~')) {
+        return;
+    }
+    // Kong: the number of headers is laid over the priority, from its second bit on.
+    let headers = route["headers"].as_object().map_or(0, serde_json::Map::len);
+    let lost = priority & i64::try_from(headers * 2).unwrap_or(0);
+    if !(0..1024).contains(&priority) {
         let message = "overflows into the other rules of the order, as in Kong, so a smaller value may be tried before a greater one";
         warn(Code::RegexPriority, "regex_priority", message);
+    } else if lost != 0 {
+        let message = format!(
+            "ranks no higher than {}, because it overlaps the number of `headers`, as in Kong",
+            priority - lost
+        );
+        warn(Code::RegexPriority, "regex_priority", &message);
     }
 }
 
@@ -179,14 +192,26 @@ fn verification(service: &Value, warn: Warn<'_>) {
     }
 }
 
+fn is_on(value: &Value) -> bool {
+    value.as_f64().is_some_and(|number| number > 0.0)
+}
+
+fn counts(checks: &Value, kind: &str) -> bool {
+    is_on(&checks["unhealthy"][kind])
+}
+
+fn counts_any(checks: &Value) -> bool {
+    ["tcp_failures", "timeouts", "http_failures"]
+        .iter()
+        .any(|kind| counts(checks, kind))
+}
+
+pub(crate) fn has_health_checks(upstream: &Value) -> bool {
+    let checks = &upstream["healthchecks"];
+    is_on(&checks["active"]["healthy"]["interval"]) || counts_any(&checks["passive"])
+}
+
 fn health_checks(upstream: &Value, warn: Warn<'_>) {
-    let is_on = |value: &Value| value.as_f64().is_some_and(|number| number > 0.0);
-    let counts = |checks: &Value, kind: &str| is_on(&checks["unhealthy"][kind]);
-    let counts_any = |checks: &Value| {
-        ["tcp_failures", "timeouts", "http_failures"]
-            .iter()
-            .any(|kind| counts(checks, kind))
-    };
     let checks = &upstream["healthchecks"];
     let (active, passive) = (&checks["active"], &checks["passive"]);
     let (probes, probes_unhealthy) = (
