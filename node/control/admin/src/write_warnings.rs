@@ -14,6 +14,7 @@ use troop_store::{Key, Op, Revision, read};
 use troop_writer::joined;
 
 const WARNING: HeaderName = HeaderName::from_static("x-troop-warning");
+const UNCHECKED: &str = "the change is stored, but was not checked for mistakes; ask GET /troop/lint";
 
 /// Proxies in front of the Admin API refuse heads of more than some kilobytes.
 const WARNINGS_MAX: usize = 3;
@@ -36,10 +37,23 @@ pub(crate) async fn add_warnings(response: &mut Response, api: &ApiContext, befo
     else {
         return;
     };
-    let mut warnings = warnings_of(api, revision);
-    // The change is made, so its response must not fail here.
-    if revision > before
-        && let Ok(Ok(found)) = timeout(api.options.read_timeout, linted(api, Some(revision))).await
+    let mut found = Ok(Vec::new());
+    if revision > before {
+        found = match timeout(api.options.read_timeout, linted(api, Some(revision))).await {
+            Ok(found) => found.map_err(|error| error.to_string()),
+            Err(elapsed) => Err(elapsed.to_string()),
+        };
+    }
+    report(response, warnings_of(api, revision), found);
+}
+
+/// The change is made, so its response must not fail here.
+fn report<B>(
+    response: &mut http::Response<B>,
+    mut warnings: Vec<String>,
+    found: Result<Vec<Warning>, String>,
+) {
+    if let Ok(found) = &found
         && !found.is_empty()
     {
         // They include those about its values, after the graver ones.
@@ -47,6 +61,12 @@ pub(crate) async fn add_warnings(response: &mut Response, api: &ApiContext, befo
         warnings.extend(found.iter().take(WARNINGS_MAX).map(Warning::to_string));
     }
     append(response, &warnings);
+    if let Err(error) = found {
+        tracing::warn!(%error, "cannot check a change for warnings");
+        response
+            .headers_mut()
+            .append(WARNING, HeaderValue::from_static(UNCHECKED));
+    }
 }
 
 /// The warnings about one revision, or about everything.
@@ -101,7 +121,7 @@ pub(crate) fn of_values(api: &ApiContext, prepared: &PreparedWrite) -> Vec<Strin
     found.iter().map(Warning::to_string).collect()
 }
 
-pub(crate) fn append(response: &mut Response, warnings: &[String]) {
+pub(crate) fn append<B>(response: &mut http::Response<B>, warnings: &[String]) {
     let room = WARNINGS_MAX.saturating_sub(response.headers().get_all(WARNING).iter().count());
     for warning in warnings.iter().take(room) {
         let ascii = |letter: char| {
@@ -115,5 +135,27 @@ pub(crate) fn append(response: &mut Response, warnings: &[String]) {
         if let Ok(value) = HeaderValue::try_from(text) {
             response.headers_mut().append(WARNING, value);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_check_is_named_also_beside_other_warnings() {
+        let mut response = http::Response::new(());
+        report(
+            &mut response,
+            vec!["other".to_owned(); WARNINGS_MAX],
+            Err("late".to_owned()),
+        );
+        assert!(
+            response
+                .headers()
+                .get_all(WARNING)
+                .iter()
+                .any(|one| one == UNCHECKED)
+        );
     }
 }
