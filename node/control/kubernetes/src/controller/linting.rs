@@ -62,11 +62,18 @@ fn problem(warning: &Warning, wanted: &Wanted) -> Option<Problem> {
     let is_meant = !warning.causes.is_empty() && warning.entities().all(|one| owner(one) == Some(object));
     // That of an Ingress says this itself, with the way to write a regex there.
     let is_said = warning.code == Code::LiteralPath && object.kind.name == "Ingress";
+    // Whoever reads the Events of one namespace must not learn the names and hosts of another.
+    let is_near = |one: Subject| owner(one).is_some_and(|other| other.key.namespace == object.key.namespace);
+    let mut shown = warning.clone();
+    if !warning.entities().all(is_near) {
+        "may lose requests to a route outside this namespace, which GET /troop/lint names"
+            .clone_into(&mut shown.message);
+    }
     (!is_meant && !is_said).then(|| Problem {
         object: object.clone(),
         is_warning: true,
         reason: warning.code.reason(),
-        message: warning.to_string(),
+        message: shown.to_string(),
     })
 }
 
@@ -95,5 +102,21 @@ mod tests {
         wanted.set(&REGISTRY, &unit, output.entities, output.refusal);
         let event = problem(&warnings[0], &wanted).unwrap();
         assert_eq!((&event.object, event.reason), (&*unit.object, "LiteralPath"));
+
+        for (namespace, is_named) in [("shop", true), ("bank", false)] {
+            let key = Key::new(namespace, "winner");
+            let unit = UnitId {
+                object: Arc::new(ObjectRef { kind: KIND, key }),
+                translator: 0,
+            };
+            let (mut output, mut warning) = (Output::default(), warnings[0].clone());
+            warning.causes = vec![output.entity(&*unit.object, "routes", namespace, route.clone())];
+            warning.message.push_str(" winner");
+            wanted.set(&REGISTRY, &unit, output.entities, output.refusal);
+            assert_eq!(
+                problem(&warning, &wanted).unwrap().message.contains("winner"),
+                is_named
+            );
+        }
     }
 }
