@@ -157,6 +157,7 @@ fn under_load(test: impl FnOnce(&mut Fleet<'_>)) {
 
 impl Fleet<'_> {
     /// Rolls a bad change out. An error is what a stall can explain.
+    #[allow(clippy::print_stdout, reason = "the time is a result of the test")]
     fn contain(&mut self, command: &[&str], crashes: usize) -> Result<(), String> {
         let (revision, mut restarts) = (begin(self.cluster.node(1), command, "30s"), 0);
         let guard = eventually(REPEATED_FOR, "the roll-out ends", || {
@@ -195,6 +196,7 @@ impl Fleet<'_> {
         let followed = follow(self.cluster.node(1), revision).expecting(10);
         assert!(followed.stderr.contains("was aborted"), "{followed:?}");
         let lasted = failed.end - failed.start;
+        println!("requests failed for {lasted:?}: {}", guard["reason"]);
         if n <= MEMBERS || lasted > HARM_MAX || restarts < crashes {
             return Err(format!(
                 "node {n} failed for {lasted:?}, with {restarts} restarts: {guard}"

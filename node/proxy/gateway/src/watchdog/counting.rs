@@ -1,6 +1,6 @@
 //! Counts what the watchdog has found as traffic, for guards and roll-outs. A worker that is stuck counts nothing itself.
 
-use super::Watch;
+use super::{Watch, progress::Progress};
 use crate::config::{CompiledConfig, sites::Site};
 use std::time::{Duration, Instant};
 use troop_api_types::signals::Signal;
@@ -20,7 +20,9 @@ impl Watch {
             .refused()
             .flat_map(|shed| tallies(&config, Some(&shed.site)))
             .collect();
-        for worker in self.workers.iter().filter(|worker| worker.progress.is_stuck()) {
+        // An abort costs clients nothing, so it needs less evidence than shedding.
+        let is_busy = |own: &Progress| own.is_stuck() || (config.pending().is_some() && own.is_long_held());
+        for worker in self.workers.iter().filter(|worker| is_busy(&worker.progress)) {
             match worker.progress.call().map(|(id, _)| Site::find(&config, id)) {
                 // Its plugin is no longer configured.
                 Some(None) => {}

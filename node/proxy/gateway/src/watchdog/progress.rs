@@ -174,6 +174,11 @@ impl Progress {
         self.held >= LATE_HOLD
     }
 
+    /// Whatever part of a processor the worker gets.
+    pub fn is_long_held(&self) -> bool {
+        self.held >= PATIENCE - LATE_HOLD && self.used_by_call >= QUEUED_MIN
+    }
+
     pub fn is_stuck(&self) -> bool {
         self.since_tick >= STUCK && self.used_since_tick >= USED_MIN
     }
@@ -228,6 +233,22 @@ mod tests {
         assert!(blamed(60_000, 1, false, |ms| (7, ms / 500)).is_empty());
         assert!(blamed(60_000, 0, false, |_| (7, 1)).is_empty());
         assert!(blamed(60_000, 100, false, |ms| (7, ms.max(4_000))).is_empty());
+    }
+
+    #[test]
+    fn one_call_holds_a_worker_for_long_unless_it_only_waits_for_a_processor() {
+        for (used_ms, expected) in [(10, true), (0, false)] {
+            let mut progress = Progress::default();
+            for _ in 0..50 {
+                progress.add(Sample {
+                    elapsed: Duration::from_millis(100),
+                    used: Duration::from_millis(used_ms),
+                    call: Some((7, 1)),
+                    ..Sample::default()
+                });
+            }
+            assert_eq!(progress.is_long_held(), expected);
+        }
     }
 
     #[test]
