@@ -146,6 +146,8 @@ fn the_form_of_a_plugin_begins_with_its_scope_and_essentials_and_has_every_field
         browser.click("[id='config.credentials']");
         browser.fill("#comment", "for the app");
         browser.click(".save button");
+        browser.wait_text("main", "any-origin");
+        browser.click("main a.button");
         browser.wait_text("#record-changes", "for the app");
         let said = browser
             .text("#record-changes")

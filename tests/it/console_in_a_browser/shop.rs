@@ -60,6 +60,8 @@ fn service(name: &str, origin: &Origin) -> Value {
         "orders" => {
             json!([{"name": "key-auth", "enabled": false}, {"name": "rate-limiting", "config": {"minute": 100_000}}])
         }
+        // Without it, the limit of the consumer would never apply, which the overview warns of.
+        "wishlists" => json!([{"name": "basic-auth"}]),
         _ => json!([]),
     };
     json!({"name": name, "url": url, "routes": routes, "plugins": plugins})
