@@ -99,9 +99,9 @@ impl Load {
             Load::StuckRequests => cause(&["service_stuck"], vec![service]),
             Load::ManyRequests | Load::ManyStreams => cause(&["connections_short"], vec![service]),
             Load::IdleConnections => cause(&["connections_short"], vec!["idle".into()]),
-            Load::LuaBodies | Load::CachedBodies | Load::TransformedBodies => {
-                cause(&["memory_short"], vec![])
-            }
+            Load::LuaBodies | Load::CachedBodies => cause(&["memory_short"], vec![]),
+            // On a slow machine the parsing holds up the worker, and a route that is shed needs no memory.
+            Load::TransformedBodies => cause(&["memory_short", "route_shed"], vec![]),
             Load::LogLines => cause(&["log_blocked"], vec![]),
             Load::SlowPattern | Load::EndlessLoop => cause(
                 &["route_shed", "worker_stuck"],
