@@ -12,7 +12,7 @@ use crate::{
     timer::TICK,
 };
 use arc_swap::ArcSwap;
-use progress::{Progress, Sample};
+use progress::{Progress, Sample, Stall};
 use std::{
     fs::File,
     io,
@@ -167,10 +167,13 @@ impl Watch {
         self.workers.retain(|worker| worker.guard.strong_count() > 0);
         let mut blamed = Vec::new();
         for worker in &mut self.workers {
-            let (was_stuck, sample) = (worker.progress.is_stuck(), worker.sample(elapsed, &self.shed));
+            let (before, sample) = (worker.progress.stall, worker.sample(elapsed, &self.shed));
             blamed.extend(worker.progress.add(sample));
-            if was_stuck && !worker.progress.is_stuck() {
+            let has_left = |stall: Stall| before >= stall && worker.progress.stall < stall;
+            if has_left(Stall::Stuck) {
                 incident::resolve(IncidentKind::WorkerStuck, worker.thread.id());
+            }
+            if has_left(Stall::Stopped) {
                 incident::resolve(IncidentKind::ProxyStuck, thread::current().id());
             }
         }
@@ -180,7 +183,8 @@ impl Watch {
         self.advance_trials(now);
         for worker in &self.workers {
             worker.activity.set_shed(self.refused().map(|shed| shed.id));
-            worker.activity.is_held.store(worker.progress.is_held(), Relaxed);
+            let is_held = worker.progress.stall >= Stall::Held;
+            worker.activity.is_held.store(is_held, Relaxed);
         }
         self.report();
         self.count_busy(now);
@@ -230,8 +234,8 @@ impl Watch {
         for shed in self.refused() {
             incident::report(IncidentKind::RouteShed, shed.id, || shed.site.name.clone());
         }
-        let are_all_stuck = self.workers.iter().all(|worker| worker.progress.is_stuck());
-        for worker in self.workers.iter().filter(|worker| worker.progress.is_stuck()) {
+        let are_all_stopped = self.stalled(Stall::Stopped).count() == self.workers.len();
+        for worker in self.stalled(Stall::Stuck) {
             let detail = || {
                 let site = worker.progress.call().and_then(|(id, _)| self.find(id));
                 let place = site
@@ -240,10 +244,14 @@ impl Watch {
                 format!("{} is in {place}", worker.thread.name().unwrap_or("a worker"))
             };
             incident::report(IncidentKind::WorkerStuck, worker.thread.id(), detail);
-            if are_all_stuck {
+            if are_all_stopped {
                 incident::report(IncidentKind::ProxyStuck, thread::current().id(), detail);
             }
         }
+    }
+
+    fn stalled(&self, least: Stall) -> impl Iterator<Item = &WatchedWorker> {
+        self.workers.iter().filter(move |own| own.progress.stall >= least)
     }
 
     fn refused(&self) -> impl Iterator<Item = &ShedSite> {

@@ -1,6 +1,6 @@
 //! Counts what the watchdog has found as traffic, for guards and roll-outs. A worker that is stuck counts nothing itself.
 
-use super::{Watch, progress::Progress};
+use super::{Watch, progress::Stall};
 use crate::config::{CompiledConfig, sites::Site};
 use std::time::{Duration, Instant};
 use troop_api_types::signals::Signal;
@@ -21,8 +21,8 @@ impl Watch {
             .flat_map(|shed| tallies(&config, Some(&shed.site)))
             .collect();
         // An abort costs clients nothing, so it needs less evidence than shedding.
-        let is_busy = |own: &Progress| own.is_stuck() || (config.pending().is_some() && own.is_long_held());
-        for worker in self.workers.iter().filter(|worker| is_busy(&worker.progress)) {
+        let least = config.pending().map_or(Stall::Stopped, |_| Stall::Stuck);
+        for worker in self.stalled(least) {
             match worker.progress.call().map(|(id, _)| Site::find(&config, id)) {
                 // Its plugin is no longer configured.
                 Some(None) => {}

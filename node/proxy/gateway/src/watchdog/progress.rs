@@ -14,8 +14,8 @@ const LATE_HOLD: Duration = Duration::from_secs(1);
 const LONG_CALL: Duration = Duration::from_millis(10);
 /// A fault is to be named and ended within 10 s, and the requests that have queued up need some of that.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Without a tick. Shedding gets its chance first: a node whose workers are all stuck is taken out of service.
-const STUCK: Duration = Duration::from_secs(8);
+/// Without a tick. Shedding gets its chance first: a node whose workers are all stopped is taken out of service.
+const STOPPED: Duration = Duration::from_secs(8);
 /// Of these times. If less was used, the machine is slow.
 const USED_MIN: Duration = Duration::from_secs(3);
 /// Fewer may be those that load the code, unless they take all of [`PATIENCE`].
@@ -40,8 +40,22 @@ pub(super) struct Sample {
     pub is_trial: bool,
 }
 
+/// How badly a worker is held up, from least to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stall {
+    #[default]
+    None,
+    /// Long calls make it late, so that is no overload.
+    Held,
+    /// They have done so for seconds, whatever part of a processor it gets. The verdict names it.
+    Stuck,
+    /// It serves nobody, and a slow machine is not the cause.
+    Stopped,
+}
+
 #[derive(Default)]
 pub(super) struct Progress {
+    pub stall: Stall,
     last: Sample,
     since_tick: Duration,
     used_since_tick: Duration,
@@ -108,6 +122,7 @@ impl Progress {
         if self.held.is_zero() && !goes_on {
             self.usage.clear();
         }
+        self.stall = self.judge(is_long);
 
         // Others also wait while a long call waits for a processor.
         let held = if self.used_by_call > 2 * LONG_CALL {
@@ -124,6 +139,19 @@ impl Progress {
             return site.into_iter().collect();
         }
         self.blame()
+    }
+
+    fn judge(&self, is_in_long_call: bool) -> Stall {
+        let stays_stuck = self.stall >= Stall::Stuck && is_in_long_call;
+        if self.since_tick >= STOPPED && self.used_since_tick >= USED_MIN {
+            Stall::Stopped
+        } else if self.held >= PATIENCE - LATE_HOLD && (self.used_by_call >= QUEUED_MIN || stays_stuck) {
+            Stall::Stuck
+        } else if self.held >= LATE_HOLD {
+            Stall::Held
+        } else {
+            Stall::None
+        }
     }
 
     fn note_queue(&mut self, sample: &Sample, goes_on: bool) {
@@ -168,19 +196,6 @@ impl Progress {
 
     pub fn is_late(&self) -> bool {
         !self.late_for.is_zero()
-    }
-
-    pub fn is_held(&self) -> bool {
-        self.held >= LATE_HOLD
-    }
-
-    /// Whatever part of a processor the worker gets.
-    pub fn is_long_held(&self) -> bool {
-        self.held >= PATIENCE - LATE_HOLD && self.used_by_call >= QUEUED_MIN
-    }
-
-    pub fn is_stuck(&self) -> bool {
-        self.since_tick >= STUCK && self.used_since_tick >= USED_MIN
     }
 }
 
@@ -236,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn one_call_holds_a_worker_for_long_unless_it_only_waits_for_a_processor() {
-        for (used_ms, expected) in [(10, true), (0, false)] {
+    fn a_worker_is_stuck_during_its_first_slow_call_unless_it_only_waits_for_a_processor() {
+        for (used_ms, expected) in [(10, Stall::Stuck), (0, Stall::None)] {
             let mut progress = Progress::default();
             for _ in 0..50 {
                 progress.add(Sample {
@@ -247,7 +262,9 @@ mod tests {
                     ..Sample::default()
                 });
             }
-            assert_eq!(progress.is_long_held(), expected);
+            assert_eq!(progress.stall, expected);
+            progress.add(Sample::default());
+            assert!(progress.stall < Stall::Stuck);
         }
     }
 
@@ -258,19 +275,19 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_is_stuck_from_some_used_time_without_a_tick_until_the_next_one() {
+    fn a_worker_is_stopped_from_some_used_time_without_a_tick_until_the_next_one() {
         let mut progress = Progress::default();
-        let mut is_stuck = |used, ticks| {
+        let mut is_stopped = |used, ticks| {
             progress.add(Sample {
-                elapsed: STUCK,
+                elapsed: STOPPED,
                 used,
                 ticks,
                 ..Sample::default()
             });
-            progress.is_stuck()
+            progress.stall == Stall::Stopped
         };
-        assert!(!is_stuck(Duration::ZERO, 0));
-        assert!(is_stuck(PATIENCE, 0));
-        assert!(!is_stuck(PATIENCE, 1));
+        assert!(!is_stopped(Duration::ZERO, 0));
+        assert!(is_stopped(PATIENCE, 0));
+        assert!(!is_stopped(PATIENCE, 1));
     }
 }
