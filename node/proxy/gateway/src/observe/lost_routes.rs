@@ -46,7 +46,10 @@ pub(crate) fn watch(
             sleep(LOOK_INTERVAL).await;
             let (config, recent) = (config.load_full(), Arc::clone(&recent));
             let looking = spawn_blocking(move || look(losses, &config, &recent));
-            losses = looking.await.unwrap_or_default();
+            losses = looking.await.unwrap_or_else(|_| {
+                troop_telemetry::background::retrying("lost routes cannot be found", &"the search panicked");
+                Vec::new()
+            });
         }
     });
 }
