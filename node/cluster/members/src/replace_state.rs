@@ -39,7 +39,14 @@ impl Cluster {
         tracing::warn!(%revision, "replaced the state of this edge by that of the cluster");
         // A lost revision in a report would end waits for the change that has its number now.
         if let Some(mut served) = self.served().cloned() {
-            let _ = timeout(SNAPSHOT_TIMEOUT, served.wait_for(|served| *served <= revision)).await;
+            let is_late = timeout(SNAPSHOT_TIMEOUT, served.wait_for(|served| *served <= revision))
+                .await
+                .is_err();
+            if is_late {
+                return Err(Status::deadline_exceeded(
+                    "the proxy does not serve the new state",
+                ));
+            }
         }
         Ok(())
     }
