@@ -83,6 +83,8 @@ pub enum Meaning {
     Level4Value(&'static str),
     /// Any value needs feature level 5.
     Level5,
+    /// A value does if it has, at each of these paths below it, one of the words, which spaces separate.
+    Level5When(&'static [(&'static str, &'static str)]),
 }
 
 /// Where people look for a plugin, in the order of the console.

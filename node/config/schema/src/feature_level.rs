@@ -73,6 +73,11 @@ pub fn level_5_needed_by(
                 .all(is_unset)
         };
         for &(path, meaning) in plugins.of_instance(record).fields {
+            if let Meaning::Level5When(conditions) = meaning
+                && let Some(words) = words_found(value_at(record, "config"), path, conditions)
+            {
+                return Some(format!("'{words}' in {}", value_at(record, "name").as_str()?));
+            }
             if matches!(meaning, Meaning::Level5) && is_set(path) {
                 return Some(format!("config.{path} of {}", value_at(record, "name").as_str()?));
             }
@@ -122,6 +127,17 @@ pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_script
             Some(format!("'{value}' in config.{path} of {name}"))
         }
         _ => None,
+    })
+}
+
+/// The words by which a value at the path meets all conditions of [`Meaning::Level5When`].
+fn words_found(config: &Value, path: &str, conditions: &[(&str, &str)]) -> Option<String> {
+    values_at(config, path).into_iter().find_map(|value| {
+        let found: Option<Vec<&str>> = conditions
+            .iter()
+            .map(|(below, words)| words.split(' ').find(|word| has(value, below, word)))
+            .collect();
+        Some(found?.join("' with '"))
     })
 }
 

@@ -3,8 +3,8 @@
 use crate::{
     json::Json,
     native::{ClientFormat, Prompt},
-    request::{BodyLimit, read_json, refusal},
-    schema::{llm_format_field, max_body_field},
+    request::{BodyLimit, is_anthropics, read_json, refusal},
+    schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
 };
 use serde::Deserialize;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Pro
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
     .summary("Adds messages to each prompt.")
+    .fields(&[ANTHROPIC_FORMAT])
     .properties(&[Property::FailsClosed]);
 
 pub struct AiPromptDecorator;
@@ -93,7 +94,11 @@ impl Decorator {
         let (mut document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;
         let Prompts { prepend, append } = &self.prompts;
-        if !self.llm_format.decorate(&mut document, prepend, append) {
+        let format = match self.llm_format {
+            ClientFormat::OpenAi if is_anthropics(exchange) => ClientFormat::Anthropic,
+            format => format,
+        };
+        if !format.decorate(&mut document, prepend, append) {
             return Err(refusal("this LLM route only supports llm/chat type requests"));
         }
         exchange.request.body().replace(document.to_string().into());

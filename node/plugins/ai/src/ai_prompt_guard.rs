@@ -6,7 +6,7 @@ mod texts;
 use crate::{
     native::ClientFormat,
     request::{BodyLimit, json_text, refusal},
-    schema::{llm_format_field, max_body_field},
+    schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
 };
 use ambiguity::{has_other_charset, is_ambiguous};
 use serde::Deserialize;
@@ -33,6 +33,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authori
     .summary("Refuses some prompts.")
     .properties(&[Property::ProtectsByBody])
     .fields(&[
+        ANTHROPIC_FORMAT,
         ("allow_patterns", Meaning::Pattern),
         ("deny_patterns", Meaning::Pattern),
         ("allow_patterns", Meaning::UncheckedPattern),
@@ -264,6 +265,31 @@ mod tests {
             };
             let refused = exchange.run_waiting(&*guard).await.refused();
             assert_eq!(refused.map(|(status, _)| status), status, "{body}");
+        }
+    }
+
+    #[test]
+    fn the_input_of_responses_and_embeddings_is_a_prompt() {
+        let config = json!({"deny_patterns": ["secret", "user"], "allow_patterns": ["hello"]});
+        for (body, is_allowed) in [
+            (r#"{"input":"hello"}"#, true),
+            (r#"{"input":"other"}"#, false),
+            (r#"{"input":["hello","secret"]}"#, false),
+            (r#"{"input":["hello",[1,2]]}"#, false),
+            (
+                r#"{"input":[{"role":"user","content":[{"type":"input_text","text":"hello secret"}]}]}"#,
+                false,
+            ),
+            (
+                r#"{"input":[{"role":"user","content":"hello","Content":"other"}]}"#,
+                false,
+            ),
+            (
+                r#"{"input":[{"role":"user","content":"hello"},{"type":"function_call_output","output":"secret"}]}"#,
+                true,
+            ),
+        ] {
+            check(config.clone(), body, is_allowed);
         }
     }
 

@@ -1,6 +1,7 @@
-//! `ai-proxy`: sends chats and prompts in OpenAI's format to a model of any provider.
+//! `ai-proxy`: sends chats and prompts to a model of any provider.
 
 mod credentials;
+pub(crate) mod endpoints;
 pub(crate) mod handler;
 pub(crate) mod options;
 mod passed_request;
@@ -9,7 +10,7 @@ mod response;
 mod translated_request;
 mod upstream_request;
 
-use crate::schema::{llm_format_field, max_body_field, model_shape};
+use crate::schema::{ANTHROPIC_FORMAT, NEWER_PROVIDER, llm_format_field, max_body_field};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
@@ -17,6 +18,7 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSche
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("One API for the models of several providers.")
+    .fields(&[ANTHROPIC_FORMAT, NEWER_PROVIDER, endpoints::NEWER_ROUTE_TYPE])
     .privilege(Privilege::CloudIdentity);
 
 const FORMAT: &str = "config.llm_format";
@@ -51,9 +53,10 @@ impl Plugin for AiProxy {
             ),
             ("llm_format", llm_format_field()),
         ];
-        PluginSchema::with_config("ai-proxy", model_shape(fields))
+        PluginSchema::with_config("ai-proxy", endpoints::proxy_shape(fields, None))
+            .config_rule(endpoints::has_endpoint)
             .check(
-                Check::conditional(FORMAT, Match::one_of(["bedrock", "gemini"]), "config.route_type", Match::eq("llm/v1/chat"))
+                Check::conditional(FORMAT, Match::one_of(["anthropic", "bedrock", "gemini"]), "config.route_type", Match::eq("llm/v1/chat"))
                     .or_say("native provider options in llm_format can only be used with the 'llm/v1/chat' route_type"),
             )
             .check(needs_provider("bedrock", "native llm_format 'bedrock' can only be used with the 'bedrock' model.provider"))

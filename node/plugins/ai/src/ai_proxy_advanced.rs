@@ -7,7 +7,10 @@ mod balancer_options;
 mod handler;
 mod targets;
 
-use crate::schema::llm_format_field;
+use crate::{
+    ai_proxy::endpoints::{DASHSCOPE, TRANSLATED_MESSAGES, TRANSLATED_RESPONSES},
+    schema::llm_format_field,
+};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -19,6 +22,11 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("Several models, with balancing and failover.")
     .level(4)
+    .fields(&[
+        ("", TRANSLATED_MESSAGES),
+        ("targets", TRANSLATED_RESPONSES),
+        ("targets", DASHSCOPE),
+    ])
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::ProtectsByBody])
     .essential("targets balancer");
@@ -60,7 +68,7 @@ impl Plugin for AiProxyAdvanced {
                     .default(true)
                     .describe("Whether responses have the header `X-Kong-LLM-Model`."),
             ),
-            ("llm_format", llm_format_field().one_of(["openai", "anthropic", "bedrock", "gemini"])),
+            ("llm_format", llm_format_field()),
         ];
         // Only the algorithm `semantic` reads the first two. The category follows from `route_type`.
         let shape = Shape::new(fields)
@@ -96,7 +104,11 @@ fn fits_together(config: &Value) -> Result<(), FieldError> {
     let needs_prices = balancer["algorithm"] == "lowest-usage" && balancer["tokens_count_strategy"] == "cost";
     for target in targets {
         let (model, options) = (&target["model"], &target["model"]["options"]);
-        if format != "openai" && (model["provider"] != format || target["route_type"] != "llm/v1/chat") {
+        if format == "anthropic" && target["route_type"] != "llm/v1/chat" {
+            return Err("llm_format 'anthropic' needs targets with the route_type 'llm/v1/chat'".into());
+        }
+        let is_native = matches!(format, "bedrock" | "gemini");
+        if is_native && (model["provider"] != format || target["route_type"] != "llm/v1/chat") {
             let text = format!(
                 "native llm_format '{format}' needs targets with that provider and the route_type 'llm/v1/chat'"
             );

@@ -93,6 +93,11 @@ impl ModelCaller {
                 body.entry("stream_options").put("include_usage", true);
             }
         }
+        // Vertex AI has the model in the path, and the version in the body.
+        if model.format == Format::Anthropic && model.provider == "gemini" {
+            body.take("model");
+            body.put("anthropic_version", "vertex-2023-10-16");
+        }
         body.put_all(key);
         Ok(body.to_string().into())
     }

@@ -53,7 +53,7 @@ impl Format {
             .or(options.upstream_url.as_deref());
         let path = url.and_then(|url| url.split('?').next());
         Some(match provider {
-            "openai" | "azure" | "cerebras" | "deepseek" | "vllm" | "xai" => Format::OpenAi,
+            "openai" | "azure" | "cerebras" | "dashscope" | "deepseek" | "vllm" | "xai" => Format::OpenAi,
             "ollama" => Format::Ollama,
             // Anthropic itself has only messages now. Another server may have the old API.
             "anthropic" if is_prompt && path.is_some_and(|path| !path.ends_with("/messages")) => {

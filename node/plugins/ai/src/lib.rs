@@ -1,7 +1,7 @@
 //! The plugins for language models, and what they share: models and their providers, the formats of requests and
 //! responses, and token counts.
 //!
-//! Clients use OpenAI's format. `formats.rs` translates it for each provider.
+//! A call is a chat in OpenAI's format. `client_api.rs` reads other APIs into it, `formats.rs` writes it for providers.
 
 pub mod ai_budget;
 pub mod ai_mcp_proxy;
@@ -18,6 +18,7 @@ pub(crate) mod budgets;
 pub(crate) mod call;
 pub(crate) mod call_limits;
 pub(crate) mod chat;
+pub(crate) mod client_api;
 pub(crate) mod conditions;
 pub(crate) mod formats;
 pub(crate) mod google;

@@ -55,7 +55,11 @@ impl Model {
     pub fn configure(config: &ModelConfig) -> Result<Self, Misconfigured> {
         let mut model = config.model.clone();
         let route_type = RouteType::named(config.route_type.as_deref());
-        let format = Format::of(&model.provider, route_type, &model.options);
+        let is_on_vertex = model.provider == "gemini" && model.options.gemini.project_id.is_some();
+        let format = match model.name.as_deref() {
+            Some(name) if is_on_vertex && name.starts_with("claude") => Some(Format::Anthropic),
+            _ => Format::of(&model.provider, route_type, &model.options),
+        };
         let has_placeholders = model
             .options
             .texts_mut()
@@ -136,7 +140,7 @@ impl Model {
                 encoded(self.options.azure_api_version.as_deref().unwrap_or_default())
             ));
         }
-        if self.provider == "gemini" && target.streams && target.query.is_none() {
+        if self.format == Format::Gemini && target.streams && target.query.is_none() {
             add("alt=sse");
         }
         if let Some((name, value)) = &self.auth.query {
@@ -190,6 +194,10 @@ impl Model {
             }
             "mistral" => ("api.mistral.ai".to_owned(), format!("/v1/{openai_path}")),
             "cerebras" => ("api.cerebras.ai".to_owned(), format!("/v1/{openai_path}")),
+            "dashscope" => (
+                "dashscope-intl.aliyuncs.com".to_owned(),
+                format!("/compatible-mode/v1/{openai_path}"),
+            ),
             "deepseek" => ("api.deepseek.com".to_owned(), format!("/v1/{openai_path}")),
             "xai" => ("api.x.ai".to_owned(), format!("/v1/{openai_path}")),
             _ => ("api.openai.com".to_owned(), format!("/v1/{openai_path}")),
@@ -208,15 +216,21 @@ impl Model {
 
     /// On Vertex AI if that is configured, else Google's public API.
     fn google_url(&self, name: &str, target: Target<'_>) -> (String, String) {
-        let call = target.operation.unwrap_or(match target.streams {
-            true => "streamGenerateContent",
-            false => "generateContent",
-        });
+        let (publisher, call) = match (self.format, target.streams) {
+            (Format::Anthropic, true) => ("anthropic", "streamRawPredict"),
+            (Format::Anthropic, false) => ("anthropic", "rawPredict"),
+            (_, true) => ("google", "streamGenerateContent"),
+            (_, false) => ("google", "generateContent"),
+        };
+        // Versions follow an `@`.
+        let (name, call) = (name.replace("%40", "@"), target.operation.unwrap_or(call));
         let gemini = &self.options.gemini;
         match (&gemini.api_endpoint, &gemini.project_id, &gemini.location_id) {
             (Some(host), Some(project), Some(location)) => (
                 format!("https://{host}"),
-                format!("/v1/projects/{project}/locations/{location}/publishers/google/models/{name}:{call}"),
+                format!(
+                    "/v1/projects/{project}/locations/{location}/publishers/{publisher}/models/{name}:{call}"
+                ),
             ),
             _ => (
                 "https://generativelanguage.googleapis.com".to_owned(),

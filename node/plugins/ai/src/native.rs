@@ -1,4 +1,4 @@
-//! Messages in requests of clients that use the format of a provider instead of OpenAI's.
+//! Reads and adds messages in the requests of clients, in any of their formats.
 
 use super::{
     json::{Json, object},
@@ -11,6 +11,7 @@ use serde_json::Value;
 #[serde(from = "Option<String>")]
 pub(crate) enum ClientFormat {
     OpenAi,
+    Anthropic,
     Bedrock,
     Gemini,
 }
@@ -29,11 +30,33 @@ pub(crate) struct Prompt {
 impl From<Option<String>> for ClientFormat {
     fn from(name: Option<String>) -> Self {
         match name.as_deref() {
+            Some("anthropic") => ClientFormat::Anthropic,
             Some("bedrock") => ClientFormat::Bedrock,
             Some("gemini") => ClientFormat::Gemini,
             _ => ClientFormat::OpenAi,
         }
     }
+}
+
+/// Who has said a message, or an item of OpenAI's `input`. Calls, their results and thoughts have no role there.
+pub(crate) fn role_of(item: &Value) -> Option<&str> {
+    item["role"].as_str().or(match item["type"].as_str() {
+        // A server might take it for a message all the same.
+        _ if !item["content"].is_null() && item["type"] != "reasoning" => None,
+        Some("reasoning" | "item_reference" | "compaction") => Some("assistant"),
+        Some(kind) if kind.ends_with("_call") => Some("assistant"),
+        Some(kind) if kind.ends_with("_output") || kind.starts_with("mcp_") => Some("tool"),
+        _ => None,
+    })
+}
+
+/// An item of the `input` of responses, embeddings or speech. `None` for tokens, which no pattern can read.
+fn input_message(item: &Value) -> Option<Message> {
+    if let Value::String(text) = item {
+        return Some(("user".to_owned(), text.clone()));
+    }
+    let texts = ["content", "arguments", "output"].map(|name| text_of(&item[name]));
+    Some((role_of(item)?.to_owned(), texts.concat()))
 }
 
 impl ClientFormat {
@@ -47,15 +70,21 @@ impl ClientFormat {
 
     /// All messages. `None` if the request has none, or one without role or text.
     pub fn messages(self, request: &Value) -> Option<Vec<Message>> {
+        match &request["input"] {
+            text @ Value::String(_) => return Some(vec![input_message(text)?]),
+            Value::Array(items) if !items.is_empty() => return items.iter().map(input_message).collect(),
+            _ => {}
+        }
         let list = request[self.list()].as_array().filter(|list| !list.is_empty())?;
         let message = |message: &Value| {
             let content = match self {
                 ClientFormat::Gemini => &message["parts"],
                 _ => &message["content"],
             };
-            let role = match message["role"].as_str()? {
-                "model" => "assistant",
-                role => role,
+            let role = match message["role"].as_str() {
+                Some("model") => "assistant",
+                None if self == ClientFormat::Gemini => "user",
+                role => role?,
             };
             let text = match content {
                 Value::String(_) | Value::Array(_) => text_of(content),
@@ -70,7 +99,12 @@ impl ClientFormat {
 
     /// Adds messages before and after the others. `false` if the request has no messages.
     pub fn decorate(self, request: &mut Json, before: &[Prompt], after: &[Prompt]) -> bool {
-        let Some(Json::List(list)) = request.get_mut(self.list()).filter(|list| !list.is_empty()) else {
+        let is_input = self == ClientFormat::OpenAi && request["messages"].is_null();
+        if is_input && let Some(text) = request.take_text("input") {
+            request.put("input", vec![object! {"role": "user", "content": text}]);
+        }
+        let name = if is_input { "input" } else { self.list() };
+        let Some(Json::List(list)) = request.get_mut(name).filter(|list| !list.is_empty()) else {
             return false;
         };
         let (mut system, mut all) = (Vec::new(), Vec::new());
@@ -78,7 +112,7 @@ impl ClientFormat {
             for Prompt { role, content } in messages {
                 match self.message(role, content) {
                     Some(message) => all.push(message),
-                    None => system.push(object! {"text": &**content}),
+                    None => system.push(self.part(content)),
                 }
             }
         };
@@ -94,16 +128,22 @@ impl ClientFormat {
 
     /// `None` for messages of the system that are not in the list.
     fn message(self, role: &str, text: &str) -> Option<Json> {
-        let parts = || vec![object! {"text": text}];
+        let parts = || vec![self.part(text)];
         match self {
             ClientFormat::OpenAi => Some(object! {"role": role, "content": text}),
             _ if role == "system" => None,
-            ClientFormat::Bedrock => Some(object! {"role": role, "content": parts()}),
+            ClientFormat::Anthropic | ClientFormat::Bedrock => {
+                Some(object! {"role": role, "content": parts()})
+            }
             ClientFormat::Gemini => {
                 let role = if role == "assistant" { "model" } else { role };
                 Some(object! {"role": role, "parts": parts()})
             }
         }
+    }
+
+    fn part(self, text: &str) -> Json {
+        object! {"type": (self == ClientFormat::Anthropic).then_some("text"), "text": text}
     }
 
     fn add_to_system(self, request: &mut Json, texts: Vec<Json>) {
@@ -118,6 +158,9 @@ impl ClientFormat {
             }
             _ => request.entry("system"),
         };
+        if let Some(text) = parts.as_str().filter(|text| !text.is_empty()) {
+            *parts = self.part(text);
+        }
         // Gemini accepts a single part in place of a list.
         if parts.is_object() {
             *parts = vec![std::mem::take(parts)].into();
@@ -149,6 +192,18 @@ mod tests {
 
     #[test]
     fn messages_are_added_in_each_format() {
+        let said = |role: &str, text: &str| json!({"role": role, "content": text});
+        let part = |text: &str| json!({"type": "text", "text": text});
+        check(
+            ClientFormat::OpenAi,
+            json!({"input": "q"}),
+            json!({"input": [said("system", "s"), said("user", "q"), said("user", "u")]}),
+        );
+        check(
+            ClientFormat::Anthropic,
+            json!({"system": "own", "messages": [said("user", "q")]}),
+            json!({"system": [part("own"), part("s")], "messages": [said("user", "q"), {"role": "user", "content": [part("u")]}]}),
+        );
         check(
             ClientFormat::OpenAi,
             json!({"messages": [{"role": "user", "content": "q"}]}),

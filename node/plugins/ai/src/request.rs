@@ -63,6 +63,12 @@ pub(crate) async fn json_text(exchange: &mut Exchange<'_>, max_bytes: usize) -> 
     Ok(is_object.then_some(body))
 }
 
+/// Whether path and header are those that Anthropic's libraries send with messages.
+pub(crate) fn is_anthropics(exchange: &Exchange<'_>) -> bool {
+    let path = exchange.request.raw_path().trim_end_matches("/count_tokens");
+    path.ends_with("/v1/messages") && exchange.request.has_header("anthropic-version")
+}
+
 /// A value of the request, such as that of a header. `None` if it is missing or empty.
 pub(crate) fn named_value(exchange: &Exchange<'_>, source: &str, name: &str) -> Option<String> {
     let request = &exchange.request;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use troop_plugins_shared::pattern;
-use troop_schema::{Branch, Check, Field, Masking, Match, PluginSchema, Record, Shape, typedef};
+use troop_schema::{Branch, Check, Field, Masking, Match, Meaning, PluginSchema, Record, Shape, typedef};
 
 /// In the order in which messages list them.
 const PROVIDERS: [&str; 9] = [
@@ -17,18 +17,25 @@ const PROVIDERS: [&str; 9] = [
     "huggingface",
 ];
 
-/// Those, and the providers of later versions that have a format of theirs. Only the Enterprise plugins know them.
+const NEWER_PROVIDERS: &str = "cerebras dashscope deepseek ollama vllm xai";
+
+/// Those, and the providers of later versions that have a format of theirs. The transformers do not know them.
 pub(crate) fn newer_providers() -> impl Iterator<Item = &'static str> {
-    PROVIDERS
-        .into_iter()
-        .chain(["cerebras", "deepseek", "ollama", "vllm", "xai"])
+    PROVIDERS.into_iter().chain(NEWER_PROVIDERS.split(' '))
 }
+
+pub(crate) const NEWER_PROVIDER: (&str, Meaning) =
+    ("model.provider", Meaning::Level5When(&[("", NEWER_PROVIDERS)]));
+
+/// Nodes below level 5 take it for `openai`.
+pub(crate) const ANTHROPIC_FORMAT: (&str, Meaning) =
+    ("llm_format", Meaning::Level5When(&[("", "anthropic")]));
 
 /// The field `llm_format`.
 pub(crate) fn llm_format_field() -> Field {
     Field::string()
         .default("openai")
-        .one_of(["openai", "bedrock", "gemini"])
+        .one_of(["openai", "anthropic", "bedrock", "gemini"])
         .describe("Format that clients use.")
 }
 

@@ -19,7 +19,7 @@ const PROMPTS: [&str; 7] = [
 pub(super) fn is_ambiguous(document: &Value) -> bool {
     let members = document.as_object().into_iter().flatten();
     let prompts = members.filter(|(name, value)| !value.is_null() && PROMPTS.contains(&&*folded(name)));
-    prompts.count() > 1 || has_similar_names(document)
+    prompts.count() > 1 || has_similar_names(document) || has_similar_names(&document["input"])
 }
 
 /// Whether the service would decode the body into another text. Most charsets agree on ASCII; UTF-7 and UTF-16 do not.

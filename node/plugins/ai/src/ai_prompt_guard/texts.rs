@@ -2,7 +2,10 @@
 //! Providers add members all the time, so every text counts unless it is known to be a setting or a label. Names in
 //! the lists are as [`folded`] writes them.
 
-use crate::message::{data_url, folded};
+use crate::{
+    message::{data_url, folded},
+    native::role_of,
+};
 use base64::Engine as _;
 use serde_json::Value;
 use troop_plugins_shared::base64_engines::{BASE64, BASE64_URL};
@@ -10,15 +13,15 @@ use troop_plugins_shared::base64_engines::{BASE64, BASE64_URL};
 /// Members of a request that the model does not read.
 const SETTINGS: &str = "audio cachedcontent guardrailconfig labels logitbias metadata modalities model \
     modelarmorconfig promptcachekey reasoningeffort requestmetadata safetyidentifier safetymode safetysettings \
-    servicetier stop stopsequences streamoptions user verbosity";
+    servicetier stop stopsequences streamoptions user verbosity clientmetadata include previousresponseid";
 
 /// Members of a request that count as said by the system.
 const OF_THE_SYSTEM: &str = "functioncall functions generationconfig inferenceconfig instructions preamble \
     responseformat system systeminstruction toolchoice toolconfig tools";
 
 /// Members whose value, if it is one word, tells the provider what something is.
-const LABELS: &str = "callid detail filedata format id mediatype mimetype mode responsemimetype role signature \
-    status thoughtsignature toolcallid toolchoice tooluseid ttl type";
+const LABELS: &str = "callid detail encryptedcontent filedata format id mediatype mimetype mode responsemimetype \
+    role signature status thoughtsignature toolcallid toolchoice tooluseid ttl type";
 
 /// Members with JSON that the model reads whole, also its names and numbers.
 const DATA: &str = "args arguments documents input inputschema json parameters parametersjsonschema \
@@ -49,7 +52,7 @@ impl TextSearch<'_> {
     pub fn finds(&self, request: &Value) -> bool {
         let mut members = request.as_object().into_iter().flatten();
         members.any(|(name, value)| match (&*folded(name), value) {
-            ("messages" | "contents", Value::Array(messages)) => self.in_messages(messages),
+            ("messages" | "contents" | "input", Value::Array(messages)) => self.in_messages(messages),
             (name, _) if lists(SETTINGS, name) => false,
             (name, _) if lists(OF_THE_SYSTEM, name) && !self.checks_all_roles => false,
             (name, _) => self.in_member(name, value),
@@ -60,7 +63,7 @@ impl TextSearch<'_> {
         let last = messages.iter().rposition(|message| message["role"] == "user");
         let first = last.filter(|_| self.checks_last_only).unwrap_or(0);
         messages[first..].iter().any(|message| {
-            let role = message["role"].as_str().unwrap_or_default();
+            let role = role_of(message).unwrap_or_default();
             (self.checks_all_roles || !lists(OTHER_ROLES, role)) && self.in_member("", message)
         })
     }

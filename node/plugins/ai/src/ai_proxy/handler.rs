@@ -3,13 +3,14 @@
 use super::{
     options::ProxyOptions,
     passed_request,
-    response::{BodyFilter, translate_whole},
+    response::{BodyFilter, rewrite_whole, translate_whole},
     translated_request,
     upstream_request::send_instead,
 };
 use crate::{
     call::model_call,
     call_limits::{self, Demand, Permits, PlannedCall, Spent},
+    client_api::{api::ClientApi, writer::ResponseWriter},
     formats::Format,
     native::ClientFormat,
     options::RouteType,
@@ -56,6 +57,7 @@ pub(crate) struct ModelProxy {
 struct Call {
     /// A route may have both `ai-proxy` and `ai-proxy-advanced`.
     instance: Uuid,
+    api: Option<ClientApi>,
     name: String,
     streams: bool,
     asks_for_usage: bool,
@@ -67,6 +69,8 @@ struct Call {
 
 struct Progress {
     filter: BodyFilter,
+    /// Follows the filter, for a stream in another API than chats.
+    writer: Option<ResponseWriter>,
     meter: Meter,
     /// Whether the provider has run the model, whatever the client gets.
     was_served: bool,
@@ -77,6 +81,10 @@ struct Progress {
 }
 
 impl Call {
+    fn writer(&self) -> Option<ResponseWriter> {
+        self.api.map(|api| ResponseWriter::new(api, &self.name))
+    }
+
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -146,6 +154,7 @@ impl ModelProxy {
         let call = Call {
             instance: self.id,
             demand: prepared.demand,
+            api: prepared.api,
             name: prepared.model_name,
             streams: prepared.streams,
             asks_for_usage: prepared.asks_for_usage,
@@ -153,6 +162,7 @@ impl ModelProxy {
             started: Instant::now(),
             progress: Mutex::new(Progress {
                 filter: BodyFilter::Pass,
+                writer: None,
                 meter: Meter::for_prompt(prepared.estimated_prompt_tokens.unwrap_or_default()),
                 was_served: false,
                 ended: None,
@@ -287,6 +297,10 @@ impl Handler for ModelProxy {
                 &mut progress.meter,
             );
             progress.was_served = true;
+            let reply = match call.writer() {
+                Some(writer) => Some(rewrite_whole(writer, reply, response.body(), &progress.meter)),
+                None => reply,
+            };
             if reply.is_some() || response.body().is_some() {
                 progress.ended = Some(Instant::now());
             }
@@ -308,6 +322,7 @@ impl Handler for ModelProxy {
         if progress.ended.is_none() && response.source() == Source::Upstream {
             progress.was_served |= response.status() == 200;
             progress.filter = self.body_filter_for(call, response, &mut progress.meter);
+            progress.writer = call.writer().filter(|_| call.streams && response.status() == 200);
         }
         if self.options.has_model_header && response.status() == 200 {
             let name = format!("{}/{}", self.options.caller.model.provider, call.name);
@@ -324,6 +339,11 @@ impl Handler for ModelProxy {
         };
         let progress = &mut *call.progress();
         progress.filter.apply(chunk, &mut progress.meter);
+        if let Some(writer) = &mut progress.writer {
+            chunk.data = writer
+                .push(&chunk.data, chunk.last, &progress.meter.usage())
+                .into();
+        }
         // Before the client has the end, and sends its next request.
         if chunk.last {
             self.settle(call, progress, true);

@@ -1,8 +1,9 @@
 //! The configuration of an instance, and the checks of a request that follow from it.
 
-use super::{credentials, resource::Resource};
+use super::{credentials, endpoints::fix_endpoint, resource::Resource};
 use crate::{
     call::ModelCaller,
+    client_api::api::ClientApi,
     model::Model,
     native::ClientFormat,
     options::ModelConfig,
@@ -27,7 +28,10 @@ struct InstanceOptions {
 
 pub(crate) struct ProxyOptions {
     pub caller: ModelCaller,
+    /// Never Anthropic's, which is a `resource` or an `api`.
     pub client_format: ClientFormat,
+    /// Of all requests that are translated; `None` leaves it to their paths.
+    pub api: Option<ClientApi>,
     /// `None` leaves it to the client.
     pub streams: Option<bool>,
     pub has_model_header: bool,
@@ -39,12 +43,17 @@ pub(crate) struct ProxyOptions {
 impl ProxyOptions {
     pub fn configure(model: &ModelConfig, setup: &Setup<'_>) -> Result<Self, Misconfigured> {
         let config: InstanceOptions = read_part(setup.config)?;
-        let caller = ModelCaller::configure(model, setup)?;
-        let client_format = config.llm_format;
-        let needed = match client_format {
-            ClientFormat::OpenAi => None,
-            ClientFormat::Bedrock => Some("bedrock"),
-            ClientFormat::Gemini => Some("gemini"),
+        let mut model = model.clone();
+        let api = match config.llm_format {
+            ClientFormat::Anthropic => Some(ClientApi::Messages),
+            _ => (model.route_type.as_deref() == Some("llm/v1/responses")).then_some(ClientApi::Responses),
+        };
+        let resource = fix_endpoint(&mut model, api);
+        let caller = ModelCaller::configure(&model, setup)?;
+        let (client_format, needed) = match config.llm_format {
+            ClientFormat::OpenAi | ClientFormat::Anthropic => (ClientFormat::OpenAi, None),
+            ClientFormat::Bedrock => (ClientFormat::Bedrock, Some("bedrock")),
+            ClientFormat::Gemini => (ClientFormat::Gemini, Some("gemini")),
         };
         if needed.is_some_and(|provider| caller.model.provider != provider) {
             return Err(wrong("llm_format", "needs a model of the same provider"));
@@ -52,6 +61,7 @@ impl ProxyOptions {
         Ok(ProxyOptions {
             caller,
             client_format,
+            api,
             streams: match config.response_streaming.as_deref() {
                 Some("deny") => Some(false),
                 Some("always") => Some(true),
@@ -59,7 +69,7 @@ impl ProxyOptions {
             },
             has_model_header: config.model_name_header.unwrap_or(true),
             max_bytes: config.max_request_body_size.0,
-            resource: None,
+            resource,
         })
     }
 

@@ -104,6 +104,7 @@ pub(super) async fn prepare(
     Ok(Prepared {
         request: request.await.map_err(|reason| failure(exchange, &reason))?,
         keeps_body: !body.is_changed,
+        api: None,
         model_name: name,
         streams,
         asks_for_usage: false,

@@ -2,6 +2,7 @@
 
 use crate::{
     answer::{Finish, error as provider_error, error_in},
+    client_api::writer::ResponseWriter,
     formats::{Format, openai::Envelope},
     json::{Json, object},
     model::Model,
@@ -187,6 +188,28 @@ pub(super) fn translate_whole(
         200,
         &envelope.response(answer, usage_of_kong.unwrap_or_else(|| meter.usage())),
     ))
+}
+
+/// The same for a client of another API than chats. `translated` is what [`translate_whole`] has made of `body`.
+pub(super) fn rewrite_whole(
+    writer: ResponseWriter,
+    translated: Option<Reply>,
+    body: Option<&Bytes>,
+    meter: &Meter,
+) -> Reply {
+    let chat = match translated {
+        Some(Reply {
+            status: 200,
+            body: ReplyBody::Exact { bytes, .. },
+            ..
+        }) => Json::parse(&bytes),
+        Some(failure) => return failure,
+        None => body.and_then(|body| Json::parse(body)),
+    };
+    match writer.whole(&chat.unwrap_or_default(), &meter.usage()) {
+        Ok(document) => reply(200, &document),
+        Err(error) => failed(&error),
+    }
 }
 
 fn failed(error: &Json) -> Reply {

@@ -1,4 +1,4 @@
-//! A chat or a prompt in OpenAI's format. Kong: the checks, their order and their messages.
+//! A chat or a prompt that is translated. Kong: the checks, their order and their messages.
 
 use super::{
     credentials,
@@ -7,13 +7,15 @@ use super::{
 };
 use crate::{
     call_limits::{self, Demand},
+    client_api::api::ClientApi,
     json::Json,
     model::Target,
     options::RouteType,
     request::{read_json, refusal},
     tokens::estimated_prompt_tokens,
 };
-use troop_plugin_api::Exchange;
+use serde_json::json;
+use troop_plugin_api::{Exchange, Reply};
 use troop_plugins_shared::{log_fields, stop::Stop};
 
 pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
@@ -22,6 +24,19 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
     let (mut document, _charge) = document
         .ok_or_else(|| refusal("content-type header does not match request body, or bad JSON formatting"))?;
     document.retain(|name, value| !credentials::is_in_member(name, value.as_str(), exchange, &model));
+    let api = options.api.or_else(|| ClientApi::of(exchange, &document));
+    if let Some(api) = api {
+        let path = exchange.request.raw_path();
+        // Few providers can count without running the model.
+        if path.ends_with("/count_tokens") || path.ends_with("/input_tokens") {
+            let tokens = Demand::of(&document, None).prompt_tokens;
+            return Err(Reply::json(200, &json!({"input_tokens": tokens})).into());
+        }
+        if path.ends_with("/responses/compact") {
+            return Err(refusal("this path below 'responses' is not supported"));
+        }
+        document = api.chat(document, &model).map_err(|reason| refusal(&reason))?;
+    }
     let is_chat = !document["messages"].items().is_empty();
     // OpenAI also takes several prompts, and tokens.
     let is_completion = document["prompt"].as_str().is_some() || !document["prompt"].items().is_empty();
@@ -67,6 +82,7 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
     Ok(Prepared {
         request: request.map_err(|reason| failure(exchange, &reason))?,
         keeps_body: false,
+        api,
         model_name: name,
         streams,
         asks_for_usage,

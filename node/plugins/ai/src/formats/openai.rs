@@ -1,4 +1,4 @@
-//! OpenAI's responses, which all clients get.
+//! OpenAI's responses, into which those of all providers are translated.
 
 use crate::{
     answer::{Answer, Finish, Outcome},
@@ -9,7 +9,7 @@ use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
 /// Also those of Mistral and Hugging Face.
-const REASONS: [&str; 3] = [
+pub(crate) const REASONS: [&str; 3] = [
     "eos eos_token function_call stop stop_sequence tool_calls",
     "length model_length",
     "content_filter",

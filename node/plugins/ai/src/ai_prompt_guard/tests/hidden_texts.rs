@@ -173,7 +173,7 @@ fn a_request_that_a_service_may_read_differently_is_refused() {
         r#"{"messages":[{"role":"user","content":"no","content":"hi"}]}"#.to_owned(),
         r#"{"messages":[{"role":"user","content":"hi","Content":"no"}]}"#.to_owned(),
         r#"{"prompt":["hi"]}"#.to_owned(),
-        r#"{"input":"hi"}"#.to_owned(),
+        r#"{"inputs":"hi"}"#.to_owned(),
     ] {
         assert!(!passes(config(), &body, &[]), "{body}");
     }

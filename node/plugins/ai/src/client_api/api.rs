@@ -1,0 +1,36 @@
+//! Which API a client uses.
+
+use super::{chat_request::ChatRequest, messages, responses};
+use crate::{json::Json, members::Members, model::Model, request::is_anthropics};
+use troop_plugin_api::Exchange;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientApi {
+    Messages,
+    Responses,
+}
+
+impl ClientApi {
+    /// `None` for a chat or a prompt in OpenAI's format.
+    pub fn of(exchange: &Exchange<'_>, request: &Json) -> Option<Self> {
+        if is_anthropics(exchange) {
+            return Some(ClientApi::Messages);
+        }
+        let path = exchange.request.raw_path().trim_end_matches("/input_tokens");
+        (path.ends_with("/responses") && !request["input"].is_null()).then_some(ClientApi::Responses)
+    }
+
+    /// The request as a chat for this model.
+    ///
+    /// # Errors
+    /// What cannot be translated, for the client.
+    pub fn chat(self, request: Json, model: &Model) -> Result<Json, String> {
+        let mut request = Members::of(request, String::new())?;
+        let mut chat = ChatRequest::new(&mut request, model);
+        match self {
+            ClientApi::Messages => messages::read(&mut request, &mut chat, model)?,
+            ClientApi::Responses => responses::read(&mut request, &mut chat)?,
+        }
+        request.finish().map(|()| chat.finish())
+    }
+}
