@@ -35,6 +35,21 @@ pub(crate) struct Tokens {
     /// Whether this node cannot check the access token.
     #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_opaque: bool,
+    /// When the provider returned them; 0 if that is not known.
+    #[serde(rename = "t", default)]
+    pub issued_s: u64,
+    /// Whether the last renewal left the refresh token as it was.
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_refresh: bool,
+}
+
+impl Tokens {
+    /// When they are to be renewed: a second early, so that the access token is still valid when it reaches the service.
+    pub fn due_s(&self) -> Option<u64> {
+        let ends_s = self.ends_s?;
+        let has_margin = self.refresh.is_some() && ends_s > self.issued_s + 1;
+        Some(ends_s - u64::from(has_margin))
+    }
 }
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -109,12 +124,15 @@ impl ProviderCalls<'_> {
         let id = text("id_token");
         // Entra ID for customers (B2C) returns no access token for the scope `openid` alone.
         let access = text("access_token").or_else(|| id.is_some().then(String::new));
+        let issued_s = now_s();
         Ok(Tokens {
             access: access.ok_or_else(|| failed("the response has no access token"))?,
             refresh: text("refresh_token"),
             id,
-            ends_s: lifetime.map(|lifetime| now_s().saturating_add(lifetime)),
+            ends_s: lifetime.map(|lifetime| issued_s.saturating_add(lifetime)),
             is_opaque: false,
+            issued_s,
+            keeps_refresh: false,
         })
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct Engine {
     pub subjects: SecretCache<Outcome>,
     pub sessions: SecretCache<Arc<OpenSession>>,
     pub session_storage: SessionStorage,
-    /// Tokens by the refresh token that they replaced: requests with the old cookie may still come.
+    /// Tokens by those that they replaced: requests with the old cookie may still come.
     pub renewed: SecretCache<Tokens>,
     pub renewals: SharedCalls<Result<Tokens, NotRenewed>>,
     /// Where the nodes agree on who renews tokens; `None` if sessions have none to renew.
@@ -389,7 +389,7 @@ impl Engine {
         // Some providers have access tokens in a format that only their own services can check.
         match rules.verify(&tokens.access, provider, &secrets).await {
             Ok(access) => {
-                tokens.ends_s = tokens.ends_s.or_else(|| time(&access, "exp"));
+                tokens.ends_s = tokens.ends_s.into_iter().chain(time(&access, "exp")).min();
                 claims.access = access;
             }
             Err(_) => tokens.is_opaque = true,

@@ -34,13 +34,31 @@ const LEASE_MARGIN: Duration = Duration::from_secs(5);
 
 impl Engine {
     pub async fn renewed_tokens(self: &Arc<Self>, session: &Session) -> Result<Tokens, NotRenewed> {
+        let (mut session, began_s) = (session.clone(), now_s());
+        // An old cookie may be several renewals behind. Each of those that are remembered lasted a second at least.
+        for _ in 0..=RENEWED_S {
+            let mut tokens = self.next_tokens(&session).await?;
+            tokens.keeps_refresh = tokens.refresh == session.tokens.refresh;
+            let is_outdated = tokens
+                .due_s()
+                .is_some_and(|due_s| tokens.issued_s < due_s && due_s <= began_s);
+            if !is_outdated {
+                return Ok(tokens);
+            }
+            session.tokens = tokens;
+        }
+        Err(NotRenewed::Failed("all renewed tokens have expired".to_owned()))
+    }
+
+    /// The tokens that follow those of the session, whenever they were made.
+    async fn next_tokens(self: &Arc<Self>, session: &Session) -> Result<Tokens, NotRenewed> {
         let refresh = session
             .tokens
             .refresh
             .clone()
             .filter(|_| self.options.session.expiry == TokenExpiry::Renews);
         let refresh = refresh.ok_or(NotRenewed::Ended)?;
-        let key = self.renewed.hash("refresh", &[&refresh]);
+        let key = self.renewed.hash("refresh", &[&renewal_name(&session.tokens)]);
         if let Some(found) = self.renewed.get(key) {
             return Ok(found.value.clone());
         }
@@ -72,7 +90,7 @@ impl Engine {
         let Some(storage) = agreement else {
             return self.renew(session, refresh).await;
         };
-        let hash = digest(&SHA256, format!("refresh\0{refresh}").as_bytes());
+        let hash = digest(&SHA256, renewal_name(&session.tokens).as_bytes());
         let key = URL_SAFE_NO_PAD.encode(hash);
         let (provider, _) = self.provider().await?;
         let lease = provider.http().timeout() + LEASE_MARGIN;
@@ -168,6 +186,15 @@ impl Engine {
         tokens.refresh = tokens.refresh.or_else(|| Some(refresh.to_owned()));
         tokens.id = tokens.id.or_else(|| session.tokens.id.clone());
         Ok(tokens)
+    }
+}
+
+/// What tells the renewal of these tokens from all others, on all nodes. A refresh token does only if it changes.
+fn renewal_name(tokens: &Tokens) -> String {
+    let refresh = tokens.refresh.as_deref().unwrap_or_default();
+    match tokens.keeps_refresh {
+        true => format!("refresh\0{refresh}\0{}\0{}", tokens.access, tokens.issued_s),
+        false => format!("refresh\0{refresh}"),
     }
 }
 

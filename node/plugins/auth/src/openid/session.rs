@@ -71,7 +71,8 @@ impl OpenSession {
     /// Whether the session cannot go on with these tokens.
     pub fn needs_tokens(&self, expiry: TokenExpiry, now_s: u64) -> bool {
         let ends_s = match expiry {
-            TokenExpiry::Renews | TokenExpiry::Ends => self.session.tokens.ends_s,
+            TokenExpiry::Renews => self.session.tokens.due_s(),
+            TokenExpiry::Ends => self.session.tokens.ends_s,
             TokenExpiry::EndsWithIdToken => time(&self.subject.claims.id, "exp"),
             TokenExpiry::Ignored => None,
         };

@@ -269,7 +269,8 @@ impl State {
                 }
                 id_claims["nonce"] = asked["nonce"].clone().into();
             }
-            // Each refresh token is valid once.
+            "refresh_token" if form["refresh_token"] == "refresh-lasting" => {}
+            // Each other refresh token is valid once.
             "refresh_token" if form["refresh_token"] == format!("refresh-{}", self.refreshes) => {
                 self.refreshes += 1;
             }

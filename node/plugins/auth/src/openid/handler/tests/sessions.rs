@@ -12,6 +12,7 @@ use std::{
 };
 use troop_plugin_api::Handler;
 use troop_plugins_testing::{TestExchange, TestTasks};
+use troop_stdx::clock::now_s;
 use troop_test_kit::redis::Redis;
 
 fn site(provider: &TestProvider, changes: Value, tasks: &TestTasks) -> Arc<dyn Handler> {
@@ -148,4 +149,38 @@ async fn a_stored_session_keeps_its_renewed_tokens_unless_it_was_ended() {
         }
     }
     assert_eq!(renewals(&provider), 1);
+}
+
+#[tokio::test]
+async fn a_refresh_token_that_stays_the_same_is_used_again() {
+    let provider = TestProvider::start().await;
+    let tasks = TestTasks::default();
+    let nodes = [0, 1].map(|_| site(&provider, json!({}), &tasks));
+    let mut browser = Browser::default();
+    provider.set_lifetime(0);
+    provider.change_tokens(json!({"refresh_token": "refresh-lasting"}));
+    browser.log_in(&*nodes[0], &provider).await;
+    for count in 1..=4 {
+        check(&browser.get(&*nodes[count % 2], "/page").await, None);
+        assert_eq!(renewals(&provider), count);
+    }
+}
+
+#[tokio::test]
+async fn an_old_cookie_does_not_get_renewed_tokens_that_have_expired() {
+    let provider = TestProvider::start().await;
+    let handler = site(&provider, json!({}), &TestTasks::default());
+    let mut browser = Browser::default();
+    provider.set_lifetime(0);
+    browser.log_in(&*handler, &provider).await;
+    provider.set_lifetime(1);
+    let page = browser.request("/page");
+    let first = page.run_waiting(&*handler).await;
+    let renewed_s = now_s();
+    while now_s() <= renewed_s {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let second = page.run_waiting(&*handler).await;
+    check(&second, None);
+    assert_ne!(first.edit("authorization"), second.edit("authorization"));
 }
