@@ -84,6 +84,8 @@ class Mcp(unittest.IsolatedAsyncioTestCase):
                     self.assertEqual((result.is_error, result.structured_content), (False, {"name": None}))
                     self.assertEqual(api.seen[-1].target, "/mcp/users/3")
                     self.assertTrue((await client.call_tool("user", {"path_id": "x"})).is_error)
+                    api.answer = (204, "text/plain", b"", {})
+                    self.assertFalse((await client.call_tool("user", {"path_id": 3})).is_error)
                     api.answer = (503, "text/plain", b"busy", {})
                     self.assertTrue((await client.call_tool("user", {"path_id": 3})).is_error)
 

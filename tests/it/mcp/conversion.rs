@@ -275,7 +275,8 @@ fn responses_become_results_within_limits() {
         result(&node, &get("numbers"))["structuredContent"],
         json!({"result": [1]})
     );
-    assert_fails(&node, &get("words"), "does not fit its schema");
+    assert_eq!(echo(&node, &get("words")), json!(["a"]));
+    assert!(result(&node, &get("words"))["structuredContent"]["unstructured_response"].is_string());
     assert_fails(&node, &get("absent"), "HTTP 404 Not Found: no such thing");
     assert_fails(&node, &get("large"), "larger than");
 

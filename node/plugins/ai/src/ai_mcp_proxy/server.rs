@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 use troop_plugin_api::{
     AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Setup,
-    gateway::{self, Gateway, Offer, Subrequest},
+    gateway::{self, Gateway, Offer, Subrequest, SubrequestError},
 };
 use troop_plugins_shared::{
     body::reserve_parsed,
@@ -276,9 +276,17 @@ impl Server {
         )?;
         let subrequest = Subrequest::new(request, scheme, served.instance, RESPONSE_MAX_BYTES);
         let response = tokio::time::timeout(self.timeout, gateway.send(&exchange.info, subrequest)).await;
-        let response = response.map_err(|_| format!("No response within {} ms", self.timeout.as_millis()))?;
-        let response = response.map_err(|error| format!("The call failed: {error}"))?;
-        tool_result::of(&response, served.tool.output.as_ref())
+        let reason = match response {
+            Ok(Ok(response)) => return Ok(tool_result::of(&response, served.tool.output.as_ref())),
+            Ok(Err(error @ (SubrequestError::Nested | SubrequestError::Busy))) => {
+                return Err(format!("The call was not made: {error}"));
+            }
+            Ok(Err(error)) => format!("No result, because {error}"),
+            Err(_) => format!("No response within {} ms", self.timeout.as_millis()),
+        };
+        Err(format!(
+            "{reason}. The call may have taken effect; check before repeating it"
+        ))
     }
 
     fn caller(&self, exchange: &Exchange<'_>, served: &Served<'_>) -> Caller {

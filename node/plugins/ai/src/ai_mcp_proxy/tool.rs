@@ -43,6 +43,9 @@ pub(super) struct Body {
     schema: Value,
 }
 
+/// The only member of the structured result of a success whose response does not fit the schema.
+pub(super) const UNSTRUCTURED: &str = "unstructured_response";
+
 pub(super) struct Output {
     pub schema: Schema,
     /// MCP's structured results are objects. Another response is the member `result` of one.
@@ -79,7 +82,9 @@ fn compile(options: &ToolOptions, default_acl: &Acl) -> Result<Tool, String> {
     let output = output.map_err(|reason| format!("responses: {reason}"))?;
     let mut listing = json!({"description": options.description, "inputSchema": input.document});
     if let Some(output) = &output {
-        listing["outputSchema"] = output.schema.document.clone();
+        // Clients take a success for an error unless it fits.
+        let other = json!({"properties": {UNSTRUCTURED: {"type": "string"}}, "required": [UNSTRUCTURED]});
+        listing["outputSchema"] = json!({"type": "object", "anyOf": [output.schema.document, other]});
     }
     if let Some(own) = &options.annotations {
         listing["annotations"] = annotations(own);
