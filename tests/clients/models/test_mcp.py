@@ -79,6 +79,7 @@ class Mcp(unittest.IsolatedAsyncioTestCase):
             with self.subTest(mode):
                 async with connected(url, key, mode) as client:
                     await self.assert_only(client, "user")
+                    self.assertEqual(client.protocol_version, "2026-07-28" if mode == "auto" else "2025-11-25")
                     api.answer = (200, "application/json", b'{"name": null}', {})
                     result = await client.call_tool("user", {"path_id": 3})
                     self.assertEqual((result.is_error, result.structured_content), (False, {"name": None}))

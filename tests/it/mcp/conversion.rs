@@ -36,10 +36,26 @@ fn the_gateway_speaks_the_protocol_and_the_route_still_serves_its_api() {
     let notification = json!({"jsonrpc": "2.0", "method": "notifications/initialized"});
     node.proxy(&post(notification.clone())).expecting(202);
     let version = "MCP-Protocol-Version";
+    let meta = json!({
+        "io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {},
+    });
+    let newest = |method: &str| {
+        rpc("/r", method, json!({"name": "r-1", "_meta": meta}))
+            .header(version, "2026-07-28")
+            .header("Mcp-Method", method)
+    };
+    assert_eq!(
+        result(&node, &newest("server/discover"))["supportedVersions"][0],
+        "2026-07-28"
+    );
+    assert_eq!(result(&node, &newest("tools/list"))["cacheScope"], "private");
     for (request, status, code) in [
         (rpc("/r", "prompts/list", json!({})), 200, -32601),
         (call("/r", "absent", json!({})), 200, -32602),
-        (list("/r").header(version, "1999-01-01"), 400, -32600),
+        (list("/r").header(version, "1999-01-01"), 400, -32022),
+        (list("/r").header(version, "2026-07-28"), 400, -32602),
+        (newest("tools/call").header("Mcp-Name", "Titled"), 400, -32020),
+        (newest("prompts/list"), 404, -32601),
         (
             post(json!([notification])).header(version, "2025-06-18"),
             400,

@@ -10,6 +10,7 @@ mod message;
 mod options;
 mod parameter;
 mod passthrough;
+mod revision;
 mod server;
 mod tool;
 mod tool_request;

@@ -28,6 +28,7 @@ pub(super) struct RpcError {
     pub status: u16,
     pub code: i32,
     pub text: String,
+    pub data: Option<Box<Value>>,
 }
 
 impl Message {
@@ -101,6 +102,7 @@ impl RpcError {
             status,
             code,
             text: text.into(),
+            data: None,
         }
     }
 
@@ -109,7 +111,10 @@ impl RpcError {
     }
 
     pub fn reply(&self, id: &Value) -> Reply {
-        let error = json!({"code": self.code, "message": self.text});
+        let mut error = json!({"code": self.code, "message": self.text});
+        if let Some(data) = self.data.as_deref() {
+            error["data"] = data.clone();
+        }
         Reply::json(self.status, &json!({"jsonrpc": "2.0", "id": id, "error": error}))
     }
 }

@@ -4,8 +4,9 @@
 use super::{
     access::{Acl, Subjects},
     call_log::{self, Logging},
-    message::{self, INVALID_PARAMS, INVALID_REQUEST, LIST_TOOLS, METHOD_NOT_FOUND, Message, RpcError},
+    message::{self, INVALID_PARAMS, LIST_TOOLS, METHOD_NOT_FOUND, Message, RpcError},
     options::{Mode, NAME, Options},
+    revision::{self, Revision, VERSION_HEADER},
     tool::Tool,
     tool_request::{self, Caller},
     tool_result,
@@ -24,9 +25,6 @@ use troop_plugins_shared::{
 };
 use troop_schema::Record;
 use uuid::Uuid;
-
-/// Of the protocol, the newest first.
-const VERSIONS: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
 
 /// Of a tool's response, which is held in memory. It is more than a model can read.
 const RESPONSE_MAX_BYTES: usize = 8 << 20;
@@ -159,9 +157,7 @@ impl Server {
     /// The route serves its API too. MCP clients accept event streams; people with curl may not say so.
     async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> Result<bool, Stop> {
         let request = &mut exchange.request;
-        if request.has_header("mcp-protocol-version")
-            || message::mentions(request, "accept", "text/event-stream")
-        {
+        if request.has_header(VERSION_HEADER) || message::mentions(request, "accept", "text/event-stream") {
             return Ok(true);
         }
         let may_be_message = request.method() == "POST"
@@ -186,20 +182,21 @@ impl Server {
         gateway: &dyn Gateway,
         message: &Message,
     ) -> Result<Result<Value, RpcError>, PluginError> {
-        let version = exchange.request.first_header("mcp-protocol-version");
-        let is_known = version.is_none_or(|own| VERSIONS.iter().any(|known| known.as_bytes() == own));
-        match message.method() {
-            Some("initialize") => Ok(Ok(initialized(message))),
-            _ if !is_known => {
-                let text = format!("Unsupported protocol version; use one of {}", VERSIONS.join(", "));
-                Ok(Err(RpcError::new(400, INVALID_REQUEST, text)))
+        let used = match Revision::of(&exchange.request, message) {
+            Ok(used) => used,
+            Err(error) => return Ok(Err(error)),
+        };
+        let result = match (message.method(), used) {
+            (Some("initialize"), _) => Ok(revision::initialized(message)),
+            (Some("ping"), Revision::Handshake) => Ok(json!({})),
+            (Some("server/discover"), Revision::PerRequest) => Ok(revision::discovered()),
+            (method, _) if method == Some(LIST_TOOLS) || message.called_tool().is_some() => {
+                self.use_tools(exchange, gateway, message).await?
             }
-            Some("ping") => Ok(Ok(json!({}))),
-            method if method == Some(LIST_TOOLS) || message.called_tool().is_some() => {
-                self.use_tools(exchange, gateway, message).await
-            }
-            _ => Ok(Err(RpcError::new(200, METHOD_NOT_FOUND, "Method not found"))),
-        }
+            (_, Revision::Handshake) => Err(RpcError::new(200, METHOD_NOT_FOUND, "Method not found")),
+            (_, Revision::PerRequest) => Err(RpcError::new(404, METHOD_NOT_FOUND, "Method not found")),
+        };
+        Ok(result.map(|result| used.completed(message, result)))
     }
 
     /// Lists the tools, or calls one.
@@ -340,14 +337,4 @@ fn served(sets: &[RoutedTools]) -> Vec<Served<'_>> {
 fn name_of(route: &Record) -> &str {
     let text = |field: &str| route.get(field).and_then(Value::as_str);
     text("name").or_else(|| text("id")).unwrap_or_default()
-}
-
-fn initialized(message: &Message) -> Value {
-    let wanted = &message.params()["protocolVersion"];
-    let version = VERSIONS.into_iter().find(|own| wanted.as_str() == Some(*own));
-    json!({
-        "protocolVersion": version.unwrap_or(VERSIONS[0]),
-        "capabilities": {"tools": {"listChanged": false}},
-        "serverInfo": {"name": "troop", "version": env!("CARGO_PKG_VERSION")},
-    })
 }
