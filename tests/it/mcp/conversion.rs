@@ -341,3 +341,18 @@ fn what_is_not_supported_is_refused_by_name() {
     dumped["acl_attribute_type"] = "consumer".into();
     create(&node, "/plugins", json!({"name": PLUGIN, "config": dumped}));
 }
+
+#[test]
+fn only_listed_origins_send_messages() {
+    let (origin, node) = (Origin::start("origin"), Node::single(&[]));
+    for mode in ["conversion-listener", "passthrough-listener"] {
+        let config = json!({"mode": mode, "allowed_origins": ["https://app.test"]});
+        add_route_with(&node, mode, origin.address(), PLUGIN, config);
+        for (page, status) in [("https://app.test", 200), ("https://other.test", 403)] {
+            node.proxy(&list(&format!("/{mode}")).header("Origin", page))
+                .expecting(status);
+        }
+    }
+    node.proxy(&Request::get("/conversion-listener").header("Origin", "https://other.test"))
+        .expecting(200);
+}

@@ -8,6 +8,7 @@ mod json_schema;
 mod list_filter;
 mod message;
 mod options;
+mod origins;
 mod parameter;
 mod passthrough;
 mod revision;
@@ -22,11 +23,12 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{refuse_foreign, wrong};
-use troop_schema::{Category, Descriptor, Effect, FieldError, PluginSchema, Privilege, Property};
+use troop_schema::{Category, Descriptor, Effect, FieldError, Meaning, PluginSchema, Privilege, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
     .summary("APIs as MCP tools, and access lists for tools.")
     .level(4)
+    .fields(&[("allowed_origins", Meaning::Level5)])
     .privilege(Privilege::SharesTools)
     .properties(&[Property::ProtectsByBody]);
 

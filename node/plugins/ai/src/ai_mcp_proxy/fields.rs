@@ -47,6 +47,12 @@ pub(super) fn all() -> Fields {
             "include_consumer_groups",
             flag(false).describe("Whether access lists may name consumer groups. The value of the instance that gets the MCP request counts."),
         ),
+        (
+            "allowed_origins",
+            Field::array(Field::string())
+                .unlisted()
+                .describe("Origins of other pages that may send MCP requests, such as `https://app.example`; `*` for all."),
+        ),
         ("logging", Field::record(logging()).describe("What log plugins get under `ai.mcp`.")),
         (
             "max_request_body_size",

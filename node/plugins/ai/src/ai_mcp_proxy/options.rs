@@ -18,6 +18,7 @@ pub(super) struct Options {
     default_acl: Option<Vec<Acl>>,
     consumer_identifier: ConsumerIdentifier,
     include_consumer_groups: bool,
+    pub allowed_origins: Option<Vec<String>>,
     pub logging: Logging,
     max_request_body_size: usize,
 }

@@ -7,6 +7,7 @@ use super::{
     list_filter::ListFilter,
     message::{self, LIST_TOOLS, Message, RpcError},
     options::Options,
+    origins,
 };
 use http::{HeaderValue, header};
 use serde_json::Value;
@@ -33,6 +34,7 @@ pub(super) struct Passthrough {
     default_acl: Acl,
     has_acls: bool,
     subjects: Subjects,
+    origins: Vec<String>,
     logging: Logging,
     body_max_bytes: usize,
 }
@@ -72,6 +74,7 @@ impl Passthrough {
             acls,
             default_acl,
             subjects: options.subjects(),
+            origins: options.allowed_origins.clone().unwrap_or_default(),
             logging: options.logging,
             body_max_bytes: options.body_max_bytes(),
         })
@@ -82,6 +85,7 @@ impl Passthrough {
     }
 
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        origins::check(&self.origins, &exchange.request)?;
         let body = message::read(exchange, self.body_max_bytes, self.has_acls).await?;
         let _charge = reserve_parsed(exchange, &body)?;
         let mut state = State::default();

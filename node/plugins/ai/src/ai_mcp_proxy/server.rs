@@ -6,6 +6,7 @@ use super::{
     call_log::{self, Logging},
     message::{self, INVALID_PARAMS, LIST_TOOLS, METHOD_NOT_FOUND, Message, RpcError},
     options::{Mode, NAME, Options},
+    origins,
     revision::{self, Revision, VERSION_HEADER},
     tool::Tool,
     tool_request::{self, Caller},
@@ -37,6 +38,7 @@ pub(super) struct Server {
     default_acl: Acl,
     has_acls: bool,
     subjects: Subjects,
+    origins: Vec<String>,
     logging: Logging,
     body_max_bytes: usize,
     timeout: Duration,
@@ -101,6 +103,7 @@ impl Server {
             default_acl: options.default_acl(),
             has_acls: tools.iter().any(|tool| tool.acl.is_set()),
             subjects: options.subjects(),
+            origins: options.allowed_origins.clone().unwrap_or_default(),
             logging: options.logging,
             body_max_bytes: options.body_max_bytes(),
             timeout: Duration::try_from_secs_f64(options.server.timeout / 1_000.0).unwrap_or_default(),
@@ -127,6 +130,7 @@ impl Server {
             }
             return Ok(Action::Continue);
         }
+        origins::check(&self.origins, &exchange.request)?;
         if exchange.request.method() != "POST" {
             return Err(message::method_not_allowed("POST"));
         }

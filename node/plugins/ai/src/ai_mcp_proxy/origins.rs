@@ -1,0 +1,53 @@
+//! The pages that may send MCP requests. Without the check, any site could call the tools that its visitor can reach.
+
+use super::message::{INVALID_REQUEST, RpcError};
+use http::Uri;
+use std::net::IpAddr;
+use troop_plugin_api::Request;
+
+pub(super) fn check(allowed: &[String], request: &Request<'_>) -> Result<(), RpcError> {
+    let (host, mut is_refused) = (request.arrived().first("host").unwrap_or_default(), false);
+    request.each_header("origin", &mut |origin| {
+        let is_listed = |own: &String| own == "*" || own.as_bytes().eq_ignore_ascii_case(origin);
+        is_refused |= !allowed.iter().any(is_listed) && !is_own(origin, host);
+    });
+    if is_refused {
+        return Err(RpcError::new(
+            403,
+            INVALID_REQUEST,
+            "This origin is not in allowed_origins",
+        ));
+    }
+    Ok(())
+}
+
+/// Without TLS, a name proves nothing: its owner can point it at the gateway (DNS rebinding).
+fn is_own(origin: &[u8], host: &[u8]) -> bool {
+    let Ok(url) = Uri::try_from(origin) else {
+        return false;
+    };
+    let name = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    url.authority()
+        .is_some_and(|own| own.as_str().as_bytes().eq_ignore_ascii_case(host))
+        && (url.scheme_str() == Some("https") || name == "localhost" || name.parse::<IpAddr>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_could_be_rebound_is_not_the_own_origin() {
+        for (origin, host, expected) in [
+            ("https://a.test", "a.test", true),
+            ("http://localhost:8000", "localhost:8000", true),
+            ("http://[::1]:8000", "[::1]:8000", true),
+            ("http://a.test", "a.test", false),
+            ("https://b.test", "a.test", false),
+            ("http://localhost:3000", "localhost:8000", false),
+            ("null", "a.test", false),
+        ] {
+            assert_eq!(is_own(origin.as_bytes(), host.as_bytes()), expected, "{origin}");
+        }
+    }
+}
