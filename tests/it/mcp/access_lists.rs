@@ -209,3 +209,31 @@ fn the_groups_in_a_token_count_for_both_lists() {
     }
     assert_eq!(origin.hits(), 4);
 }
+
+#[test]
+fn the_token_of_a_client_does_not_reach_the_api() {
+    let (origin, provider, node) = (
+        Origin::start("origin"),
+        IdentityProvider::start(3600),
+        Node::single(&[]),
+    );
+    let tools = json!([{"description": "d"}, {"description": "d", "path": "/other"}]);
+    let config = json!({"mode": "conversion-listener", "tools": tools});
+    node.admin().publish("other", origin.address(), "/other");
+    let instance = add_route_with(&node, "r", origin.address(), PLUGIN, config);
+    let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"]});
+    add_plugin(&node, "openid-connect", config);
+    let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann"})));
+    let tokens = |tool: &str| {
+        let seen = echo(
+            &node,
+            &call("/r", tool, json!({})).header("Authorization", &bearer),
+        );
+        echoed(&seen, "authorization").len()
+    };
+    assert_eq!((tokens("r-1"), tokens("r-2")), (0, 0));
+    node.admin()
+        .patch(&instance, &json!({"config": {"forward_client_token": true}}))
+        .expecting(200);
+    assert_eq!(tokens("r-1"), 1);
+}

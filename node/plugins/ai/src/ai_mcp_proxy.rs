@@ -28,7 +28,10 @@ use troop_schema::{Category, Descriptor, Effect, FieldError, Meaning, PluginSche
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
     .summary("APIs as MCP tools, and access lists for tools.")
     .level(4)
-    .fields(&[("allowed_origins", Meaning::Level5)])
+    .fields(&[
+        ("allowed_origins", Meaning::Level5),
+        ("forward_client_token", Meaning::Level5),
+    ])
     .privilege(Privilege::SharesTools)
     .properties(&[Property::ProtectsByBody]);
 

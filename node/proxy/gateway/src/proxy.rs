@@ -59,6 +59,7 @@ mod spans;
 mod tail_line;
 mod trace;
 pub(crate) mod validate;
+mod withheld_token;
 pub(crate) mod worker;
 
 use crate::{
@@ -413,6 +414,9 @@ impl<'c> RequestState<'c> {
                 outcome.unwrap_or_else(|_| AccessOutcome::late(&self.chain))
             }
         };
+        if let Some(token) = &self.client.withheld_token {
+            withheld_token::remove(token, &mut exchange);
+        }
         self.response_headers = std::mem::take(&mut exchange.response_headers);
         let (request, shared, identity) = exchange.into_parts();
         // What they replace is empty and owns no memory, but dropping it is not free.

@@ -178,6 +178,7 @@ fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subre
     let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
     // The address is final. No header of the subrequest may replace it.
     client.distrust();
+    client.withheld_token = subrequest.withheld_token.clone().map(Box::new);
     match settings {
         // Not verified yet: the host may belong to another listener than the parent's.
         Some(settings) => client.on_port(settings, PortConnection::new(port, sni, None)),

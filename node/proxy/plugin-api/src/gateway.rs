@@ -28,6 +28,8 @@ pub struct Subrequest {
     pub sender: Uuid,
     /// A larger response body is an error.
     pub response_max_bytes: usize,
+    /// A token that plugins can read, and that is then removed from the headers for credentials.
+    pub withheld_token: Option<Bytes>,
 }
 
 impl Subrequest {
@@ -43,6 +45,7 @@ impl Subrequest {
             scheme,
             sender,
             response_max_bytes,
+            withheld_token: None,
         }
     }
 }

@@ -53,6 +53,13 @@ pub(super) fn all() -> Fields {
                 .unlisted()
                 .describe("Origins of other pages that may send MCP requests, such as `https://app.example`; `*` for all."),
         ),
+        (
+            "forward_client_token",
+            Field::boolean()
+                .default(false)
+                .unlisted()
+                .describe("Whether APIs get the bearer token of an authenticated MCP client, which the protocol forbids."),
+        ),
         ("logging", Field::record(logging()).describe("What log plugins get under `ai.mcp`.")),
         (
             "max_request_body_size",

@@ -19,6 +19,7 @@ pub(super) struct Options {
     consumer_identifier: ConsumerIdentifier,
     include_consumer_groups: bool,
     pub allowed_origins: Option<Vec<String>>,
+    pub forward_client_token: Option<bool>,
     pub logging: Logging,
     max_request_body_size: usize,
 }

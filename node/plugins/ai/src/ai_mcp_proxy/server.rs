@@ -12,6 +12,7 @@ use super::{
     tool_request::{self, Caller},
     tool_result,
 };
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -43,6 +44,7 @@ pub(super) struct Server {
     body_max_bytes: usize,
     timeout: Duration,
     forwards_headers: bool,
+    forwards_token: bool,
     /// The names of the tools' fixed headers and query arguments, which are mostly keys.
     secrets: Vec<String>,
 }
@@ -108,6 +110,7 @@ impl Server {
             body_max_bytes: options.body_max_bytes(),
             timeout: Duration::try_from_secs_f64(options.server.timeout / 1_000.0).unwrap_or_default(),
             forwards_headers: options.server.forward_client_headers,
+            forwards_token: options.forward_client_token == Some(true),
             secrets,
             own: Arc::new(ToolSet {
                 instance: setup.id,
@@ -275,7 +278,8 @@ impl Server {
             arguments,
             self.caller(exchange, served),
         )?;
-        let subrequest = Subrequest::new(request, scheme, served.instance, RESPONSE_MAX_BYTES);
+        let mut subrequest = Subrequest::new(request, scheme, served.instance, RESPONSE_MAX_BYTES);
+        subrequest.withheld_token = token_of(exchange).filter(|_| !self.forwards_token);
         let response = tokio::time::timeout(self.timeout, gateway.send(&exchange.info, subrequest)).await;
         let reason = match response {
             Ok(Ok(response)) => return Ok(tool_result::of(&response, served.tool.output.as_ref())),
@@ -341,4 +345,18 @@ fn served(sets: &[RoutedTools]) -> Vec<Served<'_>> {
 fn name_of(route: &Record) -> &str {
     let text = |field: &str| route.get(field).and_then(Value::as_str);
     text("name").or_else(|| text("id")).unwrap_or_default()
+}
+
+/// The token that the client has for this server. If no plugin has authenticated the client, it is one for the API.
+fn token_of(exchange: &Exchange<'_>) -> Option<Bytes> {
+    let caller = exchange.caller();
+    let is_known = caller.is_authenticated() || caller.subjects().next().is_some();
+    let mut words = exchange
+        .request
+        .arrived()
+        .first("authorization")?
+        .split(u8::is_ascii_whitespace);
+    let (scheme, token) = (words.next()?, words.next_back()?);
+    let is_token = scheme.eq_ignore_ascii_case(b"bearer") || scheme.eq_ignore_ascii_case(b"dpop");
+    (is_known && is_token).then(|| Bytes::copy_from_slice(token))
 }

@@ -43,6 +43,8 @@ pub(crate) struct Client {
     /// Whether `X-Forwarded-*` headers from this address are believed.
     pub trusted: Cell<bool>,
     may_be_trusted: bool,
+    /// Of a subrequest. Boxed, because other connections have none.
+    pub withheld_token: Option<Box<bytes::Bytes>>,
     /// Those from which trust and the limits of this connection were taken.
     options_seen: CurrentOptions,
     /// The client's address from the PROXY header.
@@ -139,6 +141,7 @@ impl Client {
         Client {
             trusted: Cell::new(worker.options.is_trusted(remote)),
             may_be_trusted: true,
+            withheld_token: None,
             options_seen: worker.options.clone(),
             forwarded_address: source.forwarded_address,
             min_rate: MinRate::new(&worker.options.limits),
@@ -201,6 +204,7 @@ impl Client {
             address_text: Rc::clone(&self.address_text),
             trusted: self.trusted.clone(),
             may_be_trusted: self.may_be_trusted,
+            withheld_token: None,
             options_seen: self.options_seen.clone(),
             forwarded_address: self.forwarded_address,
             listener: self.listener,

@@ -1,0 +1,20 @@
+//! A token that the plugins of a subrequest's route may check, and that its service does not get.
+
+use http::HeaderName;
+use troop_plugin_api::Exchange;
+
+/// Only from headers for credentials: the client chooses the token, and must not remove other headers with it.
+#[cold]
+pub(super) fn remove(token: &[u8], exchange: &mut Exchange<'_>) {
+    let secrets = exchange.secrets.iter().chain(exchange.shared.hidden());
+    let names = secrets.map(String::as_str).chain(["authorization"]);
+    for name in names.filter_map(|name| HeaderName::try_from(name).ok()) {
+        let mut has_token = false;
+        exchange.request.each_header(name.as_str(), &mut |value| {
+            has_token |= value.rsplit(u8::is_ascii_whitespace).next() == Some(token);
+        });
+        if has_token {
+            exchange.request.remove_header(name);
+        }
+    }
+}
