@@ -356,3 +356,28 @@ fn only_listed_origins_send_messages() {
     node.proxy(&Request::get("/conversion-listener").header("Origin", "https://other.test"))
         .expecting(200);
 }
+
+#[test]
+fn the_plugins_of_the_api_apply_to_calls_and_not_to_their_envelopes() {
+    let (origin, node) = (Origin::start("origin"), Node::single(&[]));
+    let tools = json!([{"description": "d", "request_body": {"content": {"application/json": {}}}}]);
+    add_route_with(&node, "r", origin.address(), PLUGIN, serving(tools));
+    let schema = json!({"type": "object", "required": ["n"]}).to_string();
+    add_plugin(
+        &node,
+        "request-validator",
+        json!({"version": "draft4", "body_schema": schema}),
+    );
+    add_plugin(&node, "response-transformer", json!({"remove": {"json": ["id"]}}));
+    add_consumer(&node, "key-auth", json!({"key": "k"}));
+    add_plugin(&node, "key-auth", json!({}));
+    let limit = json!({"name": "rate-limiting", "config": {"year": 1, "policy": "local"}});
+    create(&node, "/consumers/ann/plugins", limit);
+
+    node.proxy(&list("/r")).expecting(401);
+    assert_eq!(names(&node, &list("/r").header("apikey", "k")), ["r-1"]);
+    let ask = |body: Value| call("/r", "r-1", json!({"body": body})).header("apikey", "k");
+    assert_fails(&node, &ask(json!({})), "HTTP 400");
+    assert_eq!(echo(&node, &ask(json!({"n": 1})))["method"], "POST");
+    assert_fails(&node, &ask(json!({"n": 1})), "HTTP 429");
+}

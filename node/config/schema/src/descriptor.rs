@@ -124,6 +124,8 @@ pub enum Property {
     FailsClosed,
     /// Refuses every request for which no other plugin has named the caller.
     NeedsCaller,
+    /// Runs for the call of an API, and not for a request that wraps it. Follows from [`Effect::Limits`].
+    SkipsEnvelopes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -192,6 +194,7 @@ impl Descriptor {
         use Effect::{Authenticates, Limits, Observes, Transforms};
         let follows = match property {
             Property::NamesCaller => self.effect == Authenticates,
+            Property::SkipsEnvelopes => self.effect == Limits,
             Property::FailsClosed => !matches!(self.effect, Limits | Transforms | Observes),
             Property::KeepsStateByCaller | Property::ProtectsByBody | Property::NeedsCaller => false,
         };

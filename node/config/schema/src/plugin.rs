@@ -6,7 +6,7 @@
 use crate::{
     check::Check,
     conversion::Conversion,
-    descriptor::{Descriptor, Descriptors},
+    descriptor::{Descriptor, Descriptors, Property},
     document,
     entity::Entity,
     field::{Field, Shape, Shorthand},
@@ -82,6 +82,10 @@ impl PluginSchema {
     pub fn described(mut self, descriptor: Descriptor) -> Self {
         self.descriptor = Some(descriptor);
         self
+    }
+
+    pub fn has_property(&self, property: Property) -> bool {
+        self.descriptor.is_some_and(|own| own.has(property))
     }
 
     /// The plugin cannot be bound to a consumer, nor to a consumer group.

@@ -17,7 +17,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Requests must fit an OpenAPI document.")
     .level(5)
-    .properties(&[Property::ProtectsByBody]);
+    .properties(&[Property::ProtectsByBody, Property::SkipsEnvelopes]);
 
 pub struct OasValidation;
 

@@ -18,7 +18,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Requests must fit a schema.")
     .level(4)
-    .properties(&[Property::ProtectsByBody]);
+    .properties(&[Property::ProtectsByBody, Property::SkipsEnvelopes]);
 
 pub struct RequestValidator;
 

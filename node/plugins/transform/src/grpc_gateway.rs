@@ -8,6 +8,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("JSON requests reach a gRPC service.")
     .fields(&[("proto", Meaning::File)]);
 

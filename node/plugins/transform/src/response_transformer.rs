@@ -13,6 +13,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("Add, remove or rename headers and fields.");
 
 pub struct ResponseTransformer;

@@ -12,6 +12,7 @@ use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("Also changes nested JSON, by status, or with Lua.")
     .level(4)
     .fields(&[("transform.functions", Meaning::Script)]);

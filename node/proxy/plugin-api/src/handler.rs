@@ -103,6 +103,9 @@ pub trait Handler: Send + Sync {
         AccessResult::CONTINUE
     }
 
+    /// Runs before the first `access`, to tell earlier handlers what kind of request this is: see [`Shared::ENVELOPE`].
+    fn before_access(&self, _exchange: &mut Exchange<'_>) {}
+
     /// Runs after routing, before a backend is selected.
     fn access<'a>(&'a self, _exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         AccessResult::CONTINUE

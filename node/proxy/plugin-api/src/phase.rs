@@ -40,6 +40,8 @@ impl Phases {
     pub const PREPARE_FILTERS: Phases = Phases(1 << 12);
     /// When the gateway or a plugin has made the response, before `HEADER_FILTER`.
     pub const EXIT: Phases = Phases(1 << 13);
+    /// After routing, before any handler runs in `ACCESS`.
+    pub const BEFORE_ACCESS: Phases = Phases(1 << 14);
     /// When the upstream has failed, and the client has got nothing yet.
     pub const FAIL_OVER: Phases = Phases(1 << 15);
 

@@ -94,6 +94,10 @@ impl Shared {
     /// because the connection is older than the instance, a refused client is made to open another connection.
     pub const LACKS_CERTIFICATE: &'static str = "lacks a certificate";
 
+    /// Name of a `()` that a handler stores in `before_access` if it will respond itself, and send the content as a
+    /// subrequest through the same route. Limits, validators and response transformers then run only for that.
+    pub const ENVELOPE: &'static str = "envelope";
+
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
 

@@ -17,7 +17,8 @@ use http::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 use troop_plugin_api::{
-    AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Setup,
+    AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Request,
+    Setup, Shared,
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError},
 };
 use troop_plugins_shared::{
@@ -71,7 +72,7 @@ impl Handler for Server {
     fn phases(&self) -> Phases {
         match self.mode {
             Mode::ConversionOnly => Phases::NONE,
-            _ => Phases::ACCESS,
+            _ => Phases::BEFORE_ACCESS | Phases::ACCESS,
         }
     }
 
@@ -82,6 +83,16 @@ impl Handler for Server {
     fn offer(&self) -> Option<Offer> {
         let is_offered = self.mode != Mode::Listener && self.own.route.is_some();
         is_offered.then(|| Arc::clone(&self.own) as Offer)
+    }
+
+    fn before_access(&self, exchange: &mut Exchange<'_>) {
+        if self.mode == Mode::ConversionListener
+            && announces_mcp(&exchange.request)
+            && self.calls_own_route(exchange)
+            && gateway::current().is_some_and(|gateway| gateway.sender_of(&exchange.info.client).is_none())
+        {
+            exchange.shared.put(Shared::ENVELOPE, ());
+        }
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
@@ -161,10 +172,23 @@ impl Server {
         Ok(reply.into())
     }
 
+    /// Whether all tools are below the request's route. Else its limits would count neither message nor call.
+    fn calls_own_route(&self, exchange: &Exchange<'_>) -> bool {
+        let prefix = match exchange.info.stripped_prefix {
+            "" => exchange.request.raw_path(),
+            stripped => stripped,
+        };
+        self.own.tools.iter().all(|tool| {
+            (!tool.path.starts_with('/') || tool.path.starts_with(prefix))
+                && tool.host.as_ref().is_none_or(|host| host == exchange.info.host)
+        })
+    }
+
     /// The route serves its API too. MCP clients accept event streams; people with curl may not say so.
     async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> Result<bool, Stop> {
         let request = &mut exchange.request;
-        if request.has_header(VERSION_HEADER) || message::mentions(request, "accept", "text/event-stream") {
+        // An envelope has skipped plugins, so it never goes to the API, whatever became of its headers.
+        if exchange.shared.get::<()>(Shared::ENVELOPE).is_some() || announces_mcp(request) {
             return Ok(true);
         }
         let may_be_message = request.method() == "POST"
@@ -359,4 +383,8 @@ fn token_of(exchange: &Exchange<'_>) -> Option<Bytes> {
     let (scheme, token) = (words.next()?, words.next_back()?);
     let is_token = scheme.eq_ignore_ascii_case(b"bearer") || scheme.eq_ignore_ascii_case(b"dpop");
     (is_known && is_token).then(|| Bytes::copy_from_slice(token))
+}
+
+fn announces_mcp(request: &Request<'_>) -> bool {
+    request.has_header(VERSION_HEADER) || message::mentions(request, "accept", "text/event-stream")
 }

@@ -110,6 +110,7 @@ pub(crate) struct PluginInstance {
     pub unusable: Option<Arc<UnusableInstance>>,
     /// Empty unless the handler has an offer.
     pub tags: Box<[String]>,
+    pub skips_envelopes: bool,
 }
 
 #[derive(Clone, Default)]
@@ -253,6 +254,8 @@ impl PluginRegistry {
         };
         let tags = handler.offer().and_then(|_| record.tags.clone());
         Some(PluginInstance {
+            skips_envelopes: unusable.is_none()
+                && found.is_some_and(|(_, own)| own.has_property(troop_schema::Property::SkipsEnvelopes)),
             tags: tags.unwrap_or_default().into(),
             id: record.id,
             position,
@@ -448,6 +451,14 @@ impl PluginInstances {
         self.by_id.is_empty()
     }
 
+    /// One that an `ordering` has moved does not: it may guard the authentication, which envelopes pass too.
+    pub fn skips_envelopes(&self, entry: &PluginEntry) -> bool {
+        let instance = self.by_id.get(&entry.id);
+        instance.is_some_and(|own| {
+            own.skips_envelopes && own.position == entry.position && own.handler.phases() == entry.phases
+        })
+    }
+
     pub fn scope_of(&self, id: Uuid) -> Option<Scope> {
         self.by_id.get(&id).map(|instance| instance.scope)
     }
@@ -460,6 +471,7 @@ impl PluginInstances {
     pub fn recorded(&self, recorder: Recorder) -> Self {
         let mut recorded = self.clone();
         recorded.put(PluginInstance {
+            skips_envelopes: false,
             id: Uuid::nil(),
             position: Position::new(i32::MIN, ""),
             scope: Scope::GLOBAL,

@@ -221,6 +221,10 @@ impl OpenStep<'_> {
 }
 
 impl Handler for RecordedHandler {
+    fn before_access(&self, exchange: &mut Exchange<'_>) {
+        self.handler.before_access(exchange);
+    }
+
     fn reroutes(&self) -> bool {
         self.handler.reroutes()
     }

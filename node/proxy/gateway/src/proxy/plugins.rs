@@ -152,6 +152,31 @@ impl PluginChain {
         may_be_forged
     }
 
+    /// Returns whether the request is an [envelope](Shared::ENVELOPE).
+    #[cold]
+    fn before_access(&self, exchange: &mut Exchange<'_>) -> bool {
+        for entry in self.of(Phases::BEFORE_ACCESS) {
+            entry.handler.before_access(exchange);
+        }
+        exchange.shared.get::<()>(Shared::ENVELOPE).is_some()
+    }
+
+    /// The entries keep their places. It lacks `BEFORE_ACCESS`, which tells it from a consumer's chain that takes over.
+    #[cold]
+    fn for_envelope(&self, instances: &PluginInstances) -> Rc<PluginChain> {
+        let mut entries = self.entries.clone();
+        for entry in &mut entries {
+            entry.phases = match instances.skips_envelopes(entry) {
+                true => Phases::NONE,
+                false => entry.phases.without(Phases::BEFORE_ACCESS),
+            };
+        }
+        Rc::new(PluginChain {
+            depends_on_groups: self.depends_on_groups,
+            ..PluginChain::new(entries, self.route_tag, self.compresses)
+        })
+    }
+
     fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
         for entry in self.of(Phases::AFTER_ACCESS) {
             match entry.handler.after_access(exchange) {
@@ -348,6 +373,7 @@ impl PluginChains {
             }
         }
         let mut may_be_forged = chain.take_over(received, exchange);
+        let is_envelope = chain.has(Phases::BEFORE_ACCESS) && chain.before_access(exchange);
         let mut authenticated = scope.consumer;
         let mut at = 0;
         let result = loop {
@@ -357,6 +383,9 @@ impl PluginChains {
             {
                 chain = others;
                 break Err((SHED, PluginError::new(SHED)));
+            }
+            if is_envelope && chain.has(Phases::BEFORE_ACCESS) {
+                chain = chain.for_envelope(instances);
             }
             let Some(entry) = chain.entries.get(at) else {
                 if !chain

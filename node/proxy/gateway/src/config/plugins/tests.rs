@@ -13,6 +13,7 @@ impl Handler for Named {
 /// Plugins with a higher priority run first.
 fn instance(id: u128, priority: i32, scope: Scope) -> PluginInstance {
     PluginInstance {
+        skips_envelopes: false,
         id: Uuid::from_u128(id),
         position: Position::new(priority, "a"),
         scope,
