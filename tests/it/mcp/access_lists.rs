@@ -223,6 +223,11 @@ fn the_token_of_a_client_does_not_reach_the_api() {
     let instance = add_route_with(&node, "r", origin.address(), PLUGIN, config);
     let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"]});
     add_plugin(&node, "openid-connect", config);
+    let metadata = node
+        .fetch("/r?well-known=oauth-protected-resource")
+        .expecting(200)
+        .json();
+    assert_eq!(metadata["authorization_servers"], json!([provider.issuer()]));
     let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann"})));
     let tokens = |tool: &str| {
         let seen = echo(

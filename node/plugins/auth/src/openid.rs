@@ -29,6 +29,7 @@ pub(crate) mod providers;
 pub(crate) mod refusal;
 mod renewal;
 pub(crate) mod request_facts;
+mod resource_metadata;
 pub(crate) mod session;
 pub(crate) mod session_storage;
 pub(crate) mod signature;

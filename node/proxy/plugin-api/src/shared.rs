@@ -98,6 +98,9 @@ impl Shared {
     /// subrequest through the same route. Limits, validators and response transformers then run only for that.
     pub const ENVELOPE: &'static str = "envelope";
 
+    /// Name of a `()` that a handler stores in `before_access` if its clients find their identity provider by RFC 9728.
+    pub const PROTECTED_RESOURCE: &'static str = "protected resource";
+
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
 

@@ -154,11 +154,16 @@ fn could_hide_messages(exchange: &Exchange<'_>, body: &[u8]) -> bool {
 
 impl Handler for Passthrough {
     fn phases(&self) -> Phases {
+        let always = Phases::BEFORE_ACCESS | Phases::ACCESS | Phases::HEADER_FILTER;
         if self.has_acls || self.logging.logs_calls() {
-            Phases::ACCESS | Phases::HEADER_FILTER | Phases::BODY_FILTER
+            always | Phases::BODY_FILTER
         } else {
-            Phases::ACCESS
+            always
         }
+    }
+
+    fn before_access(&self, exchange: &mut Exchange<'_>) {
+        exchange.shared.put(Shared::PROTECTED_RESOURCE, ());
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {

@@ -86,6 +86,7 @@ impl Handler for Server {
     }
 
     fn before_access(&self, exchange: &mut Exchange<'_>) {
+        exchange.shared.put(Shared::PROTECTED_RESOURCE, ());
         if self.mode == Mode::ConversionListener
             && announces_mcp(&exchange.request)
             && self.calls_own_route(exchange)

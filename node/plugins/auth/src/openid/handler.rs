@@ -121,7 +121,8 @@ impl OpenId {
             Ok(action) => return Ok(action),
             Err(refusal) => refusal,
         };
-        let reply = options.refusals.reply(&refusal);
+        let mut reply = options.refusals.reply(&refusal);
+        self.engine.name_metadata(exchange, &mut reply);
         if let Refusal::Failed(reason) = &refusal {
             // Nothing is known of the client, so it is not let in as anonymous either.
             tracing::warn!(reason, "a client cannot be authenticated");
@@ -140,6 +141,9 @@ impl OpenId {
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Refusal> {
         let (engine, options) = (&self.engine, &self.engine.options);
         let is_https = is_https(exchange);
+        if let Some(reply) = engine.resource_metadata(exchange).await? {
+            return Ok(reply.into());
+        }
         if let Some(reply) = engine.logout(exchange, is_https).await? {
             return Ok(reply.into());
         }
