@@ -177,3 +177,13 @@ class Mcp(unittest.IsolatedAsyncioTestCase):
                 self.assertFalse((await client.call_tool("orders", {})).is_error)
             await asyncio.gather(*pages, return_exceptions=True)
         self.assertNotIn("Authorization", api.seen[-1].headers)
+
+    async def test_a_session_stays_with_its_replica(self):
+        upstream = create("/upstreams", name=unique("replicas"))["name"]
+        for _ in range(2):
+            create(f"/upstreams/{upstream}/targets", target=f"127.0.0.1:{start_server(False)}")
+        url, key = route(80, {"mode": "passthrough-listener", "tools": []}, host=upstream)
+        async with connected(url, key, "legacy") as client:
+            for a in range(4):
+                result = await client.call_tool("add", {"a": a, "b": 1})
+                self.assertEqual(result.structured_content, {"result": a + 1})

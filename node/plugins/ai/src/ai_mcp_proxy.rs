@@ -13,6 +13,7 @@ mod parameter;
 mod passthrough;
 mod revision;
 mod server;
+mod session;
 mod tool;
 mod tool_request;
 mod tool_result;

@@ -10,5 +10,6 @@ pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod io;
 pub(crate) mod picker;
+pub(crate) mod pinning;
 pub(crate) mod pool;
 pub(crate) mod retry;

@@ -101,6 +101,13 @@ impl Shared {
     /// Name of a `()` that a handler stores in `before_access` if its clients find their identity provider by RFC 9728.
     pub const PROTECTED_RESOURCE: &'static str = "protected resource";
 
+    /// Name of a `u32` that a handler stores to reach the [`Shared::USED_BACKEND`] of an earlier request; 0 for any. It has
+    /// an effect only for a request with [`UpstreamEdits`](crate::UpstreamEdits).
+    pub const WANTED_BACKEND: &'static str = "wanted backend";
+
+    /// Name of a `u32` that the gateway then stores for the backend that responded, if the next request could get another.
+    pub const USED_BACKEND: &'static str = "used backend";
+
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
 

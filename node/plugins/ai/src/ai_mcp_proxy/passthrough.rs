@@ -7,7 +7,7 @@ use super::{
     list_filter::ListFilter,
     message::{self, LIST_TOOLS, Message, RpcError},
     options::Options,
-    origins,
+    origins, session,
 };
 use http::{HeaderValue, header};
 use serde_json::Value;
@@ -86,6 +86,7 @@ impl Passthrough {
 
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         origins::check(&self.origins, &exchange.request)?;
+        session::pin_request(exchange);
         let body = message::read(exchange, self.body_max_bytes, self.has_acls).await?;
         let _charge = reserve_parsed(exchange, &body)?;
         let mut state = State::default();
@@ -171,6 +172,7 @@ impl Handler for Passthrough {
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        session::pin_response(shared, response);
         let Some(mut state) = state_of(shared) else {
             return Ok(());
         };

@@ -7,11 +7,11 @@ use crate::{
     limits::Timeouts,
     proxy::{ProxyOutcome, RequestState, edited_tls, routed_request::RoutedRequest},
     tls::verification::DefaultTls,
-    upstream::retry::UpstreamResponse,
+    upstream::{pinning, retry::UpstreamResponse},
 };
 use std::{net::IpAddr, sync::Arc};
 use troop_endpoints::visible_host;
-use troop_plugin_api::{Destination, Phases, Scheme, UpstreamEdits};
+use troop_plugin_api::{Destination, Phases, Scheme, Shared, UpstreamEdits};
 
 impl RequestState<'_> {
     /// As [`forward`](Self::forward), with the changes in [`UpstreamEdits`].
@@ -39,12 +39,25 @@ impl RequestState<'_> {
         let service = edited(service, &upstream_edits, &self.client.worker.default_tls);
         // Its headers are read when the request is written.
         self.edits.upstream = Some(upstream_edits);
-        match routed.found.payload.policy.as_deref() {
+        let wanted = self.shared.get::<u32>(Shared::WANTED_BACKEND).copied();
+        if let Some(pin @ 1..) = wanted {
+            self.attempt_log.pin = pin;
+            let resolver = &self.client.worker.resolver;
+            boxed(|| pinning::resolve(routed.config, &service, resolver)).await;
+        }
+        let result = match routed.found.payload.policy.as_deref() {
             Some(policy) if policy.watches_attempts() => {
                 boxed(|| self.forward_attempts(routed, &service, policy, body)).await
             }
             _ => self.forward(routed, &service, body).await,
+        };
+        let resolver = &self.client.worker.resolver;
+        if let (Some(_), Ok(response)) = (wanted, &result)
+            && let Some(pin) = pinning::pin_of(routed.config, &service, resolver, response.backend)
+        {
+            self.shared.put(Shared::USED_BACKEND, pin);
         }
+        result
     }
 
     /// Reads as much of the body as plugins have asked for.

@@ -26,6 +26,7 @@ use crate::{
             send::{split_response, try_http2},
         },
         picker::{PickedBackend, Picker, has_working_backend, tls_key},
+        pinning,
         pool::{ConnectionKey, IdleConnections, PoolGuard},
     },
 };
@@ -63,6 +64,8 @@ pub(crate) struct AttemptLog {
     needs_new_connection: bool,
     /// The last attempt would have been retried but for the retry budget.
     pub is_over_budget: bool,
+    /// Of the backend that a plugin wants; 0 for any.
+    pub pin: u32,
 }
 
 impl AttemptLog {
@@ -412,6 +415,9 @@ impl<'a, 'p> Retries<'a, 'p> {
         attempt_log: &'a mut AttemptLog,
     ) -> Self {
         let mut picker = Picker::new(config, service, &upstream_request.hash_inputs);
+        if attempt_log.pin != 0 {
+            picker.avoid(pinning::others(config, service, context.resolver, attempt_log.pin).into_iter());
+        }
         if !attempt_log.failures.is_empty() {
             picker.avoid(attempt_log.failures.iter().map(|(backend, _)| *backend));
             // The request began long before this attempt.
