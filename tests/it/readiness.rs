@@ -84,6 +84,32 @@ fn a_restarted_member_is_not_ready_before_it_serves_what_the_cluster_had() {
 }
 
 #[test]
+fn a_restarted_member_is_not_ready_before_the_leader_reaches_it() {
+    with_cluster(1, |cluster| {
+        let learner = cluster.join("learner");
+        let link = cluster.put_behind_link(learner);
+        cluster.node_mut(learner).stop();
+        link.cut_from(&[cluster.node(1).pid()]);
+        let node = cluster.node_mut(learner);
+        eventually(DEADLINE, "it finds that it is not reached", || {
+            // A leader that stalls is taken for absent.
+            if node.is_running() && node.log().contains("no leader was found") {
+                node.kill();
+            }
+            if !node.is_running() {
+                node.start();
+                node.wait_answering();
+            }
+            let log = node.log();
+            let waits = log.contains("the leader does not reach it") && readiness(node).status == 503;
+            waits.then_some(()).ok_or(log)
+        });
+        link.cut_from(&[]);
+        wait_readiness(node, 200);
+    });
+}
+
+#[test]
 fn a_restarted_edge_is_not_ready_while_it_gets_a_snapshot() {
     let origin = Origin::start("origin");
     let settings = [("raft_snapshot_every", "10"), ("raft_log_keep", "1")];

@@ -84,6 +84,13 @@ impl Cluster {
         }
     }
 
+    /// Whether another member says that it has contact with a quorum.
+    pub(crate) async fn has_peer_with_quorum(&self) -> bool {
+        let addresses = self.addresses_to_call();
+        let replies = join_all(addresses.iter().map(|address| self.announce_at(address, true))).await;
+        replies.iter().flatten().any(|reply| reply.has_quorum)
+    }
+
     /// Includes the address that membership lists for this node: another process may be there.
     fn addresses_to_call(&self) -> BTreeSet<String> {
         let members = self.store.members().into_iter().map(|member| member.address);

@@ -56,7 +56,7 @@ impl Cluster {
     pub async fn watch_freshness(&self, staleness_max: Option<Duration>) {
         self.freshness.staleness_max.get_or_init(|| staleness_max);
         tokio::select! {
-            _ = self.apply_latest() => {}
+            () = self.until_current() => {}
             () = self.until_alone() => tracing::warn!("no leader was found after the start; the stored configuration may be outdated"),
         }
         self.set_caught_up();
@@ -170,8 +170,33 @@ impl Cluster {
         Ok(LogIndex(index).encode())
     }
 
-    /// Completes when there has been neither a leader nor progress for [`ALONE_AFTER`].
+    /// A member that reaches the leader gets no change until the leader reaches it, too.
+    async fn until_current(&self) {
+        while !self.is_edge() {
+            let status = self.store.status();
+            if status.leader.is_some() || status.stopped.is_some() {
+                break;
+            }
+            sleep(LOOK_PAUSE).await;
+        }
+        self.apply_latest().await;
+    }
+
+    /// Silence is not enough: the others may still look for this member at its former address, which name servers
+    /// cache, and make changes meanwhile.
     async fn until_alone(&self) {
+        self.until_silent().await;
+        while !self.is_edge() && self.has_peer_with_quorum().await {
+            tracing::warn!(
+                advertise = self.advertise,
+                "this node is not ready, because the leader does not reach it"
+            );
+            self.until_silent().await;
+        }
+    }
+
+    /// Completes when there has been neither a leader nor progress for [`ALONE_AFTER`].
+    async fn until_silent(&self) {
         let (mut heard_at, mut applied) = (Instant::now(), 0);
         while heard_at.elapsed() < ALONE_AFTER {
             sleep(LOOK_PAUSE).await;
