@@ -16,6 +16,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const INSTALLATION_LABEL: &str = "troop.internal/installation";
 /// A hash of what was applied.
 const MANIFEST_ANNOTATION: &str = "troop.internal/manifest";
+/// The older form of `loadBalancerSourceRanges`.
+const RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
 pub struct Services {
     /// The Service of the nodes.
@@ -112,7 +114,7 @@ impl Services {
         let wanted = self.wanted.get(key).and_then(|units| units.values().next());
         match (wanted, existing) {
             (Some(_), Some(existing)) if !self.is_ours(existing) => Action::Blocked,
-            (Some(wanted), _) => match self.manifest(wanted, resources, api_version) {
+            (Some(wanted), _) => match self.manifest(wanted, existing, resources, api_version) {
                 Some(manifest) if !existing.is_some_and(|existing| has(existing, &manifest)) => {
                     Action::Apply(manifest)
                 }
@@ -127,6 +129,7 @@ impl Services {
     fn manifest(
         &self,
         wanted: &WantedService,
+        existing: Option<&Object<Service>>,
         resources: &Resources,
         api_version: impl Fn(&ObjectRef) -> String,
     ) -> Option<Value> {
@@ -138,6 +141,7 @@ impl Services {
             if manifest["spec"]["type"].is_null() {
                 manifest["spec"]["type"] = json!(self.service_type);
             }
+            inherit(&mut manifest["spec"], own, existing);
             own.reference()
         } else {
             wanted.owner.clone()
@@ -165,7 +169,36 @@ fn find<'a>(resources: &'a Resources, key: &Key) -> Option<&'a Object<Service>> 
     resources.get(Service::KIND, key)?.object()
 }
 
-/// Whether the manifest was applied, and nobody has changed since where the traffic goes.
+/// Who reaches the nodes, and from which address, must not depend on the Service that leads there. Defaults are left
+/// out, so that they undo nobody's change, and so is what the API server refuses for the type.
+fn inherit(spec: &mut Value, own: &Object<Service>, existing: Option<&Object<Service>>) {
+    if own.spec.ip_family_policy.ends_with("DualStack") {
+        spec["ipFamilyPolicy"] = json!(own.spec.ip_family_policy);
+    }
+    if spec["type"] != "ClusterIP" && own.spec.external_traffic_policy == "Local" {
+        spec["externalTrafficPolicy"] = json!("Local");
+    }
+    if spec["type"] != "LoadBalancer" {
+        return;
+    }
+    let mut ranges = own.spec.load_balancer_source_ranges.clone();
+    if ranges.is_empty()
+        && let Some(list) = own.meta.annotation(RANGES_ANNOTATION)
+    {
+        let listed = list.split(',').map(str::trim).filter(|range| !range.is_empty());
+        ranges.extend(listed.map(str::to_owned));
+    }
+    if !ranges.is_empty() {
+        spec["loadBalancerSourceRanges"] = json!(ranges);
+    }
+    // The class of a load balancer cannot be changed.
+    let balancer = existing.filter(|existing| existing.spec.service_type == "LoadBalancer");
+    if let Some(class) = &balancer.unwrap_or(own).spec.load_balancer_class {
+        spec["loadBalancerClass"] = json!(class);
+    }
+}
+
+/// Whether the manifest was applied, and nobody has changed since whose traffic goes where.
 fn has(service: &Object<Service>, manifest: &Value) -> bool {
     let spec = &manifest["spec"];
     let has_port = |wanted: &Value| {
@@ -178,9 +211,18 @@ fn has(service: &Object<Service>, manifest: &Value) -> bool {
             wanted["port"] == port.port && (wanted["targetPort"].is_null() || wanted["targetPort"] == target)
         })
     };
+    let keeps = |field: &str, value: Value| spec[field].is_null() || spec[field] == value;
     let mut selector = spec["selector"].as_object().into_iter().flatten();
     service.meta.annotation(MANIFEST_ANNOTATION)
         == manifest["metadata"]["annotations"][MANIFEST_ANNOTATION].as_str()
+        && keeps(
+            "externalTrafficPolicy",
+            json!(service.spec.external_traffic_policy),
+        )
+        && keeps(
+            "loadBalancerSourceRanges",
+            json!(service.spec.load_balancer_source_ranges),
+        )
         && spec["ports"].as_array().into_iter().flatten().all(has_port)
         && selector.all(|(name, value)| service.spec.selector.get(name).map(String::as_str) == value.as_str())
 }
@@ -190,6 +232,28 @@ mod tests {
     use super::*;
     use crate::model::Parsed;
     use std::sync::Arc;
+
+    #[test]
+    fn a_service_inherits_what_its_type_allows() {
+        let own = Parsed::of::<Service>(&json!({
+            "metadata": {"namespace": "troop", "name": "troop", "annotations": {RANGES_ANNOTATION: "10.0.0.0/8, fd00::/8"}},
+            "spec": {"externalTrafficPolicy": "Local", "loadBalancerClass": "inner", "ipFamilyPolicy": "SingleStack"},
+        }));
+        for expected in [
+            json!({"type": "ClusterIP"}),
+            json!({"type": "NodePort", "externalTrafficPolicy": "Local"}),
+            json!({
+                "type": "LoadBalancer",
+                "externalTrafficPolicy": "Local",
+                "loadBalancerClass": "inner",
+                "loadBalancerSourceRanges": ["10.0.0.0/8", "fd00::/8"],
+            }),
+        ] {
+            let mut spec = json!({"type": expected["type"]});
+            inherit(&mut spec, own.object().unwrap(), None);
+            assert_eq!(spec, expected);
+        }
+    }
 
     #[test]
     fn a_service_is_applied_once_repaired_and_deleted_and_one_of_others_is_left_alone() {
@@ -216,13 +280,17 @@ mod tests {
             json!({"metadata": {"name": "gw"}, "spec": {"ports": [{"port": 80, "targetPort": 20000}]}});
         services.set(&unit, vec![WantedService { owner, manifest }]);
 
-        let nodes = json!({"metadata": {"namespace": "troop", "name": "troop", "uid": "1"}, "spec": {"selector": {"app": "troop"}}});
+        let mut nodes = json!({"metadata": {"namespace": "troop", "name": "troop", "uid": "1"}, "spec": {"selector": {"app": "troop"}}});
+        nodes["spec"]["loadBalancerSourceRanges"] = json!(["10.0.0.0/8"]);
         let Action::Apply(mut applied) = action_with(&services, &nodes) else {
             panic!("not applied");
         };
         assert_eq!(applied["spec"]["selector"], json!({"app": "troop"}));
         assert_eq!(applied["metadata"]["ownerReferences"][0]["uid"], "1");
         assert_eq!(action_with(&services, &applied), Action::None);
+        let mut opened = applied.clone();
+        opened["spec"]["loadBalancerSourceRanges"] = json!([]);
+        assert_eq!(action_with(&services, &opened), Action::Apply(applied.clone()));
         applied["spec"]["ports"][0]["targetPort"] = json!(1);
         assert!(matches!(action_with(&services, &applied), Action::Apply(_)));
 

@@ -62,6 +62,10 @@ pub struct ServiceSpec {
     #[serde(rename = "externalIPs")]
     pub external_ips: Vec<String>,
     pub external_name: Option<String>,
+    pub external_traffic_policy: String,
+    pub ip_family_policy: String,
+    pub load_balancer_class: Option<String>,
+    pub load_balancer_source_ranges: Vec<String>,
     pub ports: Vec<ServicePort>,
     pub selector: BTreeMap<String, String>,
 }
