@@ -80,6 +80,9 @@ impl<'a> Checked<'a> {
             "hostname": protocol.hostname(self.listener),
             "enabled": self.closed.is_none(),
         });
+        if self.parent.has_proxy_protocol() && protocol.transport() == "TCP" {
+            record["proxy_protocol"] = true.into();
+        }
         if self.closed.is_none() && protocol.terminates_tls() {
             record["certificates"] = json!(self.certificates.ids);
             if let Some(mode) = self.verify_client {

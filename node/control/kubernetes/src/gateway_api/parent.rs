@@ -9,6 +9,8 @@ use super::{
 use crate::model::{Object, ObjectRef, View};
 use std::net::IpAddr;
 
+const PROXY_PROTOCOL: &str = "troop.internal/proxy-protocol";
+
 #[derive(Clone, Copy)]
 pub struct Parent<'a> {
     class: &'a Object<GatewayClass>,
@@ -68,6 +70,11 @@ impl<'a> Parent<'a> {
         self.gateway.spec.tls.get().ok()
     }
 
+    /// Whether the load balancer of the Gateway begins each TCP connection with a PROXY header.
+    pub fn has_proxy_protocol(self) -> bool {
+        self.gateway.meta.annotation(PROXY_PROTOCOL) == Some("true")
+    }
+
     /// The name of a listener's entity. No name in Kubernetes has an underscore. The Gateway and the port are part of
     /// it, so that a listener which moves does not take its port on the nodes along. Statuses find the listener
     /// of an entity that a node does not serve by the third part.
@@ -120,6 +127,13 @@ impl<'a> Parent<'a> {
                 "InvalidParameters",
                 "troop takes no infrastructure.parametersRef",
             ));
+        }
+        if !matches!(
+            self.gateway.meta.annotation(PROXY_PROTOCOL),
+            None | Some("true" | "false")
+        ) {
+            let message = format!("the annotation {PROXY_PROTOCOL} is neither true nor false");
+            return Err(Refusal::new("Invalid", message));
         }
         for address in &spec.addresses {
             let is_ip = address

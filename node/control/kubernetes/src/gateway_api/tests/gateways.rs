@@ -382,3 +382,20 @@ fn with_aliases_the_namespace_of_a_gateway_has_a_name_for_its_service() {
         }
     }
 }
+
+#[test]
+fn an_annotation_makes_the_tcp_listeners_read_the_proxy_protocol() {
+    for (value, protocol, reads, is_enabled) in [
+        ("true", "HTTP", true, true),
+        ("true", "UDP", false, true),
+        ("false", "HTTP", false, true),
+        ("v2", "HTTP", false, false),
+    ] {
+        let annotated = format!("metadata: {{annotations: {{troop.internal/proxy-protocol: '{value}'}}, ");
+        let plain = gateway(&format!("{{name: a, port: 80, protocol: {protocol}}}"), "");
+        let cluster = cluster(&[plain.replace("metadata: {", &annotated)]);
+        let found =
+            ["proxy_protocol", "enabled"].map(|field| column(&cluster, "listeners", field)[0] == true);
+        assert_eq!(found, [reads, is_enabled], "{value} {protocol}");
+    }
+}
