@@ -1,7 +1,7 @@
 //! The Service that gives a Gateway its own address, and the addresses in the Gateway's status.
 
 use super::{refusal::Refusal, types::Gateway};
-use crate::model::{Object, Service, View, digest};
+use crate::model::{Object, Service, TargetPort, View, digest};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
@@ -55,6 +55,15 @@ pub fn service<'a>(view: &View<'a>, gateway: &Object<Gateway>) -> Option<&'a Obj
         &view.options().service.as_ref()?.namespace,
         &service_name(gateway),
     )
+}
+
+/// The port on the nodes to which the Service sends the clients of a port now.
+pub fn target_port(view: &View<'_>, gateway: &Object<Gateway>, public: u16) -> Option<u16> {
+    let mut ports = service(view, gateway)?.spec.ports.iter();
+    match ports.find(|port| port.port == public)?.target_port {
+        Some(TargetPort::Number(port)) => Some(port),
+        _ => None,
+    }
 }
 
 /// The addresses for the status, and why they are not what the Gateway needs.

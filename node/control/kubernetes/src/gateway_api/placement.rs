@@ -49,6 +49,10 @@ pub fn translate(view: &View<'_>, gateway: &Object<Gateway>, out: &mut Output) {
             .iter()
             .map(|claim| entity_id("listeners", &claim.entity_name));
         let ids: Vec<_> = [own].into_iter().chain(listeners).collect();
+        // The Services outlive a cluster that is lost. With other ports, they would lead to each other's Gateways.
+        if let Some(port) = address::target_port(view, gateway, *public) {
+            view.prefer_port(&ids, port);
+        }
         let Some(on_nodes) = view.port(&ids) else { continue };
         for transport in ["TCP", "UDP"] {
             if claims.iter().any(|claim| claim.protocol.transport() == transport) {

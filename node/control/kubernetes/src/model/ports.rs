@@ -42,6 +42,14 @@ impl Ports {
         free.is_some_and(|port| self.taken.remove(&port))
     }
 
+    /// Gives a port, if it is free, to listeners that have none.
+    pub(super) fn prefer(&mut self, listeners: &[Uuid], port: u16) {
+        let has_one = listeners.iter().any(|id| self.by_listener.contains_key(id));
+        if !has_one && self.range.contains(&port) && !self.taken.contains(&port) {
+            listeners.iter().for_each(|id| self.stored(*id, port));
+        }
+    }
+
     /// One port for all of these listeners: that of the first which has one, or else a free one.
     pub(super) fn of(&mut self, listeners: &[Uuid]) -> Option<u16> {
         let mut known = listeners

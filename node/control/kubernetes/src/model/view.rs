@@ -108,6 +108,11 @@ impl<'a> View<'a> {
         self.get(&key.namespace, &key.name)
     }
 
+    /// Makes [`View::port`], which must follow, choose this port if it has the choice.
+    pub fn prefer_port(&self, listeners: &[Uuid], port: u16) {
+        self.ports.borrow_mut().prefer(listeners, port);
+    }
+
     /// The port on the nodes for the `listeners` entities of these ids, which share it. `None` if all are taken.
     pub fn port(&self, listeners: &[Uuid]) -> Option<u16> {
         let port = self.ports.borrow_mut().of(listeners);

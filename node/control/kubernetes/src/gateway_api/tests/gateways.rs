@@ -399,3 +399,13 @@ fn an_annotation_makes_the_tcp_listeners_read_the_proxy_protocol() {
         assert_eq!(found, [reads, is_enabled], "{value} {protocol}");
     }
 }
+
+#[test]
+fn a_new_cluster_gives_a_gateway_the_port_that_its_service_leads_to() {
+    let mut service = cluster(&[gateway(HTTP, "")]).services()[0].clone();
+    service["kind"] = json!("Service");
+    service["metadata"]["namespace"] = json!("troop");
+    service["spec"]["ports"][0]["targetPort"] = json!(20007);
+    let anew = cluster(&[format!("---\n{service}\n"), gateway(HTTP, "")]);
+    assert_eq!(column(&anew, "listeners", "port"), json!([20007]));
+}
