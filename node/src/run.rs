@@ -71,7 +71,7 @@ pub fn start(args: &StartArgs) -> ExitCode {
     match run(&loaded, prepared) {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
         Ok(ExitReason::Removed) => ExitCode::from(troop_cli::exit::REMOVED),
-        Ok(ExitReason::Duplicate) => ExitCode::from(troop_cli::exit::FAILED),
+        Ok(ExitReason::Duplicate | ExitReason::Abandoned) => ExitCode::from(troop_cli::exit::FAILED),
         Err(error) => report_error(exit_code_of(&error), &*crate::host::full_disk::with_advice(error)),
     }
 }

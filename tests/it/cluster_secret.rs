@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::{Node, inventory},
+    origin::Origin,
     permits::ProcessPermits,
     program,
 };
@@ -101,6 +102,46 @@ fn the_first_node_without_its_directory_returns_to_the_same_cluster() {
     assert_eq!(cluster_of(&nodes[0]), cluster);
     nodes.iter().for_each(|node| wait_voters(node, 3));
     assert!(!nodes[0].log().contains(NEW_CLUSTER), "{}", nodes[0].log());
+}
+
+#[test]
+fn the_survivor_of_an_ephemeral_cluster_serves_until_a_new_one_is_ready_and_joins_it() {
+    let _permits = ProcessPermits::take(3);
+    let origin = Origin::start("origin");
+    let mut nodes = nodes(3);
+    nodes.iter_mut().for_each(|node| node.set("ephemeral", "on"));
+    let lost = start_together(&mut nodes);
+    nodes[0].admin().publish("old", origin.address(), "/old");
+    nodes[1..].iter_mut().for_each(lose_directory);
+    // The new nodes are not ready while their API server is silent.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", silent.local_addr().unwrap());
+    let config = serde_json::json!({
+        "current-context": "c",
+        "contexts": [{"name": "c", "context": {"cluster": "k"}}],
+        "clusters": [{"name": "k", "cluster": {"server": server}}],
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, config.to_string()).unwrap();
+    for node in &mut nodes[1..] {
+        node.set("kubernetes", "on");
+        node.set("kubernetes_kubeconfig", file.path().to_str().unwrap());
+        node.start();
+    }
+    nodes[1..].iter_mut().for_each(Node::wait_answering);
+    nodes[0].fetch("/old").expecting(200);
+    for node in &mut nodes[1..] {
+        node.stop();
+        node.unset("kubernetes");
+        node.start();
+    }
+    assert_eq!(nodes[0].wait_exit(), Some(1));
+    nodes[0].start();
+    nodes[0].wait_healthy();
+    nodes.iter().for_each(|node| wait_voters(node, 3));
+    let new = cluster_of(&nodes[0]);
+    assert!(new != lost && nodes.iter().all(|node| cluster_of(node) == new));
+    nodes[0].fetch("/old").expecting(404);
 }
 
 #[test]

@@ -114,6 +114,7 @@ fn create_from(
             token: None,
             role: None,
             cluster_secret: None,
+            is_ephemeral: false,
         },
     )?;
     let advice = flavor_advice(&contents.head.router_flavor, settings.router_flavor.as_str());

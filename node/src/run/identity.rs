@@ -39,6 +39,7 @@ impl Identity {
             join: settings.join.iter().map(ToString::to_string).collect(),
             token,
             cluster_secret: secret.map(|secret| ClusterSecret::new(secret.expose())),
+            is_ephemeral: settings.ephemeral,
             role: part_options::join_role(settings),
         };
         let bootstrapped = tokio::select! {

@@ -89,6 +89,10 @@ impl Member {
         process.spawn_on_raft("registration", registering);
         let announcing = Arc::clone(&cluster);
         process.spawn_on_raft("announce", async move { announcing.keep_announcing().await });
+        if settings.ephemeral {
+            let leaving = Arc::clone(&cluster).leave_when_lost(settings.drain_notice);
+            process.spawn_on_raft("loss of the cluster", leaving);
+        }
         Ok(Member {
             cluster,
             store,
@@ -146,6 +150,7 @@ impl Member {
             why = departed => {
                 let (reason, exit_reason) = match why {
                     Some(Departure::Duplicate) => ("another process runs as this node", ExitReason::Duplicate),
+                    Some(Departure::Abandoned) => ("this node has to restart to join the new cluster", ExitReason::Abandoned),
                     Some(Departure::Removed) | None => ("this node was removed from the cluster", ExitReason::Removed),
                 };
                 process.shutdown.drain(reason);

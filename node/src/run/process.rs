@@ -23,6 +23,7 @@ pub enum ExitReason {
     Stopped,
     Removed,
     Duplicate,
+    Abandoned,
 }
 
 impl<'a> Process<'a> {

@@ -30,6 +30,7 @@ pub(crate) fn check_rules(
     checker.proxy_protocol_is_on_proxy_listeners_only();
     checker.listeners_do_not_collide();
     checker.token_needs_join();
+    checker.ephemeral_nodes_find_each_other();
     checker.an_edge_has_a_cluster_to_follow();
     checker.secrets_are_long();
     checker.a_previous_encryption_key_has_a_successor();
@@ -144,6 +145,16 @@ impl Checker<'_> {
                 let reason = same_socket(&socket, known, other);
                 self.refuse("stream_listen", reason);
             }
+        }
+    }
+
+    fn ephemeral_nodes_find_each_other(&mut self) {
+        let settings = self.settings;
+        let has_secret = settings.cluster_secret.is_some();
+        if settings.ephemeral && (!has_secret || settings.join.is_empty() || settings.token.is_some()) {
+            let reason =
+                "the nodes must form a cluster by themselves; set join and cluster_secret, and no token";
+            self.refuse("ephemeral", reason.to_owned());
         }
     }
 

@@ -208,6 +208,11 @@ settings! {
         /// `openssl rand -hex 32` makes one. Nodes with it join without a token. If no node in `join` belongs to a
         /// cluster, the one listed first creates it; see [Shared secrets](../operate/compose.md).
         cluster_secret: Option<Secret> = "", secret true;
+        /// For data directories that are lost with their containers. When a majority of the voters has come back
+        /// empty, the other nodes **discard the configuration** and exit, to join a new cluster at their next start.
+        /// Needs `cluster_secret`, and every member in `join`; see [Without
+        /// volumes](../operate/kubernetes.md#without-volumes).
+        ephemeral: bool = "off";
         /// Key that [encrypts the stored configuration](../operate/encryption.md): at least 43 random characters, as
         /// `openssl rand -base64 32` prints. Must be the same on every node.
         encryption_key: Option<Secret> = "", secret true;

@@ -171,6 +171,8 @@ pub struct OwnState {
     /// Why the store has stopped.
     pub stopped: Option<String>,
     pub exclusion: Option<Exclusion>,
+    /// It has left an ephemeral cluster that was lost.
+    pub has_abandoned: bool,
     pub freshness: Freshness,
     pub is_loading_snapshot: bool,
     pub disk_space: Option<DiskSpace>,

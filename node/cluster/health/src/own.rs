@@ -53,6 +53,12 @@ pub fn own_reasons(own: &OwnState) -> Vec<Reason> {
 
 fn membership(own: &OwnState) -> Option<Reason> {
     Some(match (own.exclusion, &own.stopped) {
+        _ if own.has_abandoned => reason(
+            Code::Removed,
+            "this node has left its ephemeral cluster, which has lost its majority; the proxy serves its last configuration",
+            "Wait: when the other nodes in join have formed a new cluster and are ready, it exits to join them",
+        )
+        .failing(&[Writable]),
         (Some(Exclusion::Recovery), _) => reason(
             Code::Superseded,
             "`troop recover` has continued the cluster without this node, which takes no more changes; the proxy serves its last configuration",

@@ -137,6 +137,7 @@ async fn admit(
                 token: Some(token),
                 role: None,
                 cluster_secret: None,
+                is_ephemeral: false,
             };
             let unused = TcpListener::bind("127.0.0.1:0")?;
             let runtime = tokio::runtime::Handle::current();

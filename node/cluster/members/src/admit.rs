@@ -77,7 +77,11 @@ impl admit_server::Admit for AdmitService {
             Ok(introduction) => probe_reply::Result::Introduction(introduction),
             Err(reason) => probe_reply::Result::Refused(reason.into()),
         };
-        Ok(Response::new(wire::ProbeReply { result: Some(result) }))
+        let is_ready = matches!(result, probe_reply::Result::Introduction(_)) && self.cluster.is_ready();
+        Ok(Response::new(wire::ProbeReply {
+            result: Some(result),
+            is_ready,
+        }))
     }
 }
 
@@ -89,7 +93,11 @@ impl Cluster {
         )?;
         let introduction = Introduction {
             process: self.process.number(),
-            authority: Some(self.identity.load().ca_fingerprint()),
+            authority: Some(if self.has_abandoned() {
+                Introduction::abandoned()
+            } else {
+                self.identity.load().ca_fingerprint()
+            }),
         };
         secret
             .reply(

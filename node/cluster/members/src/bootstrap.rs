@@ -17,7 +17,7 @@ use crate::{
     member_records::FIRST_NODE_ID,
     peer::PeerIdentity,
     start_anew,
-    start_files::{self, FileError, SEEDS_FILE},
+    start_files::{self, ABANDONED_FILE, FileError, SEEDS_FILE},
     tls::{self, TlsError},
     token::{JoinToken, Role},
 };
@@ -75,6 +75,8 @@ pub struct JoinOptions {
     pub role: Option<Role>,
     /// Replaces the token. All nodes have the same one.
     pub cluster_secret: Option<ClusterSecret>,
+    /// Whether a cluster that has lost its majority is replaced by a new one.
+    pub is_ephemeral: bool,
 }
 
 pub struct Bootstrapped {
@@ -141,6 +143,14 @@ pub async fn load_or_create_identity(
     peer_port: &TcpListener,
     runtime: &Handle,
 ) -> Result<Bootstrapped, BootstrapError> {
+    if start_files::load(dir, ABANDONED_FILE)?.is_some() {
+        tracing::warn!("discarding the state of the lost cluster");
+        start_anew::drop_state(dir, &[])?;
+        dir.forget_identity()?;
+        for name in [NEW_AUTHORITY_FILE, ANCESTOR_FILE, SEEDS_FILE, ABANDONED_FILE] {
+            start_files::delete(dir, name)?;
+        }
+    }
     if let Some(attached) = attach_to_restored(dir, options, runtime).await? {
         return Ok(attached);
     }
@@ -311,7 +321,8 @@ async fn find_or_create_cluster(
             Decision::Create if options.role == Some(Role::Edge) => {
                 "an edge creates no cluster; it waits for a member".into()
             }
-            Decision::Create if empty_node.is_called_by_member() => {
+            // What is left of an ephemeral cluster calls until there is a new one.
+            Decision::Create if !options.is_ephemeral && empty_node.is_called_by_member() => {
                 "a member of an existing cluster calls this address: add that member to join".into()
             }
             Decision::Create if listening_since.elapsed() < LISTEN_MIN => {
@@ -319,6 +330,13 @@ async fn find_or_create_cluster(
                 "members of an existing cluster could still call".into()
             }
             Decision::Create => {
+                // A node that is listed earlier may have restarted empty since its answer, and have the same plan. Each
+                // says so before it asks again, so at most one finds the other still undecided.
+                empty_node.set_creating(true);
+                if discovery.probe().await != Decision::Create {
+                    empty_node.set_creating(false);
+                    continue;
+                }
                 let created = create_cluster(dir, options)?;
                 tracing::warn!(
                     cluster = %created.identity.cluster_id(),

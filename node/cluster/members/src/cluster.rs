@@ -19,7 +19,10 @@ use crate::{
 };
 use bytes::Bytes;
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 use tokio::{runtime::Handle, sync::watch};
@@ -47,6 +50,8 @@ pub enum Departure {
     Removed,
     /// Another process runs as this node. This one uses a copy of its data directory.
     Duplicate,
+    /// The cluster was lost. At its next start the node joins the one that has replaced it.
+    Abandoned,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -104,6 +109,9 @@ pub struct Cluster {
     pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
     /// Why this node is no member any more, although it runs.
     pub(crate) exclusion: watch::Sender<Option<Exclusion>>,
+    /// The setting `ephemeral`.
+    pub(crate) is_ephemeral: AtomicBool,
+    pub(crate) abandoned: AtomicBool,
     /// Why the last read of the admitted nodes failed.
     pub(crate) records_error: watch::Sender<Option<String>>,
     foreign_connection: Mutex<Option<Instant>>,
@@ -154,6 +162,8 @@ impl Cluster {
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
             exclusion: watch::Sender::new(None),
+            is_ephemeral: AtomicBool::new(false),
+            abandoned: AtomicBool::new(false),
             records_error: watch::Sender::new(None),
             foreign_connection: Mutex::default(),
             save_state: OnceLock::new(),
@@ -228,6 +238,11 @@ impl Cluster {
         self.departure.subscribe()
     }
 
+    /// Whether this node has left a lost cluster for good, and only serves its last configuration.
+    pub(crate) fn has_abandoned(&self) -> bool {
+        self.abandoned.load(SeqCst)
+    }
+
     pub(crate) fn has_departed(&self) -> bool {
         self.departure.borrow().is_some()
     }
@@ -264,6 +279,7 @@ impl Cluster {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         last.is_some_and(|last| last.elapsed() < FOREIGN_CONNECTION_RECENT)
+            && !self.is_ephemeral.load(SeqCst)
             && self.store.members().len() <= 1
             && self.store.unchanged_since(Revision::ZERO).unwrap_or(false)
     }

@@ -42,6 +42,19 @@ pub struct Introduction {
     pub authority: Option<Fingerprint>,
 }
 
+impl Introduction {
+    /// Instead of an authority: the node has left a lost cluster for good. Earlier releases take it for a member of a
+    /// cluster that they cannot join, and wait.
+    pub(crate) fn abandoned() -> Fingerprint {
+        Fingerprint::of_certificate(b"abandoned")
+    }
+
+    /// Likewise: the node is about to create a cluster.
+    pub(crate) fn creating() -> Fingerprint {
+        Fingerprint::of_certificate(b"creating")
+    }
+}
+
 impl ClusterSecret {
     pub fn new(text: &str) -> Self {
         let spellings = troop_text::spellings(text);

@@ -160,6 +160,19 @@ impl DataDir {
         self.check_mode(&file)
     }
 
+    /// Makes this the directory of no node. The state must be gone.
+    pub(crate) fn forget_identity(&self) -> Result<(), DataDirError> {
+        for file in [
+            self.path.join(IDENTITY_DIR).join(IDENTITY_FILE),
+            self.path.join(REMOVAL_FILE),
+        ] {
+            if file.exists() {
+                fs::remove_file(&file).map_err(io_error("delete", &file))?;
+            }
+        }
+        Ok(())
+    }
+
     pub fn removal(&self) -> Result<Option<Removal>, DataDirError> {
         let file = self.path.join(REMOVAL_FILE);
         read(&file)?.map(|text| parse(&file, &text)).transpose()

@@ -1,8 +1,8 @@
 //! Finds out what the nodes behind the names in `join` belong to, and decides what a node without a cluster
 //! does: join, create a cluster, or wait.
 //!
-//! Only the node that is listed first may create one, and only after every other address has answered that it
-//! has no cluster either. Silence is never taken for an answer.
+//! Only the node that is listed first, of those that have not abandoned a cluster, may create one, and only after every
+//! other address has answered that it has no cluster either. Silence is never taken for an answer.
 
 use crate::{
     cluster::within,
@@ -57,8 +57,10 @@ struct AddressAnswer {
 enum Answer {
     /// A node without a cluster, with the number of its process.
     Empty(u64),
-    /// A member of the cluster with this authority.
-    Member(Fingerprint),
+    /// The same for one that still serves the configuration of a lost cluster, and so creates none.
+    Abandoned(u64),
+    /// A member of the cluster with this authority, and whether it is ready for clients.
+    Member(Fingerprint, bool),
     /// A member that does not accept the cluster secret, with the reason.
     Refused(String),
     /// Anything else, with the reason.
@@ -81,7 +83,21 @@ pub(crate) enum Decision {
     },
 }
 
+/// What a node that has a cluster finds behind the other names.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// The names of nodes without a cluster. Empty unless all names answer, each with nodes of its own.
+    pub(crate) vacated: BTreeSet<String>,
+    /// Of each member: its authority, and whether it is ready for clients.
+    pub(crate) members: Vec<(Fingerprint, bool)>,
+}
+
 impl Discovery<'_> {
+    pub(crate) async fn survey(&self) -> Survey {
+        let others: Vec<_> = self.names.iter().filter(|name| *name != self.advertise).collect();
+        survey(&join_all(others.into_iter().map(|name| self.probe_name(name))).await)
+    }
+
     /// Calls all addresses behind all names once.
     pub(crate) async fn probe(&self) -> Decision {
         let found = join_all(self.names.iter().map(|name| self.probe_name(name))).await;
@@ -109,7 +125,9 @@ impl Discovery<'_> {
         let search = async {
             while let Some((answer, address)) = answers.next().await {
                 match answer {
-                    Answer::Member(authority) if !is_known(authority) => return Some((address, authority)),
+                    Answer::Member(authority, _) if !is_known(authority) => {
+                        return Some((address, authority));
+                    }
                     _ => {}
                 }
             }
@@ -157,23 +175,26 @@ impl Discovery<'_> {
         let mut client = AdmitClient::new(connect::channel(self.runtime, address, config, PROBE_TIMEOUT));
         let request = self.secret.request();
         let reply = match within(PROBE_TIMEOUT, client.probe(request.clone())).await {
-            Ok(reply) => reply.result,
+            Ok(reply) => reply,
             Err(status) => return Answer::Silent(root_cause(&status)),
         };
-        let introduction = match (reply, certificate.get()) {
+        let introduction = match (reply.result, certificate.get()) {
             (Some(probe_reply::Result::Refused(reason)), _) => return Answer::Refused(reason),
             (Some(probe_reply::Result::Introduction(reply)), Some(certificate)) => {
                 self.secret.check(&request, *certificate, &reply)
             }
             _ => None,
         };
-        match introduction {
-            None => Answer::Silent("its reply does not prove that it has the cluster secret".into()),
-            Some(Introduction {
-                authority: Some(authority),
-                ..
-            }) => Answer::Member(authority),
-            Some(Introduction { process, .. }) => Answer::Empty(process),
+        let Some(Introduction { process, authority }) = introduction else {
+            return Answer::Silent("its reply does not prove that it has the cluster secret".into());
+        };
+        match authority {
+            Some(state) if state == Introduction::abandoned() => Answer::Abandoned(process),
+            Some(authority) if authority != Introduction::creating() => {
+                Answer::Member(authority, reply.is_ready)
+            }
+            Some(_) if process != self.process => Answer::Silent("it is creating a cluster".into()),
+            _ => Answer::Empty(process),
         }
     }
 }
@@ -214,19 +235,43 @@ pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
     text
 }
 
+fn survey(found: &[NameAnswers]) -> Survey {
+    let (mut survey, mut seen, mut is_complete) = (Survey::default(), BTreeSet::new(), true);
+    for name in found {
+        let members_before = survey.members.len();
+        survey
+            .members
+            .extend(name.answers.iter().filter_map(|one| match one.answer {
+                Answer::Member(authority, is_ready) => Some((authority, is_ready)),
+                _ => None,
+            }));
+        if survey.members.len() == members_before {
+            // An outdated record of one name may lead to the node of another.
+            is_complete &= name
+                .empty_nodes()
+                .is_ok_and(|nodes| nodes.into_iter().all(|node| seen.insert(node)));
+            survey.vacated.insert(name.name.clone());
+        }
+    }
+    if !is_complete {
+        survey.vacated.clear();
+    }
+    survey
+}
+
 /// `me`: the number of this process.
 fn decide(found: &[NameAnswers], me: u64) -> Decision {
     let mut clusters: BTreeMap<String, (Fingerprint, Vec<String>)> = BTreeMap::new();
     let mut refusal = None;
     for AddressAnswer { address, answer, .. } in found.iter().flat_map(|name| &name.answers) {
         match answer {
-            Answer::Member(authority) => {
+            Answer::Member(authority, _) => {
                 let cluster = clusters.entry(authority.to_string());
                 let (_, members) = cluster.or_insert_with(|| (*authority, Vec::new()));
                 members.push(address.clone());
             }
             Answer::Refused(reason) => refusal = Some((address.clone(), reason.clone())),
-            Answer::Empty(_) | Answer::Silent(_) => {}
+            Answer::Empty(_) | Answer::Abandoned(_) | Answer::Silent(_) => {}
         }
     }
     if clusters.len() > 1 {
@@ -259,15 +304,18 @@ fn check_may_create(found: &[NameAnswers], me: u64) -> Result<(), String> {
     if !silent.is_empty() {
         return Err(format!("no answer from {}", silent.join(", ")));
     }
+    let is_empty = |one: &AddressAnswer| matches!(one.answer, Answer::Empty(_));
+    let first = found.iter().position(|name| name.answers.iter().any(is_empty));
+    let first = first.unwrap_or(0);
     let mut seen = BTreeMap::new();
     for (at, (name, nodes)) in found.iter().zip(answered.into_iter().flatten()).enumerate() {
-        if at == 0 && nodes.len() > 1 {
+        if at == first && nodes.len() > 1 {
             return Err(format!(
                 "{} leads to several nodes, so none of them may create the cluster: list one name per node in join",
                 name.name
             ));
         }
-        if at == 0 && !nodes.contains(&me) {
+        if at == first && !nodes.contains(&me) {
             return Err(format!("{} is first in join and creates the cluster", name.name));
         }
         for node in nodes {
@@ -290,7 +338,7 @@ impl NameAnswers {
             let of_kind = self.answers.iter().filter(|answer| answer.is_ipv6 == is_ipv6);
             let nodes: Option<BTreeSet<u64>> = of_kind
                 .map(|answer| match answer.answer {
-                    Answer::Empty(process) => Some(process),
+                    Answer::Empty(process) | Answer::Abandoned(process) => Some(process),
                     _ => None,
                 })
                 .collect();

@@ -16,7 +16,10 @@ use crate::{
 use std::{
     io,
     net::TcpListener,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 use thiserror::Error;
@@ -45,6 +48,7 @@ pub enum EmptyNodeError {
 
 pub(crate) struct EmptyNode {
     process: u64,
+    is_creating: Arc<AtomicBool>,
     last_member_call: Arc<Mutex<Option<Instant>>>,
     stop: Option<oneshot::Sender<()>>,
     serving: JoinHandle<()>,
@@ -59,7 +63,9 @@ impl EmptyNode {
     ) -> Result<Self, EmptyNodeError> {
         let identity = temporary_identity()?;
         let process = rand::random();
+        let is_creating = Arc::new(AtomicBool::new(false));
         let service = Service {
+            is_creating: Arc::clone(&is_creating),
             secret: secret.clone(),
             certificate: identity.certificate_fingerprint(),
             process,
@@ -92,6 +98,7 @@ impl EmptyNode {
         });
         Ok(EmptyNode {
             process,
+            is_creating,
             last_member_call,
             stop: Some(stop),
             serving,
@@ -101,6 +108,11 @@ impl EmptyNode {
     /// The number in its replies.
     pub(crate) fn process(&self) -> u64 {
         self.process
+    }
+
+    /// While it is set, the replies allow no other node to create a cluster.
+    pub(crate) fn set_creating(&self, is_creating: bool) {
+        self.is_creating.store(is_creating, SeqCst);
     }
 
     /// Whether a member of an existing cluster calls this address.
@@ -141,6 +153,7 @@ struct Service {
     secret: ClusterSecret,
     certificate: Fingerprint,
     process: u64,
+    is_creating: Arc<AtomicBool>,
 }
 
 #[tonic::async_trait]
@@ -155,7 +168,7 @@ impl admit_server::Admit for Service {
     ) -> Result<Response<wire::ProbeReply>, Status> {
         let introduction = Introduction {
             process: self.process,
-            authority: None,
+            authority: self.is_creating.load(SeqCst).then(Introduction::creating),
         };
         // An error, not a refusal: only a member knows which of two secrets is right.
         let introduction = self
@@ -163,6 +176,9 @@ impl admit_server::Admit for Service {
             .reply(request.get_ref(), self.certificate, introduction)
             .ok_or_else(|| Status::unauthenticated("it has another cluster_secret"))?;
         let result = Some(probe_reply::Result::Introduction(introduction));
-        Ok(Response::new(wire::ProbeReply { result }))
+        Ok(Response::new(wire::ProbeReply {
+            result,
+            is_ready: false,
+        }))
     }
 }

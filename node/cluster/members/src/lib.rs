@@ -8,7 +8,7 @@
 //! | [`cluster_secret`], `discovery`, `empty_node` | nodes that find each other before there is a cluster |
 //! | [`tls`], [`trust`], `refusals`, [`require_member`] | authentication of connections and calls |
 //! | [`data_dir`], [`durable`] | the node's directory, and small files in it |
-//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice` | creating, joining and recovering a cluster |
+//! | [`bootstrap`], `start_files`, `register`, `catch_up`, `freshness`, [`recover`], `former_members`, `restored_twice`, `ephemeral` | creating, joining and recovering a cluster |
 //! | [`cluster`], [`members`], [`member_records`], [`leadership`], [`maintenance`], `state_log`, [`retention`], [`clocks`], `cluster_time` | the running cluster |
 //! | `observe`, `own_state`, `reports`, `watch`, `sightings`, `missing_edges` | the observations from which `troop_health` draws the verdict |
 //! | [`voters`], `dead_nodes`, `callers`, `absent_edges`, [`stopped_edges`], `exclusion`, [`feature_levels`] | who votes, who is removed, what all nodes know |
@@ -47,6 +47,7 @@ mod empty_node;
 mod endpoint_feed;
 pub mod endpoint_file;
 mod endpoint_relay;
+mod ephemeral;
 mod exclusion;
 pub mod feature_levels;
 pub mod fingerprint;

@@ -2,7 +2,7 @@
 
 use crate::{cluster::Cluster, cluster_time::SourceTime};
 use std::time::Duration;
-use troop_api_types::cluster::ClosedListener;
+use troop_api_types::cluster::{Check, ClosedListener};
 use troop_endpoints::Supply;
 use troop_health::{DiskSpace, Endpoints, Link, OwnState, SelfReport, own_reasons};
 use troop_raft_store::{MemberObservation, Observations};
@@ -36,6 +36,14 @@ impl Cluster {
             links: measured.members.iter().map(link).collect(),
             edges: None,
             source_round_trip_ms: self.source_time().map(|source| milliseconds(source.round_trip)),
+        }
+    }
+
+    /// Whether all parts of this node have started, and it knows no reason to get no clients.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.query_handler().is_some() && {
+            let reasons = own_reasons(&self.own_state(&self.store.observations()));
+            !reasons.iter().any(|reason| reason.fails.contains(&Check::Ready))
         }
     }
 
@@ -85,6 +93,7 @@ impl Cluster {
             records_error,
             stopped: self.store.status().stopped,
             exclusion: self.exclusion(),
+            has_abandoned: self.has_abandoned(),
             freshness: self.freshness(),
             is_loading_snapshot: self.store.is_loading_snapshot(),
             disk_space,

@@ -6,6 +6,8 @@ use std::{fs, io, path::PathBuf};
 use thiserror::Error;
 
 pub(crate) const SEEDS_FILE: &str = "seeds.json";
+/// The next start discards the state and the identity.
+pub(crate) const ABANDONED_FILE: &str = "abandoned";
 
 #[derive(Debug, Error)]
 #[error("{path}: {source}")]

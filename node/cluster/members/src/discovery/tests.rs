@@ -21,7 +21,7 @@ fn silent() -> Answer {
 }
 
 fn member(cluster: &str) -> Answer {
-    Answer::Member(Fingerprint::of_certificate(cluster.as_bytes()))
+    Answer::Member(Fingerprint::of_certificate(cluster.as_bytes()), true)
 }
 
 #[track_caller]
@@ -126,4 +126,30 @@ fn a_node_may_listen_on_one_of_its_two_kinds_of_addresses() {
         decide(&[name("a", &[Answer::Empty(ME)]), both], ME),
         Decision::Create
     );
+}
+
+fn names(answers: [Answer; 3]) -> Vec<NameAnswers> {
+    let named = ["a", "b", "c"].into_iter().zip(answers);
+    named.map(|(text, answer)| name(text, &[answer])).collect()
+}
+
+#[test]
+fn the_first_empty_node_replaces_an_abandoned_cluster() {
+    use Answer::{Abandoned, Empty};
+    assert_eq!(
+        decide(&names([Abandoned(2), Empty(ME), Empty(3)]), ME),
+        Decision::Create
+    );
+    check_waits(&names([Abandoned(2), Empty(3), Empty(ME)]), "b is first");
+    check_waits(&names([Abandoned(2), Empty(ME), silent()]), "no answer");
+    check_waits(&names([Abandoned(2), Empty(ME), Abandoned(2)]), "the same node");
+    check_waits(&names([Abandoned(2), Abandoned(3), Abandoned(4)]), "a is first");
+}
+
+#[test]
+fn no_member_counts_as_lost_while_a_name_is_silent_or_leads_to_the_node_of_another() {
+    for (last, lost) in [(Answer::Empty(3), 2), (Answer::Empty(2), 0), (silent(), 0)] {
+        let found = names([member("old"), Answer::Empty(2), last]);
+        assert_eq!(survey(&found).vacated.len(), lost);
+    }
 }
