@@ -1,6 +1,7 @@
 //! troop as the controller of a cluster with a real API server ([`troop_tests::kubernetes`]).
 
 mod chart;
+mod chart_rendering;
 mod controller;
 mod endpoints;
 mod faults;

@@ -39,6 +39,8 @@ members:
   # Lowering `replicas` can cost the quorum, so an upgrade does it only if this is set.
   allowScaleDown: false
   persistence:
+    # Off: no volume claims. What was made through the Admin API is lost with a majority of the pods.
+    enabled: true
     size: 4Gi
     # Empty: the default class.
     storageClass: ""

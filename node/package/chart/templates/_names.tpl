@@ -33,3 +33,8 @@ namespace: {{ $root.Release.Namespace | quote }}
 labels:
   {{- include "troop.labels" $root | nindent 2 }}
 {{- end -}}
+
+{{/* Not empty without volume claims. The values that an upgrade reuses may lack the key. */}}
+{{- define "troop.isEphemeral" -}}
+{{ if not (dig "enabled" true .Values.members.persistence) }}true{{ end }}
+{{- end -}}

@@ -90,7 +90,8 @@ spec:
         failureThreshold: 300
       readinessProbe:
         httpGet: { path: /status/ready, port: status }
-        periodSeconds: 5
+        {{- /* A node that exits by itself must fail three probes within its drain notice. */}}
+        periodSeconds: 2
         timeoutSeconds: 5
       {{- /* Does not depend on a quorum: restarts would not bring one back. */}}
       livenessProbe:
@@ -115,7 +116,7 @@ spec:
         {{- end }}
   volumes:
     - { name: tmp, emptyDir: {} }
-    {{- if not $isMember }}
+    {{- if or (not $isMember) (include "troop.isEphemeral" .root) }}
     - { name: data, emptyDir: {} }
     {{- end }}
     {{- if $hasAdmin }}

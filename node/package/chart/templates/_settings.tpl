@@ -20,6 +20,9 @@ drain_notice: {{ int $values.drain.noticeSeconds }}s
 drain_timeout: {{ int $values.drain.timeoutSeconds }}s
 # Takes the edges of deleted pods off the list. It never removes one of three voters, but it can remove two of five.
 dead_node_timeout: {{ ternary "15m" "24h" (le (int $values.members.replicas) 3) }}
+{{- if include "troop.isEphemeral" .root }}
+ephemeral: "on"
+{{- end }}
 {{- if eq .role "edge" }}
 role: edge
 {{- else }}

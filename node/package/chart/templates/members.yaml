@@ -2,7 +2,12 @@
 {{- if not (or .Values.members.proxy .Values.edges.enabled) }}
 {{- fail "no pod would get traffic: set members.proxy or edges.enabled" }}
 {{- end }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- $isEphemeral := not (empty (include "troop.isEphemeral" .)) }}
+{{- $stored := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $stored (ne $isEphemeral (empty (dig "spec" "volumeClaimTemplates" list $stored))) }}
+{{- fail "an upgrade cannot change members.persistence.enabled: install another release" }}
+{{- end }}
+{{- $running := dig "spec" "replicas" 0 $stored | int }}
 {{- if and (gt $running (int .Values.members.replicas)) (not .Values.members.allowScaleDown) }}
 {{- fail (printf "%d members are running, and fewer may have no quorum: remove the last ones with `troop node remove ID`, then set members.allowScaleDown" $running) }}
 {{- end }}
@@ -23,6 +28,7 @@ spec:
       app.kubernetes.io/component: member
   template:
     {{- include "troop.pod" (dict "root" . "role" "member" "own" .Values.members) | nindent 4 }}
+  {{- if not $isEphemeral }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -36,3 +42,4 @@ spec:
         resources:
           requests:
             storage: {{ .Values.members.persistence.size }}
+  {{- end }}

@@ -1,0 +1,40 @@
+//! What `helm template` makes of the chart. No API server is asked.
+
+use serde_json::{Value, json};
+use std::{env, path::Path, process::Command};
+use troop_tests::program;
+
+fn render(values: &str) -> Vec<Value> {
+    let tools = env::var_os("KUBERNETES_BIN").expect("KUBERNETES_BIN is set, as by `./ci test --all`");
+    let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/package/chart");
+    let mut helm = Command::new(Path::new(&tools).join("helm"));
+    helm.args(["template", "troop", chart, "--set", values]);
+    serde_saphyr::from_multiple(&program::finish(helm).expecting(0).stdout).expect("YAML")
+}
+
+fn spec_of<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
+    let is_meant = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == "troop";
+    &objects.iter().find(is_meant).expect("the object")["spec"]
+}
+
+/// Of the members. The last one of a name counts.
+fn variable<'a>(objects: &'a [Value], name: &str) -> Option<&'a str> {
+    let all = spec_of(objects, "StatefulSet")["template"]["spec"]["containers"][0]["env"].as_array()?;
+    all.iter().rfind(|one| one["name"] == name)?["value"].as_str()
+}
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn only_members_without_volumes_are_ephemeral() {
+    for (value, has_volumes) in [("true", true), ("null", true), ("false", false)] {
+        let objects = render(&format!("members.persistence.enabled={value}"));
+        let members = spec_of(&objects, "StatefulSet");
+        assert_eq!(members["volumeClaimTemplates"].is_array(), has_volumes);
+        let volumes = members["template"]["spec"]["volumes"].as_array().unwrap();
+        assert_ne!(
+            volumes.contains(&json!({"name": "data", "emptyDir": {}})),
+            has_volumes
+        );
+        assert_eq!(variable(&objects, "TROOP_EPHEMERAL").is_none(), has_volumes);
+    }
+}
