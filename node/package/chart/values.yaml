@@ -13,8 +13,7 @@ imagePullSecrets: []
 fullnameOverride: ""
 
 clusterSecret:
-  # A Secret of your own. Empty: the chart makes one and keeps it through upgrades. Tools that run `helm template`, such
-  # as Argo CD, would make another one each time, so they need this.
+  # A Secret of your own, and the key in it. Empty: the chart makes an empty one, which the first member fills.
   existingSecret: ""
   key: cluster-secret
 
@@ -107,7 +106,7 @@ admin:
     tlsSecret: ""
 
 controller:
-  # Off: troop does not use the API server, and is configured through its Admin API alone.
+  # Off: troop is configured through its Admin API alone.
   enabled: true
   # In IngressClass and GatewayClass. Two installations in one cluster need different names.
   name: troop.internal/controller

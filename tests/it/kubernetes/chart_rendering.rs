@@ -38,3 +38,9 @@ fn only_members_without_volumes_are_ephemeral() {
         assert_eq!(variable(&objects, "TROOP_EPHEMERAL").is_none(), has_volumes);
     }
 }
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn rendering_twice_gives_the_same_objects() {
+    assert_eq!(render("edges.enabled=true"), render("edges.enabled=true"));
+}

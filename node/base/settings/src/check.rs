@@ -150,7 +150,7 @@ impl Checker<'_> {
 
     fn ephemeral_nodes_find_each_other(&mut self) {
         let settings = self.settings;
-        let has_secret = settings.cluster_secret.is_some();
+        let has_secret = settings.cluster_secret.is_some() || settings.kubernetes_cluster_secret.is_some();
         if settings.ephemeral && (!has_secret || settings.join.is_empty() || settings.token.is_some()) {
             let reason =
                 "the nodes must form a cluster by themselves; set join and cluster_secret, and no token";

@@ -614,6 +614,9 @@ settings! {
         /// Kubeconfig whose current context is used, with a token or a client certificate. Unset: the service account
         /// of the pod.
         kubernetes_kubeconfig: Option<PathBuf> = "";
+        /// A Secret whose key `cluster-secret` is used if `cluster_secret` is unset. The first node that misses the
+        /// key generates it. Works without `kubernetes = on`.
+        kubernetes_cluster_secret: Option<NamespacedName> = "";
         /// Namespaces whose resources are served. Unset: all.
         kubernetes_namespaces: Vec<String> = "";
         /// What a GatewayClass or an IngressClass names as its controller to be served.

@@ -5,6 +5,7 @@
 //! ```
 
 pub mod api;
+pub mod cluster_secret;
 pub mod controller;
 pub mod endpoints;
 pub mod engine;

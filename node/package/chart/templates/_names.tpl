@@ -38,3 +38,16 @@ labels:
 {{- define "troop.isEphemeral" -}}
 {{ if not (dig "enabled" true .Values.members.persistence) }}true{{ end }}
 {{- end -}}
+
+{{/* The cluster secret in Base64, if an earlier version of the chart has made it. Helm would remove what it left out. */}}
+{{- define "troop.earlierSecret" -}}
+{{- $stored := lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" (include "troop.name" .)) -}}
+{{- if not (dig "metadata" "annotations" "troop.internal/generated" "" $stored) -}}
+{{ dig "data" .Values.clusterSecret.key "" $stored }}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if the members fill the Secret. */}}
+{{- define "troop.generatesSecret" -}}
+{{ if not (or .Values.clusterSecret.existingSecret (include "troop.earlierSecret" .)) }}true{{ end }}
+{{- end -}}

@@ -3,6 +3,7 @@
 {{- $values := .root.Values -}}
 {{- $isMember := eq .role "member" -}}
 {{- $hasAdmin := and $isMember $values.admin.service.enabled -}}
+{{- $generates := not (empty (include "troop.generatesSecret" .root)) -}}
 metadata:
   labels:
     {{- include "troop.selector" .root | nindent 4 }}
@@ -25,7 +26,7 @@ spec:
   {{- if $isMember }}
   serviceAccountName: {{ include "troop.serviceAccount" .root }}
   {{- end }}
-  automountServiceAccountToken: {{ and $isMember $values.controller.enabled }}
+  automountServiceAccountToken: {{ and $isMember (or $values.controller.enabled $generates) }}
   securityContext:
     {{- toYaml $values.podSecurityContext | nindent 4 }}
   {{- with $values.imagePullSecrets }}
@@ -65,7 +66,9 @@ spec:
           valueFrom:
             secretKeyRef:
               name: {{ default (printf "%s-cluster" (include "troop.name" .root)) $values.clusterSecret.existingSecret }}
-              key: {{ $values.clusterSecret.key }}
+              key: {{ ternary "cluster-secret" $values.clusterSecret.key $generates }}
+              {{- /* The container of an edge is started when a member has filled it. */}}
+              optional: {{ and $isMember $generates }}
         {{- /* For `kubectl exec … troop status`. */}}
         - name: TROOP_ADMIN_TOKEN_FILE
           value: /var/lib/troop/data/admin-token

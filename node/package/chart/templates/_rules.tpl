@@ -77,6 +77,13 @@
   verbs: [get, list, watch, create, patch, delete]
 {{- end -}}
 
+{{- define "troop.secretRules" -}}
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [{{ include "troop.name" . }}-cluster]
+  verbs: [get, patch]
+{{- end -}}
+
 {{/* Events about objects that have no namespace go to `default`. */}}
 {{- define "troop.eventRules" -}}
 - apiGroups: [""]

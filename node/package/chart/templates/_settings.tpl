@@ -27,6 +27,9 @@ ephemeral: "on"
 role: edge
 {{- else }}
 advertise: $(POD_NAME).{{ $name }}-nodes:7443
+{{- if include "troop.generatesSecret" .root }}
+kubernetes_cluster_secret: {{ .root.Release.Namespace }}/{{ $name }}-cluster
+{{- end }}
 {{- if $values.admin.service.enabled }}
 admin_listen: 127.0.0.1:8001, 0.0.0.0:8444 ssl
 admin_gui_listen: 127.0.0.1:8002, 0.0.0.0:8445 ssl

@@ -1,9 +1,14 @@
 {{- if not .Values.clusterSecret.existingSecret }}
-{{- $stored := lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" (include "troop.name" .)) }}
+{{- /* The first member fills it. A random text from here would be another one at each `helm template`. */}}
 apiVersion: v1
 kind: Secret
 metadata:
   {{- include "troop.metadata" (list . "-cluster") | nindent 2 }}
+{{- with include "troop.earlierSecret" . }}
 data:
-  {{ .Values.clusterSecret.key }}: {{ dig "data" .Values.clusterSecret.key (randAlphaNum 48 | b64enc) $stored | quote }}
+  {{ $.Values.clusterSecret.key }}: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- if and .Values.rbac.create (include "troop.generatesSecret" .) }}
+{{- include "troop.role" (dict "root" . "suffix" ".secret" "rules" (include "troop.secretRules" .) "namespace" .Release.Namespace) }}
 {{- end }}
