@@ -95,7 +95,11 @@ spec:
             - name: TROOP_DATA_DIR
               value: /var/lib/troop/data
             - name: TROOP_STATUS_LISTEN
-              value: 0.0.0.0:8007
+              value: 0.0.0.0:8007, [::]:8007
+            - name: TROOP_PROXY_LISTEN
+              value: 0.0.0.0:8000, 0.0.0.0:8443 ssl http2, [::]:8000, [::]:8443 ssl http2
+            - name: TROOP_PEER_LISTEN
+              value: "[::]:7443"
             # Every pod can reach that port, and a drain through it needs no credentials.
             - name: TROOP_STATUS_DRAIN
               value: "off"

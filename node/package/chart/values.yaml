@@ -46,6 +46,7 @@ members:
   settings: {}
   resources:
     requests: { cpu: 250m, memory: 256Mi }
+  hostNetwork: false
   podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
@@ -69,6 +70,7 @@ edges:
   settings: {}
   resources:
     requests: { cpu: 500m, memory: 256Mi }
+  hostNetwork: false
   podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
@@ -76,6 +78,9 @@ edges:
   affinity: {}
   topologySpreadConstraints: []
   priorityClassName: ""
+
+# The ports of the proxy in the pods, and with `hostNetwork` on the machines.
+containerPorts: { http: 8000, https: 8443 }
 
 # On OpenShift, set the three ids to null.
 podSecurityContext:
@@ -89,8 +94,12 @@ podSecurityContext:
 service:
   type: LoadBalancer
   annotations: {}
-  http: { port: 80, nodePort: null }
-  https: { port: 443, nodePort: null }
+  http: { port: 80, targetPort: http, nodePort: null }
+  # `targetPort: http` is for a load balancer that terminates TLS.
+  https: { port: 443, targetPort: https, nodePort: null }
+  # `PreferDualStack` or `RequireDualStack` for addresses of both IPv4 and IPv6.
+  ipFamilyPolicy: ""
+  externalIPs: []
   # `Local` keeps the addresses of clients, which allow lists and rate limits need.
   externalTrafficPolicy: ""
   loadBalancerClass: ""

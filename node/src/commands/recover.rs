@@ -36,7 +36,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub fn recover(args: &StartArgs, yes: bool) -> ExitCode {
     let settings = match args.load(&environment()) {
-        Ok(loaded) => loaded.settings,
+        Ok(loaded) => crate::host::address::without_missing_ipv6(loaded).settings,
         Err(error) => return report_error(troop_cli::exit::USAGE, &error),
     };
     // An error means that the same provider is installed already.

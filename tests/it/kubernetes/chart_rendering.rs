@@ -44,3 +44,29 @@ fn only_members_without_volumes_are_ephemeral() {
 fn rendering_twice_gives_the_same_objects() {
     assert_eq!(render("edges.enabled=true"), render("edges.enabled=true"));
 }
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn the_nodes_listen_on_ipv6_and_the_values_for_networks_reach_their_objects() {
+    let objects = render(
+        "members.hostNetwork=true,containerPorts.http=80,service.https.targetPort=http,\
+         service.ipFamilyPolicy=PreferDualStack,service.externalIPs={192.0.2.1}",
+    );
+    for (name, address) in [
+        ("PROXY", "[::]:80,"),
+        ("STATUS", "[::]:8007"),
+        ("PEER", "[::]:7443"),
+    ] {
+        let listens = variable(&objects, &format!("TROOP_{name}_LISTEN")).unwrap();
+        assert!(listens.contains(address), "{listens}");
+    }
+    let pod = &spec_of(&objects, "StatefulSet")["template"]["spec"];
+    assert!(pod["hostNetwork"] == true && pod["dnsPolicy"] == "ClusterFirstWithHostNet");
+    let service = spec_of(&objects, "Service");
+    assert_eq!(service["ports"][1]["targetPort"], "http");
+    assert_eq!(service["ipFamilyPolicy"], "PreferDualStack");
+    assert_eq!(service["externalIPs"], json!(["192.0.2.1"]));
+
+    let own = render("extraEnv[0].name=TROOP_PROXY_LISTEN,extraEnv[0].value=0.0.0.0:9000");
+    assert_eq!(variable(&own, "TROOP_PROXY_LISTEN"), Some("0.0.0.0:9000"));
+}

@@ -2,7 +2,7 @@
 //! address is left out with a warning. One whose port is not listed for IPv4 stays, and prevents the start.
 
 use crate::load::Loaded;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// `is_missing`: whether this machine lacks an address.
 pub fn without_missing_ipv6(mut loaded: Loaded, is_missing: fn(SocketAddr) -> bool) -> Loaded {
@@ -18,6 +18,11 @@ pub fn without_missing_ipv6(mut loaded: Loaded, is_missing: fn(SocketAddr) -> bo
     }
     let streams = &mut settings.stream_listen;
     removed.extend(remove(streams, |listen| listen.address().ip(), is_missing));
+    // This one address stands for both kinds.
+    if settings.peer_listen.ip() == Ipv6Addr::UNSPECIFIED && is_missing(settings.peer_listen) {
+        removed.push(settings.peer_listen);
+        settings.peer_listen.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
     if !removed.is_empty() {
         let addresses: Vec<_> = removed.iter().map(ToString::to_string).collect();
         loaded.warnings.push(format!(
@@ -56,6 +61,7 @@ proxy_listen = 0.0.0.0:8000, [::]:8000, 0.0.0.0:8443 ssl, [::]:8443 ssl
 admin_listen = 127.0.0.1:8444 ssl, [::1]:8444 ssl
 stream_listen = 0.0.0.0:9000, [::]:9000
 status_listen = [::]:8100
+peer_listen = [::]:7443
 ";
 
     #[test]
@@ -81,7 +87,10 @@ status_listen = [::]:8100
         assert_eq!((counts, settings.stream_listen.len()), ([2, 1, 1], 1));
         assert_eq!(
             left.warnings,
-            ["this machine has no IPv6: nothing listens on [::]:8000, [::]:8443, [::1]:8444, [::]:9000"]
+            [
+                "this machine has no IPv6: nothing listens on [::]:8000, [::]:8443, [::1]:8444, [::]:9000, [::]:7443"
+            ]
         );
+        assert_eq!(settings.peer_listen.to_string(), "0.0.0.0:7443");
     }
 }

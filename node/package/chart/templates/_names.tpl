@@ -51,3 +51,8 @@ labels:
 {{- define "troop.generatesSecret" -}}
 {{ if not (or .Values.clusterSecret.existingSecret (include "troop.earlierSecret" .)) }}true{{ end }}
 {{- end -}}
+
+{{- define "troop.containerPorts" -}}
+http: {{ (.Values.containerPorts).http | default 8000 }}
+https: {{ (.Values.containerPorts).https | default 8443 }}
+{{- end -}}

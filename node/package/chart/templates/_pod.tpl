@@ -23,6 +23,10 @@ spec:
   {{- /* A node drains by itself on SIGTERM, so there is no preStop hook. The rest is for closing its store. */}}
   terminationGracePeriodSeconds: {{ add $values.drain.noticeSeconds (mul $drains $values.drain.timeoutSeconds) 25 }}
   enableServiceLinks: false
+  {{- if .own.hostNetwork }}
+  hostNetwork: true
+  dnsPolicy: ClusterFirstWithHostNet
+  {{- end }}
   {{- if $isMember }}
   serviceAccountName: {{ include "troop.serviceAccount" .root }}
   {{- end }}
@@ -77,8 +81,9 @@ spec:
         {{- end }}
         {{- include "troop.variables" . | trim | nindent 8 }}
       ports:
-        - { name: http, containerPort: 8000 }
-        - { name: https, containerPort: 8443 }
+        {{- range $name, $port := include "troop.containerPorts" .root | fromYaml }}
+        - { name: {{ $name }}, containerPort: {{ $port }} }
+        {{- end }}
         - { name: status, containerPort: 8007 }
         - { name: peer, containerPort: 7443 }
         {{- if $hasAdmin }}

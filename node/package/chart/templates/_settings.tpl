@@ -10,8 +10,12 @@ node_name: $(POD_NAME)
 data_dir: /var/lib/troop/data
 # The same list on all nodes. The first one creates the cluster.
 join: {{ join ", " $members }}
-port_maps: {{ printf "%d:8000, %d:8443" (int $values.service.http.port) (int $values.service.https.port) | quote }}
-status_listen: 0.0.0.0:8007
+{{- $ports := include "troop.containerPorts" .root | fromYaml }}
+port_maps: "{{ int $values.service.http.port }}:{{ $ports.http }}, {{ int $values.service.https.port }}:{{ $ports.https }}"
+# A machine without IPv6 uses IPv4 alone.
+proxy_listen: 0.0.0.0:{{ $ports.http }}, 0.0.0.0:{{ $ports.https }} ssl http2, [::]:{{ $ports.http }}, [::]:{{ $ports.https }} ssl http2
+status_listen: 0.0.0.0:8007, [::]:8007
+peer_listen: "[::]:7443"
 # Every pod reaches the status port.
 status_drain: "off"
 # Also on loopback: an Ingress can make the proxy call it, through an ExternalName Service or an authorizer's URL.
@@ -31,8 +35,8 @@ advertise: $(POD_NAME).{{ $name }}-nodes:7443
 kubernetes_cluster_secret: {{ .root.Release.Namespace }}/{{ $name }}-cluster
 {{- end }}
 {{- if $values.admin.service.enabled }}
-admin_listen: 127.0.0.1:8001, 0.0.0.0:8444 ssl
-admin_gui_listen: 127.0.0.1:8002, 0.0.0.0:8445 ssl
+admin_listen: 127.0.0.1:8001, 0.0.0.0:8444 ssl, [::]:8444 ssl
+admin_gui_listen: 127.0.0.1:8002, 0.0.0.0:8445 ssl, [::]:8445 ssl
 admin_ssl_cert: /etc/troop/admin-tls/tls.crt
 admin_ssl_cert_key: /etc/troop/admin-tls/tls.key
 {{- end }}
@@ -61,6 +65,9 @@ kubernetes_addresses: {{ toJson . }}
 {{- define "troop.variables" -}}
 {{- $settings := include "troop.settings" . | fromYaml -}}
 {{- with $settings.Error }}{{ fail . }}{{ end -}}
+{{- range .root.Values.extraEnv -}}
+{{- if regexMatch "^(TROOP|KONG)_(PROXY|PEER)_LISTEN$" .name }}{{ $_ := unset $settings (regexReplaceAll "^[A-Z]+_" .name "" | lower) }}{{ end -}}
+{{- end -}}
 {{- range list .root.Values.settings .own.settings -}}
 {{- range $name, $value := . }}{{ $_ := set $settings $name $value }}{{ end -}}
 {{- end -}}

@@ -8,7 +8,8 @@ spec:
   replicas: {{ .Values.edges.replicas }}
   {{- end }}
   strategy:
-    rollingUpdate: { maxUnavailable: 0, maxSurge: 25% }
+    {{- /* On the network of the machines, a new pod may need the ports of an old one. */}}
+    rollingUpdate: { maxUnavailable: {{ if .Values.edges.hostNetwork }}1{{ else }}0{{ end }}, maxSurge: 25% }
   selector:
     matchLabels:
       {{- include "troop.selector" . | nindent 6 }}

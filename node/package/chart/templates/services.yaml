@@ -9,7 +9,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
-  {{- range $field := list "externalTrafficPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" }}
+  {{- range $field := list "externalTrafficPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "ipFamilyPolicy" "externalIPs" }}
   {{- with get $.Values.service $field }}
   {{ $field }}: {{ toJson . }}
   {{- end }}
@@ -22,7 +22,7 @@ spec:
     {{- $own := get $.Values.service $name }}
     - name: {{ $name }}
       port: {{ $own.port }}
-      targetPort: {{ $name }}
+      targetPort: {{ default $name $own.targetPort }}
       {{- with $own.nodePort }}
       nodePort: {{ . }}
       {{- end }}
