@@ -129,12 +129,15 @@ fn cors(cx: &mut Context<'_, '_>) -> Option<Plugin> {
     if methods.len() < written.len() {
         cx.warn("cors-allow-methods", "has an unknown method, which is ignored");
     }
+    // With `*`, browsers refuse credentials. The plugin would name the origin instead, and so allow them to every site.
+    let credentials =
+        cx.flag("cors-allow-credentials").unwrap_or(true) && !origins.iter().any(|origin| origin == "*");
     let config = json!({
         "origins": origins,
         "methods": methods,
         "headers": list_or("cors-allow-headers", &[CORS_HEADERS]),
         "exposed_headers": annotations.list("cors-expose-headers"),
-        "credentials": cx.flag("cors-allow-credentials").unwrap_or(true),
+        "credentials": credentials,
         "max_age": cx.number("cors-max-age").unwrap_or(CORS_MAX_AGE_S),
     });
     Some(Plugin::new("cors", config))

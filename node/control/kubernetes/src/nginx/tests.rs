@@ -488,3 +488,18 @@ fn the_reference_has_each_annotation_in_the_section_for_what_becomes_of_it() {
         }
     }
 }
+
+#[test]
+fn credentials_are_allowed_only_to_listed_origins() {
+    for (origins, expected) in [
+        ("", false),
+        ("https://a.test, *", false),
+        ("https://a.test", true),
+    ] {
+        check(
+            json!({"enable-cors": "true", "cors-allow-origin": origins}),
+            "/cors/credentials",
+            json!(expected),
+        );
+    }
+}
