@@ -332,6 +332,19 @@ fn canaries(site: &Site<'_>, web: &Origin, next: &Origin) {
             Err("no request")
         }
     });
+    for (side, origin) in [("always", next), ("never", web)] {
+        let first = site.expect(200, &get("canary.test/").header("X-New", side));
+        let cookie = first
+            .required_header("set-cookie")
+            .split(';')
+            .next()
+            .expect("a pair");
+        let before = origin.hits();
+        for _ in 0..12 {
+            site.expect(200, &get("canary.test/").header("Cookie", cookie));
+        }
+        assert_eq!(origin.hits() - before, 12, "{cookie}");
+    }
     for (header, cookie, origin) in [
         ("always", "never", next),
         ("never", "always", web),

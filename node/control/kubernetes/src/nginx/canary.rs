@@ -1,6 +1,6 @@
 //! Canaries: an Ingress that takes a share of the requests of another one with the same namespace, host and path.
-//! It has no routes of its own. Its share has the protections of the main Ingress, and is chosen by header, then by
-//! cookie, then by weight.
+//! It has no routes of its own. Its share has the protections of the main Ingress, and is chosen by affinity, by
+//! header, by cookie, then by weight.
 
 use super::{
     annotations::Annotations,
@@ -11,7 +11,7 @@ use crate::{
     ingress_kinds::{BY_HOST_ANNOTATION, BY_PATH, Ingress, canary_key, path_key},
     ingress_rule::Rule,
     kong::backend::{Backend, Port},
-    model::{Meta, Object, Service},
+    model::{Meta, Object, Service, digest},
 };
 use serde_json::{Value, json};
 use troop_expression::{Flavor, RouteRegex};
@@ -19,9 +19,13 @@ use troop_expression::{Flavor, RouteRegex};
 /// The greatest weight of a route's backend.
 const WEIGHT_MAX: u32 = 1_000_000;
 
+/// A field of an upstream.
+const STICKY_COOKIE: &str = "sticky_sessions_cookie";
+
 /// Besides `canary-*`, what counts on a canary.
-const OWN: [&str; 5] = [
+const OWN: [&str; 6] = [
     "affinity",
+    "affinity-canary-behavior",
     "load-balance",
     "session-cookie-name",
     "session-cookie-path",
@@ -83,16 +87,18 @@ pub fn divide(cx: &mut Context<'_, '_>, host: &Host<'_>, mut main: Rule, rules: 
     {
         let annotations = Annotations::of(&canary.meta);
         let own = backends::balancing(cx, annotations, &main);
-        backend.upstream = if own.is_empty() {
-            stable.upstream.clone()
+        let inherits = if stable.upstream.contains_key(STICKY_COOKIE) {
+            annotations.text("affinity-canary-behavior") != Some("legacy")
         } else {
-            own
+            own.is_empty()
         };
+        backend.upstream = if inherits { stable.upstream.clone() } else { own };
         (backend.fields, backend.cluster_ip) = (stable.fields.clone(), stable.cluster_ip);
         backend.uses_target_port = stable.uses_target_port;
         let by_header = header_rules(annotations).unwrap_or_default();
-        for selection in by_header
+        for selection in affinity_rules(&canary.meta, &mut backend, &stable)
             .into_iter()
+            .chain(by_header)
             .chain(cookie_rules(annotations).unwrap_or_default())
         {
             let mut rule = main.clone();
@@ -149,6 +155,29 @@ struct Selection {
     suffix: &'static str,
     header: Value,
     is_canary: bool,
+}
+
+/// The canary gets a cookie of its own, so the name tells the side of a client, also of one that came before the canary.
+/// The cookie of an earlier canary has another name.
+fn affinity_rules(meta: &Meta, canary: &mut Backend, stable: &Backend) -> Vec<Selection> {
+    if let Some(Value::String(name)) = canary.upstream.get_mut(STICKY_COOKIE) {
+        name.push('-');
+        name.push_str(&digest(&meta.uid));
+    }
+    let select = |suffix: &'static str, backend: &Backend, is_canary: bool| {
+        let name = regex_syntax::escape(backend.upstream.get(STICKY_COOKIE)?.as_str()?);
+        let header = json!({ "name": "cookie", "regex": format!(r"(^|;)\s*{name}=") });
+        Some(Selection {
+            suffix,
+            header,
+            is_canary,
+        })
+    };
+    let sides = [
+        select("sticky-canary", &*canary, true),
+        select("sticky", stable, false),
+    ];
+    sides.into_iter().flatten().collect()
 }
 
 fn always_and_never(suffixes: [&'static str; 2], header: impl Fn(&str) -> Value) -> Vec<Selection> {

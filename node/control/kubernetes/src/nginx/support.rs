@@ -5,7 +5,8 @@ use super::{
     context::{Context, Host},
 };
 
-pub const SUPPORTED: &str = "affinity allowlist-source-range app-root auth-method auth-proxy-set-headers auth-realm \
+pub const SUPPORTED: &str = "affinity affinity-canary-behavior \
+    allowlist-source-range app-root auth-method auth-proxy-set-headers auth-realm \
     auth-request-redirect auth-response-headers auth-secret auth-secret-type auth-signin auth-signin-redirect-param \
     auth-tls-error-page auth-tls-match-cn auth-tls-pass-certificate-to-upstream auth-tls-secret auth-tls-verify-client \
     auth-tls-verify-depth auth-type auth-url backend-protocol canary canary-by-cookie canary-by-header \
@@ -28,7 +29,7 @@ pub const NEEDLESS: &str = "add-base-url affinity-mode auth-always-set-cookie au
     session-cookie-change-on-failure session-cookie-hash ssl-prefer-server-ciphers";
 
 /// Clients or backends can notice that they are missing, but no request passes that ingress-nginx would refuse.
-pub const IGNORED: &str = "affinity-canary-behavior auth-cache-duration auth-cache-key custom-http-errors \
+pub const IGNORED: &str = "auth-cache-duration auth-cache-key custom-http-errors \
     default-backend enable-access-log enable-opentelemetry fastcgi-index fastcgi-params-configmap limit-allowlist \
     limit-rate limit-rate-after limit-whitelist mirror-host mirror-request-body mirror-target \
     opentelemetry-operation-name opentelemetry-trust-incoming-span proxy-cookie-domain proxy-cookie-path \

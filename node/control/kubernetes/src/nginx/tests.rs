@@ -503,3 +503,28 @@ fn credentials_are_allowed_only_to_listed_origins() {
         );
     }
 }
+
+#[test]
+fn the_cookie_of_a_sticky_client_chooses_its_side_of_a_canary() {
+    for (behavior, sides) in [("sticky", 2), ("legacy", 1)] {
+        let canary = json!({"canary": "true", "canary-weight": "50", "affinity-canary-behavior": behavior});
+        let cluster = cluster(&[
+            ("main", "/", json!({"affinity": "cookie"})),
+            ("canary", "/", canary),
+        ]);
+        let (routes, upstreams) = (cluster.entities("routes"), cluster.entities("upstreams"));
+        assert_eq!((routes.len(), upstreams.len()), (sides + 1, sides));
+        for upstream in upstreams {
+            let name = regex_syntax::escape(upstream["sticky_sessions_cookie"].as_str().unwrap());
+            let regex = format!(r"(^|;)\s*{name}=");
+            let route = routes
+                .iter()
+                .find(|route| route["match"]["rules"][0]["headers"][0]["regex"] == regex);
+            let service = cluster
+                .entities("services")
+                .into_iter()
+                .find(|own| own["host"] == upstream["name"]);
+            assert_eq!(route.unwrap()["service"]["id"], service.unwrap()["id"]);
+        }
+    }
+}
