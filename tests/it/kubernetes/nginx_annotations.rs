@@ -288,6 +288,7 @@ fn limits(site: &Site<'_>) {
     let far = json!({"whitelist-source-range": "192.0.2.0/24", "auth-type": "basic", "auth-secret": "users"});
     site.add("far", "limits.test/far", "web", &far);
     site.expect(403, &get("limits.test/far"));
+    site.expect(403, &get("limits.test/far%2Fusers"));
     let slow = json!({"limit-rpm": "1", "auth-type": "basic", "auth-secret": "users"});
     site.add("slow", "limits.test/slow", "web", &slow);
     site.expect(401, &get("limits.test/slow"));

@@ -11,6 +11,10 @@ const ID_SUFFIX: [u8; 2] = *b"s!";
 /// UUIDs of this version are laid out by their maker. No generator of random ones uses it.
 const ID_VERSION: usize = 8;
 
+/// On the routes of an Ingress that was written for ingress-nginx. Not a field: every such route would need a new feature
+/// level, so the controller could write none during an upgrade. Nodes that do not know the tag serve the route as before.
+pub const INGRESS_NGINX_TAG: &str = "k8s-dialect:ingress-nginx";
+
 const TAG: &str = "managed-by-kubernetes";
 const OWNER_TAGS: [&str; 3] = ["k8s-kind:", "k8s-namespace:", "k8s-name:"];
 

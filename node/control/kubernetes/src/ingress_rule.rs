@@ -2,7 +2,7 @@
 
 use crate::{ingress_kinds::PathType, kong::backend::Backend};
 use serde_json::Value;
-use troop_schema::Record;
+use troop_schema::{Record, managed::INGRESS_NGINX_TAG};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Rule {
@@ -25,6 +25,8 @@ pub struct Rule {
     /// Further fields of the route, such as `protocols`, `filters` and `timeouts`.
     pub route: Record,
     pub plugins: Vec<Plugin>,
+    /// Whether the gateway matches paths and sets headers as ingress-nginx does.
+    pub is_for_nginx: bool,
     /// Ends the name of the route of a rule that an annotation adds.
     pub suffix: String,
     /// Why the route answers 503 instead of forwarding. It goes into an Event.
@@ -67,6 +69,16 @@ impl Rule {
     pub fn as_written(&self) -> Option<(PathType, &str)> {
         let (path_type, path) = self.written.as_ref()?;
         Some((*path_type, path.as_str()))
+    }
+
+    /// Its route, open or closed, with the tag that it needs.
+    pub fn tagged(&self, mut route: Value) -> Value {
+        if self.is_for_nginx {
+            let given = route["tags"].as_array().into_iter().flatten();
+            let others = given.filter(|tag| *tag != INGRESS_NGINX_TAG).cloned();
+            route["tags"] = others.chain([Value::from(INGRESS_NGINX_TAG)]).collect();
+        }
+        route
     }
 
     /// The first reason stays.

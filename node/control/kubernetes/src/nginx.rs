@@ -60,6 +60,9 @@ pub fn apply<'a>(
     }
     // Of rules that match the same, the earlier wins.
     rules.append(&mut misdirected);
+    for rule in rules {
+        rule.is_for_nginx |= cx.is_for_nginx;
+    }
 }
 
 /// An error is the reason to close the rule.

@@ -29,9 +29,10 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// `None` if it would ask for nothing.
-    pub fn if_needed(self) -> Option<Box<Policy>> {
-        let is_needed = !self.filters.is_empty()
+    /// `None` if it would ask for nothing. The headers of ingress-nginx are set where filters are applied.
+    pub fn if_needed(self, is_ingress_nginx: bool) -> Option<Box<Policy>> {
+        let is_needed = is_ingress_nginx
+            || !self.filters.is_empty()
             || self.status.is_some()
             || self.request_timeout.is_some()
             || self.watches_attempts();

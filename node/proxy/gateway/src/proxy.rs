@@ -38,6 +38,7 @@ mod failover;
 pub(crate) mod flush_tracker;
 mod forward;
 mod identity_headers;
+mod ingress_nginx;
 mod late_info;
 pub(crate) mod min_rate;
 mod mirror_load;
@@ -256,6 +257,7 @@ impl<'c> RequestState<'c> {
             self.rewritten = RewrittenHead::of(request, &self.edits, &self.client.cache.hosts)?;
             self.use_rewritten_host(&mut target);
         }
+        self.use_decoded_path(&config, request, &mut target);
         let host = target.host.name();
         if worker.sampler.is_due() {
             self.sample(&config, request, &target);

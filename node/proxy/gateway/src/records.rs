@@ -84,6 +84,7 @@ pub(crate) struct RouteRecord {
     pub request_buffering: Option<bool>,
     pub https_redirect_status_code: Option<u16>,
     pub https_redirect_port: Option<u16>,
+    pub tags: Option<Vec<String>>,
     pub r#match: Option<MatchFields>,
     pub backends: Option<Vec<Backend>>,
     pub filters: Option<Arc<Filters>>,
@@ -92,6 +93,11 @@ pub(crate) struct RouteRecord {
 }
 
 impl RouteRecord {
+    pub fn is_ingress_nginx(&self) -> bool {
+        let mut tags = self.tags.iter().flatten();
+        tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
+    }
+
     /// Creation time in seconds of Unix time.
     pub fn made_at(&self) -> u64 {
         self.created_at.unwrap_or_default() as u64

@@ -48,6 +48,8 @@ mod http2_flow_control;
 mod http2_heads;
 #[path = "it/http2_upstream_errors.rs"]
 mod http2_upstream_errors;
+#[path = "it/ingress_nginx.rs"]
+mod ingress_nginx;
 #[path = "it/large_bodies.rs"]
 mod large_bodies;
 #[path = "it/lenient_responses.rs"]

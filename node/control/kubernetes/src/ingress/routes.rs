@@ -75,7 +75,7 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
                 for (field, value) in &common.route {
                     route[field] = value.clone();
                 }
-                let id = out.entity(ingress, "routes", &key, route);
+                let id = out.entity(ingress, "routes", &key, common.tagged(route));
                 for plugin in &common.plugins {
                     let mut record =
                         json!({ "name": plugin.name, "config": plugin.config, "route": { "id": id } });
@@ -90,7 +90,7 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
             }
             Err(reason) => {
                 route["backends"] = json!([{ "status": CLOSED_STATUS }]);
-                out.entity(ingress, "routes", &key, route);
+                out.entity(ingress, "routes", &key, common.tagged(route));
                 let message = format!("{} answers {CLOSED_STATUS}: {reason}", paths.join(", "));
                 out.warning(ingress, "RouteClosed", message);
             }

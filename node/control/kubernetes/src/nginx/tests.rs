@@ -528,3 +528,15 @@ fn the_cookie_of_a_sticky_client_chooses_its_side_of_a_canary() {
         }
     }
 }
+
+#[test]
+fn open_and_closed_routes_have_the_tag_by_which_the_gateway_acts_as_nginx() {
+    for (annotations, expected) in [
+        (json!({}), false),
+        (json!({"hsts": "true"}), true),
+        (json!({"auth-url": ""}), true),
+    ] {
+        let tags = route(&cluster(&[("a", "/a", annotations)]), "default.a")["tags"].to_string();
+        assert_eq!(tags.contains(troop_schema::managed::INGRESS_NGINX_TAG), expected);
+    }
+}

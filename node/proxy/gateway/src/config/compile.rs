@@ -159,6 +159,8 @@ pub(crate) struct RouteSettings {
     /// Response status for plain requests to a route that is for TLS only.
     pub redirect_status: u16,
     pub redirect_port: u16,
+    /// See `proxy/ingress_nginx.rs`.
+    pub is_ingress_nginx: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,6 +215,7 @@ impl Forwarding {
     fn take(record: &mut RouteRecord) -> Option<Box<Forwarding>> {
         let is_set = record.backends.is_some()
             || record.filters.is_some()
+            || record.is_ingress_nginx()
             || record.timeouts.is_some()
             || record.retry.is_some();
         is_set.then(|| {
@@ -233,6 +236,7 @@ impl RouteEntry {
 
     /// `None` for stream routes, and for expressions if the router flavor does not support them.
     pub fn compile(mut record: RouteRecord, flavor: Flavor) -> Result<Option<RouteEntry>, CompileError> {
+        let is_ingress_nginx = record.is_ingress_nginx();
         let is_for_websockets = rewrite_websocket_route(&mut record);
         let Some(admits) = RouteProtocols::of(&record.protocols) else {
             return Ok(None);
@@ -261,6 +265,7 @@ impl RouteEntry {
             is_for_websockets,
             listeners: record.listeners.take(),
             settings: RouteSettings {
+                is_ingress_nginx,
                 id: record.id,
                 name: record.name,
                 protocols: admits,

@@ -136,6 +136,6 @@ fn with_service(
         attempt_timeout: forwarding.timeouts.attempt.map(millis),
         retry: forwarding.retry.clone(),
     };
-    route.policy = policy.if_needed();
+    route.policy = policy.if_needed(entry.settings.is_ingress_nginx);
     route
 }

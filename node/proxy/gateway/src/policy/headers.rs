@@ -18,7 +18,7 @@ const FORWARDED: [&str; 6] = [
 #[serde(try_from = "FilterRecord")]
 pub(crate) struct HeaderFilter {
     remove: Box<[HeaderName]>,
-    set: Box<[(HeaderName, HeaderValue)]>,
+    pub set: Box<[(HeaderName, HeaderValue)]>,
     add: Box<[(HeaderName, HeaderValue)]>,
 }
 

@@ -30,6 +30,9 @@ impl RequestState<'_> {
         let mut target = validate_head(request, &self.client.cache.hosts).ok();
         if let Some(target) = &mut target {
             self.use_rewritten_host(target);
+            if let Some(config) = self.config.as_deref() {
+                self.use_decoded_path(config, request, target);
+            }
         }
         let no_host = CheckedHost::default();
         let host = target.as_ref().map_or(&no_host, |target| &target.host).name();

@@ -47,6 +47,9 @@ impl RequestState<'_> {
             .filter_map(|own| own.response_headers.as_ref())
         {
             filter.apply(&mut self.response_headers);
+            for (name, value) in self.variable_headers(routed, filter) {
+                self.response_headers.set(name, value);
+            }
         }
         admitted?;
         let Some(service) = routed.found.payload.service.as_deref() else {
@@ -151,12 +154,22 @@ impl RequestState<'_> {
         policy: &Policy,
         body: &mut OptionalBody,
     ) {
+        let mut is_changed = routed.found.payload.settings.is_ingress_nginx;
+        if is_changed {
+            self.set_ingress_nginx_headers(routed);
+        }
         for filter in policy
             .filters
             .iter()
             .filter_map(|own| own.request_headers.as_ref())
         {
             filter.apply_to_request(&mut self.edits);
+            for (name, value) in self.variable_headers(routed, filter) {
+                self.edits.headers.set(name, value);
+            }
+            is_changed = true;
+        }
+        if is_changed {
             let mut request = Request::with_edits(routed.request, &mut *body, mem::take(&mut self.edits));
             remove_other_spellings(&routed.request.headers, &mut request);
             self.edits = request.into_edits();

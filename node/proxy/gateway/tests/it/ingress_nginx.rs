@@ -1,0 +1,92 @@
+//! Routes with the tag of Ingresses that were written for ingress-nginx.
+
+use crate::{
+    harness::{TestGateway, options},
+    origin::Origin,
+    raw_client::get,
+};
+use serde_json::{Value, json};
+use troop_schema::managed::INGRESS_NGINX_TAG;
+
+async fn route(harness: &TestGateway, prefix: &str, mut route: Value) {
+    route["match"] = json!({"rules": [{"path": {"prefix": prefix}}]});
+    route["strip_path"] = json!(false);
+    if route["tags"].is_null() {
+        route["tags"] = json!([INGRESS_NGINX_TAG]);
+    }
+    harness.insert("routes", route).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_spelling_that_nginx_takes_for_a_path_gets_its_route() {
+    let (harness, origin) = (TestGateway::plain().await, Origin::start("a"));
+    let service = harness.service(&origin, json!({})).await;
+    route(&harness, "/", json!({"service": {"id": service}})).await;
+    route(
+        &harness,
+        "/kong",
+        json!({"service": {"id": service}, "tags": ["other"]}),
+    )
+    .await;
+    for prefix in ["/admin", "/a:b"] {
+        route(&harness, prefix, json!({"backends": [{"status": 403}]})).await;
+    }
+    for path in [
+        "/admin%2Fusers",
+        "/%2Fadmin",
+        "/x%2F..%2Fadmin",
+        "/x/..%2fadmin",
+        "/admin%2Fx/../y",
+        "/a%3Ab",
+    ] {
+        assert_eq!(get(harness.address(), path, "").await.status, 403, "{path}");
+    }
+    for (path, forwarded) in [
+        ("/projects/a%2Fb?q", "/projects/a%2Fb?q"),
+        ("/admin%252Fx", "/admin%252Fx"),
+        ("/admin%3Fx", "/admin%3Fx"),
+        ("/admin/..%2Fx?q", "/x?q"),
+        ("/x%2Fy/../admin", "/x/admin"),
+        ("/kong/..%2Fx", "/kong/..%2Fx"),
+    ] {
+        let response = get(harness.address(), path, "").await;
+        assert_eq!(response.echoed("target ").as_deref(), Some(forwarded), "{path}");
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backends_get_a_request_id_and_only_the_addresses_of_trusted_proxies() {
+    for (trusted, addresses) in [
+        ("10.0.0.0/8", "127.0.0.1"),
+        ("127.0.0.0/8", "192.0.2.1, 127.0.0.1"),
+    ] {
+        let mut options = options();
+        options.trusted_ips = vec![trusted.parse().expect("a range")];
+        let (harness, origin) = (TestGateway::build(options, Vec::new()).await, Origin::start("a"));
+        let service = harness.service(&origin, json!({})).await;
+        let filters = json!({"response_headers": {"set": [{"name": "Request-Id", "value": "$req_id"}]}});
+        route(&harness, "/", json!({"service": {"id": service}})).await;
+        route(
+            &harness,
+            "/id",
+            json!({"service": {"id": service}, "filters": filters}),
+        )
+        .await;
+        let response = get(
+            harness.address(),
+            "/",
+            "X-Forwarded-For: 192.0.2.1\r\nX-Scheme: https\r\n",
+        )
+        .await;
+        let echo = response.text().to_ascii_lowercase();
+        let lines = |start: &str| Vec::from_iter(echo.lines().filter_map(|line| line.strip_prefix(start)));
+        assert_eq!(lines("x-forwarded-for: "), [addresses]);
+        assert_eq!(lines("x-original-forwarded-for: "), ["192.0.2.1"]);
+        assert_eq!(lines("x-scheme: "), ["http"]);
+        assert_eq!(lines("x-request-id: ").concat().len(), 32);
+        let response = get(harness.address(), "/id", "X-Request-ID: own\r\n").await;
+        assert_eq!(response.header("request-id"), Some("own"));
+        harness.close().await;
+    }
+}
