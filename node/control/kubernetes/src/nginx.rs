@@ -8,6 +8,7 @@ mod backends;
 mod canary;
 mod context;
 mod headers;
+mod lookahead;
 mod paths;
 mod redirects;
 mod support;

@@ -5,7 +5,7 @@
 use super::{
     annotations::{Annotations, problem},
     context::{Context, Host, field},
-    headers, variables,
+    headers, lookahead, variables,
 };
 use crate::{
     ingress_kinds::{BY_HOST, BY_PATH, Ingress, path_key},
@@ -24,7 +24,7 @@ pub fn select(cx: &Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) {
     if matches!(rule.path, PathMatch::Regex(_)) {
         rule.priority += if host.has_regex { BEFORE_ALL_PATHS } else { 0 };
     } else if host.is_regex || cx.annotations.is_on("use-regex") || target(cx.annotations, rule).is_some() {
-        let pattern = format!("(?i){path}");
+        let pattern = format!("(?i){}", lookahead::remove(&path).as_deref().unwrap_or(&path));
         if RouteRegex::new(&pattern, Flavor::Traditional).is_ok() {
             (rule.path, rule.priority) = (PathMatch::Regex(pattern), regex_priority(cx, rule, &path));
         } else {
@@ -33,7 +33,7 @@ pub fn select(cx: &Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) {
             let start: String = path.chars().take_while(is_literal).collect();
             (rule.path, rule.priority) = (PathMatch::Regex(format!("(?i){start}")), length(&start) + 1);
             rule.close(format!(
-                "the path {path} is no regular expression that troop supports: there are no lookarounds and no backreferences"
+                "the path {path} is no regular expression that troop supports: there are no backreferences, and the only lookaround is like (?!a|b).* at the end"
             ));
         }
     } else if host.has_regex {

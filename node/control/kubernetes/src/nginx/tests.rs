@@ -380,6 +380,8 @@ fn a_regex_changes_the_paths_of_its_namespace_and_only_the_order_of_the_others()
     cluster.apply(&ingress("late", "/foreign", &json!({})));
     assert_eq!(rule(&cluster, "default.late")["priority"], 7);
     cluster.apply(&ingress("look", "/x/(?!y)", &json!({})));
+    assert!(!is_closed(&route(&cluster, "default.look")));
+    cluster.apply(&ingress("look", "/x/(?<!y)", &json!({})));
     assert!(is_closed(&route(&cluster, "default.look")));
     assert_eq!(
         cluster.apply(&ingress("more", "/more", &json!({"use-regex": "true"}))),
