@@ -57,6 +57,7 @@ pub fn apply<'a>(
         }
         rules.extend(redirects::to_trailing_slash(cx, &host, &rule));
         misdirected.extend(authentication::for_other_server_names(&rule));
+        rules.extend(backends::for_grpc_clients(cx, &rule));
         canary::divide(cx, &host, rule, rules);
     }
     // Of rules that match the same, the earlier wins.

@@ -82,7 +82,7 @@ fn rates(cx: &Context<'_, '_>) -> Result<Option<Plugin>, String> {
 
 fn body_size(cx: &mut Context<'_, '_>) -> Option<Plugin> {
     let bytes = cx.or_warn(cx.annotations.size("proxy-body-size"));
-    let is_grpc = backends::is_grpc(cx.annotations);
+    let is_grpc = backends::is_grpc(cx.annotations) || cx.annotations.is_on(backends::PASSTHROUGH);
     let bytes = bytes
         .or((!is_grpc).then_some(BODY_MAX_BYTES))
         .filter(|bytes| *bytes > 0)?;

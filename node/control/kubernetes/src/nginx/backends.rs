@@ -20,12 +20,22 @@ const TIMEOUTS: [(&str, &str, u32); 3] = [
     ("write", "proxy-send-timeout", 60),
 ];
 
+pub const PASSTHROUGH: &str = "ssl-passthrough";
+/// ingress-nginx has no timeout for such connections, and their streams may be silent for long.
+const PASSTHROUGH_TIMEOUT_S: u32 = 3600;
+
 /// The most that a route takes.
 const TIMEOUT_MAX_MS: u32 = 2_147_483_646;
 const RETRIES_MAX: u32 = 100;
 
 pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     for (timeout, name, default_s) in TIMEOUTS {
+        let is_unlimited = timeout != "connect" && cx.annotations.is_on(PASSTHROUGH);
+        let default_s = if is_unlimited {
+            PASSTHROUGH_TIMEOUT_S
+        } else {
+            default_s
+        };
         let seconds = cx
             .number(name)
             .filter(|seconds| *seconds > 0)
@@ -52,6 +62,20 @@ pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     Ok(())
 }
 
+/// With `ssl-passthrough` clients chose the version of HTTP, and gRPC needs the second.
+pub fn for_grpc_clients(cx: &Context<'_, '_>, rule: &Rule) -> Option<Rule> {
+    let mut rule = (cx.annotations.is_on(PASSTHROUGH) && rule.closed.is_none()).then(|| rule.clone())?;
+    rule.backend
+        .as_mut()?
+        .fields
+        .insert("http2".to_owned(), json!(true));
+    rule.headers
+        .push(json!({ "name": "content-type", "regex": "^application/grpc($|[+;])" }));
+    *field(&mut rule, "request_buffering") = json!(false);
+    "grpc".clone_into(&mut rule.suffix);
+    Some(rule)
+}
+
 pub fn is_grpc(annotations: Annotations<'_>) -> bool {
     let protocol = annotations.text("backend-protocol").unwrap_or_default();
     protocol.to_ascii_uppercase().starts_with("GRPC")
@@ -59,7 +83,15 @@ pub fn is_grpc(annotations: Annotations<'_>) -> bool {
 
 /// Fields of the service.
 fn protocol(cx: &mut Context<'_, '_>, rule: &Rule) -> Result<Record, String> {
-    let Some(name) = cx.annotations.text("backend-protocol") else {
+    let mut name = cx.annotations.text("backend-protocol");
+    if cx.annotations.flag(PASSTHROUGH)? == Some(true) {
+        cx.warn(
+            PASSTHROUGH,
+            "is served by a second TLS connection: clients get the certificate under `tls`, and the backend none of theirs",
+        );
+        name = Some("HTTPS");
+    }
+    let Some(name) = name else {
         return Ok(Record::new());
     };
     let is_only_https = rule.route.get("protocols") == Some(&json!(["https"]));

@@ -2,6 +2,7 @@
 
 use super::{
     annotations::{Annotations, problem},
+    backends::PASSTHROUGH,
     context::{Context, Host, field, is_acme_challenge},
     paths, variables,
 };
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 
 /// On by default for a host with TLS.
 pub fn to_https(cx: &mut Context<'_, '_>, rule: &mut Rule) {
-    let is_forced = cx.flag("force-ssl-redirect").unwrap_or(false);
+    let is_forced = cx.flag("force-ssl-redirect").unwrap_or(false) || cx.annotations.is_on(PASSTHROUGH);
     let is_wanted =
         is_forced || (cx.flag("ssl-redirect").unwrap_or(true) && rule.host.is_some() && cx.has_tls(rule));
     if is_wanted && !is_acme_challenge(rule) {

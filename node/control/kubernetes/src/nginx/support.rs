@@ -17,7 +17,7 @@ pub const SUPPORTED: &str = "affinity affinity-canary-behavior \
     permanent-redirect permanent-redirect-code proxy-body-size proxy-buffering proxy-connect-timeout proxy-next-upstream \
     proxy-next-upstream-tries proxy-read-timeout proxy-request-buffering proxy-send-timeout proxy-ssl-name \
     proxy-ssl-secret proxy-ssl-verify proxy-ssl-verify-depth rewrite-target satisfy server-alias service-upstream \
-    session-cookie-name session-cookie-path ssl-redirect temporal-redirect temporal-redirect-code upstream-hash-by \
+    session-cookie-name session-cookie-path ssl-passthrough ssl-redirect temporal-redirect temporal-redirect-code upstream-hash-by \
     upstream-vhost use-regex whitelist-source-range x-forwarded-prefix";
 
 /// They tune nginx, ask for what troop always does, or were removed from ingress-nginx.
@@ -42,7 +42,7 @@ const SNIPPET: &str = "troop cannot run nginx's configuration; replace it with a
 const FIREWALL: &str = "troop has no ModSecurity";
 
 /// Those that may protect something, each with a hint.
-pub const CLOSING: [(&str, &str); 8] = [
+pub const CLOSING: [(&str, &str); 7] = [
     ("auth-snippet", SNIPPET),
     ("configuration-snippet", SNIPPET),
     ("enable-modsecurity", FIREWALL),
@@ -53,7 +53,6 @@ pub const CLOSING: [(&str, &str); 8] = [
     ),
     ("modsecurity-snippet", FIREWALL),
     ("server-snippet", SNIPPET),
-    ("ssl-passthrough", "use a TLSRoute, or backend-protocol HTTPS"),
 ];
 
 /// An unknown name with one of these may be a misspelt protection.

@@ -244,7 +244,7 @@ fn what_may_protect_and_cannot_be_applied_closes_the_route() {
             "configuration-snippet is not supported",
         ),
         (json!({"enable-modsecurity": "true"}), "no ModSecurity"),
-        (json!({"ssl-passthrough": "true"}), "TLSRoute"),
+        (json!({"ssl-passthrough": "yes"}), "true or false"),
         (json!({"whitelist-source-ranges": "10.0.0.0/8"}), "is unknown"),
         (json!({"whitelist-source-range": " "}), "is empty"),
         (
@@ -541,4 +541,24 @@ fn open_and_closed_routes_have_the_tag_by_which_the_gateway_acts_as_nginx() {
         let tags = route(&cluster(&[("a", "/a", annotations)]), "default.a")["tags"].to_string();
         assert_eq!(tags.contains(troop_schema::managed::INGRESS_NGINX_TAG), expected);
     }
+}
+
+#[test]
+fn ssl_passthrough_has_tls_on_both_sides_and_http2_for_grpc() {
+    let cluster = cluster(&[("argo", "/", json!({"ssl-passthrough": "true"}))]);
+    let (routes, services) = (cluster.entities("routes"), cluster.entities("services"));
+    assert_eq!(routes.len(), 2);
+    for route in routes {
+        let service = services
+            .iter()
+            .find(|own| own["id"] == route["service"]["id"])
+            .unwrap();
+        assert_eq!(route["protocols"], json!(["https"]));
+        assert_eq!(service["protocol"], "https");
+        assert_eq!(
+            service["http2"] == json!(true),
+            route["match"].to_string().contains("grpc")
+        );
+    }
+    assert!(events(&cluster).contains("second TLS connection"));
 }
