@@ -125,6 +125,7 @@ fn ingresses_for_ingress_nginx_behave_as_they_did_there() {
         passwords_and_authorizers(&site);
         client_certificates(&site);
         limits(&site);
+        snippets(&site);
         canaries(&site, &web, &next);
     });
 }
@@ -236,7 +237,7 @@ fn passwords_and_authorizers(site: &Site<'_>) {
         "snippet",
         "auth.test/snippet",
         "web",
-        &json!({"configuration-snippet": "deny all;"}),
+        &json!({"configuration-snippet": "internal;"}),
     );
     site.expect(503, &get("auth.test/snippet"));
     eventually(DEADLINE, "an Event names the snippet", || {
@@ -313,6 +314,21 @@ fn limits(site: &Site<'_>) {
             is_allowed.then_some(origin)
         );
     }
+}
+
+fn snippets(site: &Site<'_>) {
+    let annotations = json!({
+        "server-snippet": "rewrite ^/finger /index.php?service=finger last;
+            location = /dav { return 301 $scheme://$host/remote.php/dav; }
+            location ~ ^/(?:config|data)/ { deny all; }",
+        "configuration-snippet": "more_set_headers 'X-Frame-Options: DENY';",
+    });
+    site.add("cloud", "cloud.test/", "web", &annotations);
+    site.expect(403, &get("cloud.test/data%2Fa"));
+    site.expect_redirect(301, "cloud.test/dav", "http://cloud.test/remote.php/dav");
+    let response = site.expect(200, &get("cloud.test/finger?a"));
+    assert_eq!(response.json()["target"], "/index.php?service=finger&a");
+    assert_eq!(response.header("x-frame-options"), Some("DENY"));
 }
 
 fn canaries(site: &Site<'_>, web: &Origin, next: &Origin) {

@@ -24,6 +24,8 @@ pub const BY_TLS_HOST: &str = "tls";
 pub const BY_HOST_ANNOTATION: &str = "host-annotation";
 /// Stands for any of these annotations, so that most Ingresses look for one key only.
 pub const ANY_HOST_WIDE: &str = "*";
+/// In the place of an annotation, for all namespaces.
+pub const HAS_DEFAULT_BACKEND: &str = "defaultBackend";
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
@@ -117,6 +119,10 @@ impl Resource for Ingress {
         let is_canary = nginx("canary").and_then(nginx_flag) == Some(true);
         for rule in &ingress.spec.rules {
             add(BY_HOST, &rule.host);
+            if ingress.spec.default_backend.is_some() && !is_canary {
+                let key = host_annotation_key("", &rule.host, HAS_DEFAULT_BACKEND);
+                add(BY_HOST_ANNOTATION, &key);
+            }
             let names = if is_canary {
                 vec!["canary"]
             } else {

@@ -11,7 +11,12 @@ mod headers;
 mod lookahead;
 mod paths;
 mod redirects;
+mod server;
+mod snippet;
+#[cfg(test)]
+mod snippet_tests;
 mod support;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -24,6 +29,9 @@ use crate::{
 };
 use context::{Context, Host};
 use serde_json::json;
+use server::Server;
+use snippet::{Place, Snippet};
+use std::collections::HashMap;
 
 /// For every Ingress: one without annotations is still affected by some of those that share its host.
 pub fn apply<'a>(
@@ -42,13 +50,25 @@ pub fn apply<'a>(
     }
     let refusal = support::check(cx);
     let (mut hosts_seen, mut misdirected) = (Vec::new(), Vec::new());
+    let own = Snippet::of(cx.annotations, Place::Location);
+    let mut servers: HashMap<Option<String>, Result<Server, String>> = HashMap::new();
     for mut rule in std::mem::take(rules) {
         let host = Host::of(cx, rule.host.as_deref().unwrap_or_default());
         paths::select(cx, &host, &mut rule);
-        if let Some(reason) = &refusal {
-            rule.close(reason);
-        }
-        if let Err(reason) = configure(cx, &host, &mut rule).and_then(|()| validate(view, &rule)) {
+        paths::add_aliases(cx, &host, &mut rule);
+        rule.is_for_nginx = host.snippet.is_some();
+        let server = &*servers.entry(rule.host.clone()).or_insert_with(|| {
+            rules.extend(server::not_found(cx, &rule));
+            let mut server = Server::of(cx, &host, &rule)?;
+            server.rules.iter().try_for_each(|rule| validate(view, rule))?;
+            rules.append(&mut server.rules);
+            Ok(server)
+        });
+        let configured = match (&refusal, server, &own) {
+            (Some(reason), _, _) | (_, Err(reason), _) | (_, _, Err(reason)) => Err(reason.clone()),
+            (None, Ok(server), Ok(own)) => configure(cx, &host, &server.snippet, own, &mut rule),
+        };
+        if let Err(reason) = configured.and_then(|()| validate(view, &rule)) {
             rule.close(reason);
         }
         if rule.written.is_some() && !hosts_seen.contains(&rule.host) {
@@ -56,9 +76,12 @@ pub fn apply<'a>(
             rules.extend(redirects::of_host(cx, &host, &rule));
         }
         rules.extend(redirects::to_trailing_slash(cx, &host, &rule));
-        misdirected.extend(authentication::for_other_server_names(&rule));
-        rules.extend(backends::for_grpc_clients(cx, &rule));
-        canary::divide(cx, &host, rule, rules);
+        let rewritten: Vec<Rule> = server.iter().flat_map(|server| server.rewritten(&rule)).collect();
+        for rule in [rule].into_iter().chain(rewritten) {
+            misdirected.extend(authentication::for_other_server_names(&rule));
+            rules.extend(backends::for_grpc_clients(cx, &rule));
+            canary::divide(cx, &host, rule, rules);
+        }
     }
     // Of rules that match the same, the earlier wins.
     rules.append(&mut misdirected);
@@ -68,15 +91,29 @@ pub fn apply<'a>(
 }
 
 /// An error is the reason to close the rule.
-fn configure(cx: &mut Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) -> Result<(), String> {
-    paths::add_aliases(cx, host, rule);
-    support::check_host(cx, host)?;
+fn configure(
+    cx: &mut Context<'_, '_>,
+    host: &Host<'_>,
+    server: &Snippet,
+    own: &Snippet,
+    rule: &mut Rule,
+) -> Result<(), String> {
     authentication::by_certificate(cx, host, rule)?;
+    if cx.is_for_nginx {
+        redirects::to_https(cx, rule);
+        headers::apply(cx, rule)?;
+    }
+    headers::of_snippets(cx, server, own, rule)?;
+    for (place, snippet) in [(Place::Server, server), (Place::Location, own)] {
+        if let Some((status, text)) = &snippet.response {
+            return redirects::respond(cx, rule, place.annotation(), *status, text);
+        }
+    }
     if !cx.is_for_nginx {
+        rule.plugins
+            .extend(access::addresses(cx.annotations, server, own)?);
         return Ok(());
     }
-    redirects::to_https(cx, rule);
-    headers::apply(cx, rule)?;
     // ingress-nginx redirects before it checks addresses and passwords.
     if redirects::replace_backend(cx, rule)? {
         return Ok(());
@@ -85,11 +122,16 @@ fn configure(cx: &mut Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) -> Resu
     backends::apply(cx, rule)?;
     authentication::by_password(cx, rule)?;
     authentication::by_authorizer(cx, rule)?;
-    access::apply(cx, rule)
+    access::apply(cx, server, own, rule)
 }
 
-/// The store would refuse the plugin too, but with it all routes of the Ingress.
+/// The store would refuse filters and plugins too, but with them all routes of the Ingress.
 fn validate(view: &View<'_>, rule: &Rule) -> Result<(), String> {
+    if let Some(filters) = rule.route.get("filters") {
+        let route = json!({ "match": { "rules": [{ "path": { "prefix": "/" } }] }, "filters": filters });
+        let checked = validation::check(view, "routes", &route);
+        checked.map_err(|reason| format!("its annotations make an invalid route: {reason}"))?;
+    }
     rule.plugins.iter().try_for_each(|plugin| {
         let checked = validation::check(
             view,

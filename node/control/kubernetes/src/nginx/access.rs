@@ -4,6 +4,7 @@ use super::{
     annotations::{Annotations, problem},
     backends,
     context::Context,
+    snippet::Snippet,
 };
 use crate::ingress_rule::{Plugin, Rule};
 use serde_json::{Value, json};
@@ -20,11 +21,19 @@ const OTHER_METHODS: [&str; 3] = ["HEAD", "TRACE", "CONNECT"];
 const CORS_HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
 const CORS_MAX_AGE_S: u32 = 1_728_000;
 
-pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
+pub fn apply(
+    cx: &mut Context<'_, '_>,
+    server: &Snippet,
+    own: &Snippet,
+    rule: &mut Rule,
+) -> Result<(), String> {
     // nginx checks rates and addresses first, so that they also limit the guessing of passwords.
     let authenticating = rule.plugins.iter().map(|plugin| plugin.name);
     let authenticating: Vec<_> = authenticating.filter(|name| *name != "mtls-auth").collect();
-    for mut plugin in [addresses(cx.annotations)?, rates(cx)?].into_iter().flatten() {
+    for mut plugin in [addresses(cx.annotations, server, own)?, rates(cx)?]
+        .into_iter()
+        .flatten()
+    {
         if !authenticating.is_empty() {
             plugin.ordering = json!({ "before": { "access": authenticating } });
         }
@@ -38,7 +47,12 @@ pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     Ok(())
 }
 
-fn addresses(annotations: Annotations<'_>) -> Result<Option<Plugin>, String> {
+/// As in nginx, the list of the server applies to a path that has none of its own.
+pub fn addresses(
+    annotations: Annotations<'_>,
+    server: &Snippet,
+    own: &Snippet,
+) -> Result<Option<Plugin>, String> {
     // The Ingress replaces the list of its class, under either name.
     let names = ["allowlist-source-range", "whitelist-source-range"];
     let name_in = |source: Annotations<'_>| names.into_iter().find(|name| source.written(name).is_some());
@@ -53,6 +67,19 @@ fn addresses(annotations: Annotations<'_>) -> Result<Option<Plugin>, String> {
     let denied = annotations.list("denylist-source-range");
     if !denied.is_empty() {
         config["deny"] = json!(denied);
+    }
+    if config.is_null() {
+        config = own
+            .addresses
+            .as_ref()
+            .or(server.addresses.as_ref())
+            .cloned()
+            .unwrap_or(Value::Null);
+    } else if own.addresses.is_some() {
+        return Err(problem(
+            "configuration-snippet",
+            "has `allow` or `deny` beside an annotation with addresses",
+        ));
     }
     Ok(config.is_object().then(|| Plugin::new("ip-restriction", config)))
 }

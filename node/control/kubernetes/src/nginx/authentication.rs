@@ -4,6 +4,8 @@
 use super::{
     annotations::{Annotations, problem},
     context::{Context, Host, field, is_acme_challenge},
+    headers::{SENT_TO_AUTHORIZERS, is_sent},
+    snippet::{Place, Snippet},
     variables,
 };
 use crate::{
@@ -103,6 +105,7 @@ fn authorizer_headers(
     const MAP: &str = "auth-proxy-set-headers";
     const REDIRECT: &str = "auth-request-redirect";
     let meta = &cx.ingress.meta;
+    let snippet = Snippet::of(annotations, Place::Authorizer)?;
     let mut written = Vec::new();
     if annotations.text(MAP).is_some() {
         let map = cx.named::<ConfigMap>(cx.ingress, annotations, MAP)?;
@@ -117,6 +120,9 @@ fn authorizer_headers(
             .text(REDIRECT)
             .map(|value| (REDIRECT, "X-Auth-Request-Redirect", value)),
     );
+    let lines = snippet.request_headers.iter();
+    written.extend(lines.map(|(name, value)| ("auth-snippet", name.as_str(), value.as_str())));
+    written.retain(|(_, name, value)| !is_sent(&SENT_TO_AUTHORIZERS, name, value));
     let mut headers = Record::new();
     for (annotation, name, value) in written {
         let value = variables::replace(value, |name| variables::of_rule(meta, rule, has_tls, name));

@@ -20,6 +20,7 @@ pub struct Context<'v, 'a> {
     pub annotations: Annotations<'v>,
     /// By its class or an annotation, the Ingress expects the defaults of ingress-nginx.
     pub is_for_nginx: bool,
+    pub is_of_nginx_class: bool,
     pub out: &'v mut Output,
 }
 
@@ -48,6 +49,7 @@ impl<'v, 'a> Context<'v, 'a> {
             classes,
             ingress,
             annotations,
+            is_of_nginx_class: class.is_nginx,
             is_for_nginx: class.is_nginx || annotations.names().next().is_some(),
             out,
         }

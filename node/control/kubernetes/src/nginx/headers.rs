@@ -1,8 +1,9 @@
-//! The headers that ingress-nginx sets: HSTS, `custom-headers` and `upstream-vhost`.
+//! The headers that ingress-nginx sets: HSTS, `custom-headers`, `upstream-vhost`, and those of snippets.
 
 use super::{
     annotations::problem,
     context::{Context, field},
+    snippet::Snippet,
     variables,
 };
 use crate::{ingress_rule::Rule, model::ConfigMap};
@@ -10,6 +11,38 @@ use serde_json::{Value, json};
 
 /// A year.
 const HSTS_MAX_AGE_S: u32 = 31_536_000;
+
+/// The gateway replaces these for each request, if one is the whole value of a header that is set.
+const PER_REQUEST: [&str; 5] = [
+    "$remote_addr",
+    "$req_id",
+    "$request_id",
+    "$request_uri",
+    "$scheme",
+];
+
+const HOST: &str = "$host $http_host $best_http_host";
+
+/// Headers that backends and authorizers get in any case, with the values that ask for just that.
+const SENT_TO_ALL: [(&str, &str); 5] = [
+    ("x-forwarded-for", "$remote_addr $proxy_add_x_forwarded_for"),
+    ("x-forwarded-host", HOST),
+    ("x-forwarded-port", "$server_port $pass_port"),
+    ("x-forwarded-proto", "$scheme $pass_access_scheme"),
+    ("x-real-ip", "$remote_addr"),
+];
+const SENT_TO_BACKENDS: [(&str, &str); 3] = [
+    ("connection", "upgrade $connection_upgrade $http_connection"),
+    ("host", HOST),
+    ("upgrade", "$http_upgrade"),
+];
+pub const SENT_TO_AUTHORIZERS: [(&str, &str); 5] = [
+    ("x-forwarded-method", "$request_method"),
+    ("x-forwarded-uri", "$request_uri"),
+    ("x-original-method", "$request_method"),
+    ("x-original-uri", "$request_uri"),
+    ("x-original-url", "$scheme://$http_host$request_uri"),
+];
 
 pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     if cx.flag("hsts").unwrap_or(true) && cx.has_tls(rule) {
@@ -40,14 +73,88 @@ pub fn apply(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     Ok(())
 }
 
+/// `own` is the snippet of the location.
+pub fn of_snippets(
+    cx: &Context<'_, '_>,
+    server: &Snippet,
+    own: &Snippet,
+    rule: &mut Rule,
+) -> Result<(), String> {
+    // nginx: a location with `add_header` inherits none.
+    let adding = if own.added_headers.is_empty() { server } else { own };
+    for (filter, is_added, headers) in [
+        ("request_headers", false, &own.request_headers),
+        ("response_headers", false, &server.response_headers),
+        ("response_headers", false, &own.response_headers),
+        ("response_headers", true, &adding.added_headers),
+    ] {
+        for (name, value) in headers {
+            if filter == "request_headers" && is_sent(&SENT_TO_BACKENDS, name, value) {
+                continue;
+            }
+            // The gateway writes `X-Forwarded-*` by another way, which knows no variables.
+            if PER_REQUEST.contains(&value.as_str()) && !is_forwarded(name) {
+                set(rule, filter, name, value);
+                continue;
+            }
+            let value = variables::replace(value, |name| {
+                variables::of_rule(&cx.ingress.meta, rule, cx.has_tls(rule), name)
+            });
+            if value.contains('$') {
+                return Err(format!(
+                    "a snippet sets the header {name} with a variable that is not supported"
+                ));
+            }
+            match (is_added, value.is_empty()) {
+                (true, true) => {}
+                (true, false) => push(
+                    &mut field(rule, "filters")[filter]["add"],
+                    json!({ "name": name, "value": value }),
+                ),
+                (false, false) => set(rule, filter, name, &value),
+                (false, true) => {
+                    let edits = &mut field(rule, "filters")[filter];
+                    unset(edits, name);
+                    push(&mut edits["remove"], json!(name));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether the header is sent like this without being asked for. `more` has those of the one who gets it.
+pub fn is_sent(more: &[(&str, &str)], name: &str, value: &str) -> bool {
+    let is_it = |(own, values): &(&str, &str)| {
+        own.eq_ignore_ascii_case(name) && values.split(' ').any(|own| own.eq_ignore_ascii_case(value))
+    };
+    SENT_TO_ALL.iter().any(is_it) || more.iter().any(is_it)
+}
+
 /// `filter` is `request_headers` or `response_headers`. Replaces what was set under that name.
 pub fn set(rule: &mut Rule, filter: &str, name: &str, value: &str) {
-    let list = &mut field(rule, "filters")[filter]["set"];
-    let is_other = |header: &&Value| {
-        !header["name"]
-            .as_str()
-            .is_some_and(|own| own.eq_ignore_ascii_case(name))
-    };
-    let others = list.as_array().into_iter().flatten().filter(is_other).cloned();
-    *list = others.chain([json!({ "name": name, "value": value })]).collect();
+    let edits = &mut field(rule, "filters")[filter];
+    unset(edits, name);
+    push(&mut edits["set"], json!({ "name": name, "value": value }));
+}
+
+fn unset(edits: &mut Value, name: &str) {
+    if let Some(Value::Array(list)) = edits.get_mut("set") {
+        list.retain(|header| {
+            !header["name"]
+                .as_str()
+                .is_some_and(|own| own.eq_ignore_ascii_case(name))
+        });
+    }
+}
+
+fn push(list: &mut Value, element: Value) {
+    match list {
+        Value::Array(elements) => elements.push(element),
+        _ => *list = Value::Array(vec![element]),
+    }
+}
+
+fn is_forwarded(name: &str) -> bool {
+    name.to_ascii_lowercase().starts_with("x-forwarded-")
 }

@@ -47,8 +47,54 @@ pub fn replace_backend(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<bool
     } else {
         return Ok(false);
     };
+    to_url(cx, rule, name, url, status, name == "rewrite-target")?;
+    Ok(true)
+}
+
+/// nginx's `return`. `name` is the annotation, for errors.
+pub fn respond(
+    cx: &Context<'_, '_>,
+    rule: &mut Rule,
+    name: &str,
+    status: u32,
+    text: &str,
+) -> Result<(), String> {
+    if [301, 302, 303, 307, 308].contains(&status) {
+        return to_url(cx, rule, name, text, status, false);
+    }
+    if text.contains('$') || status < 200 {
+        return Err(problem(
+            name,
+            "has a `return` with a variable in its text, or a status below 200",
+        ));
+    }
+    // With 444, nginx closes the connection.
+    let mut config = json!({ "status_code": if status == 444 { 403 } else { status } });
+    if !text.is_empty() {
+        config["body"] = json!(text);
+        config["content_type"] = json!("text/html");
+    }
+    rule.plugins.push(Plugin::new("request-termination", config));
+    rule.backend = None;
+    Ok(())
+}
+
+/// `url` may be a path. `name` is the annotation, for errors.
+pub fn to_url(
+    cx: &Context<'_, '_>,
+    rule: &mut Rule,
+    name: &str,
+    url: &str,
+    status: u32,
+    keeps_query: bool,
+) -> Result<(), String> {
     let has_tls = cx.has_tls(rule);
-    let url = variables::replace(url, |name| {
+    let origin = if url.starts_with('/') {
+        "$scheme://$host"
+    } else {
+        ""
+    };
+    let url = variables::replace(&format!("{origin}{url}"), |name| {
         variables::of_rule(&cx.ingress.meta, rule, has_tls, name)
     });
     let url = variables::replace(&url, |name| {
@@ -62,7 +108,7 @@ pub fn replace_backend(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<bool
     };
     let (origin, rest) = split_origin(&url).ok_or_else(unsupported)?;
     // A rewrite keeps the query, and so does the filter.
-    if rest == "$request_uri" || (name != "rewrite-target" && !rest.contains('$')) {
+    if rest == "$request_uri" || (!keeps_query && !rest.contains('$')) {
         let location = url.strip_suffix("$request_uri").unwrap_or(&url);
         rule.plugins
             .push(redirect_plugin(location, status, rest == "$request_uri"));
@@ -75,7 +121,7 @@ pub fn replace_backend(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<bool
         return Err(unsupported());
     }
     rule.backend = None;
-    Ok(true)
+    Ok(())
 }
 
 /// The rules that a host gets once. `first` is its first rule in the Ingress.
@@ -179,13 +225,14 @@ pub fn to_trailing_slash(cx: &Context<'_, '_>, host: &Host<'_>, rule: &Rule) -> 
 }
 
 /// A rule for one path on the hosts of another.
-fn beside(rule: &Rule, suffix: &str, path: &str) -> Rule {
+pub fn beside(rule: &Rule, suffix: &str, path: &str) -> Rule {
     Rule {
         host: rule.host.clone(),
         aliases: rule.aliases.clone(),
         written: Some((PathType::Exact, path.to_owned())),
         path: PathMatch::Exact(path.to_owned()),
         suffix: suffix.to_owned(),
+        is_for_nginx: rule.is_for_nginx,
         ..Rule::default()
     }
 }

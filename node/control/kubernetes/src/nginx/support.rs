@@ -2,22 +2,22 @@
 
 use super::{
     annotations::{Annotations, problem},
-    context::{Context, Host},
+    context::Context,
 };
 
-pub const SUPPORTED: &str = "affinity affinity-canary-behavior \
-    allowlist-source-range app-root auth-method auth-proxy-set-headers auth-realm \
-    auth-request-redirect auth-response-headers auth-secret auth-secret-type auth-signin auth-signin-redirect-param \
-    auth-tls-error-page auth-tls-match-cn auth-tls-pass-certificate-to-upstream auth-tls-secret auth-tls-verify-client \
-    auth-tls-verify-depth auth-type auth-url backend-protocol canary canary-by-cookie canary-by-header \
-    canary-by-header-pattern canary-by-header-value canary-weight canary-weight-total cors-allow-credentials \
-    cors-allow-headers cors-allow-methods cors-allow-origin cors-expose-headers cors-max-age custom-headers \
-    denylist-source-range enable-cors enable-global-auth force-ssl-redirect from-to-www-redirect hsts \
-    hsts-include-subdomains hsts-max-age hsts-preload limit-burst-multiplier limit-rpm limit-rps load-balance \
-    permanent-redirect permanent-redirect-code proxy-body-size proxy-buffering proxy-connect-timeout proxy-next-upstream \
-    proxy-next-upstream-tries proxy-read-timeout proxy-request-buffering proxy-send-timeout proxy-ssl-name \
-    proxy-ssl-secret proxy-ssl-verify proxy-ssl-verify-depth rewrite-target satisfy server-alias service-upstream \
-    session-cookie-name session-cookie-path ssl-passthrough ssl-redirect temporal-redirect temporal-redirect-code upstream-hash-by \
+pub const SUPPORTED: &str = "affinity affinity-canary-behavior allowlist-source-range app-root auth-method \
+    auth-proxy-set-headers auth-realm auth-request-redirect auth-response-headers auth-secret auth-secret-type \
+    auth-signin auth-signin-redirect-param auth-snippet auth-tls-error-page auth-tls-match-cn \
+    auth-tls-pass-certificate-to-upstream auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-type \
+    auth-url backend-protocol canary canary-by-cookie canary-by-header canary-by-header-pattern canary-by-header-value \
+    canary-weight canary-weight-total configuration-snippet cors-allow-credentials cors-allow-headers \
+    cors-allow-methods cors-allow-origin cors-expose-headers cors-max-age custom-headers denylist-source-range \
+    enable-cors enable-global-auth force-ssl-redirect from-to-www-redirect hsts hsts-include-subdomains hsts-max-age \
+    hsts-preload limit-burst-multiplier limit-rpm limit-rps load-balance permanent-redirect permanent-redirect-code \
+    proxy-body-size proxy-buffering proxy-connect-timeout proxy-next-upstream proxy-next-upstream-tries \
+    proxy-read-timeout proxy-request-buffering proxy-send-timeout proxy-ssl-name proxy-ssl-secret proxy-ssl-verify \
+    proxy-ssl-verify-depth rewrite-target satisfy server-alias server-snippet service-upstream session-cookie-name \
+    session-cookie-path ssl-passthrough ssl-redirect temporal-redirect temporal-redirect-code upstream-hash-by \
     upstream-vhost use-regex whitelist-source-range x-forwarded-prefix";
 
 /// They tune nginx, ask for what troop always does, or were removed from ingress-nginx.
@@ -38,13 +38,10 @@ pub const IGNORED: &str = "auth-cache-duration auth-cache-key custom-http-errors
     session-cookie-max-age session-cookie-samesite session-cookie-secure ssl-ciphers stream-snippet \
     upstream-hash-by-subset upstream-hash-by-subset-size use-port-in-redirects";
 
-const SNIPPET: &str = "troop cannot run nginx's configuration; replace it with annotations or plugins";
 const FIREWALL: &str = "troop has no ModSecurity";
 
 /// Those that may protect something, each with a hint.
-pub const CLOSING: [(&str, &str); 7] = [
-    ("auth-snippet", SNIPPET),
-    ("configuration-snippet", SNIPPET),
+pub const CLOSING: [(&str, &str); 4] = [
     ("enable-modsecurity", FIREWALL),
     ("enable-owasp-core-rules", FIREWALL),
     (
@@ -52,7 +49,6 @@ pub const CLOSING: [(&str, &str); 7] = [
         "use limit-rps, or the setting connections_per_ip",
     ),
     ("modsecurity-snippet", FIREWALL),
-    ("server-snippet", SNIPPET),
 ];
 
 /// An unknown name with one of these may be a misspelt protection.
@@ -122,20 +118,6 @@ pub fn check(cx: &mut Context<'_, '_>) -> Option<String> {
         cx.out.notice(cx.ingress, "AnnotationWithoutEffect", message);
     }
     refusal
-}
-
-/// A `server-snippet` is part of all paths of its host.
-pub fn check_host(cx: &Context<'_, '_>, host: &Host<'_>) -> Result<(), String> {
-    match host.snippet {
-        Some(other) if other.meta.key() != cx.ingress.meta.key() => Err(problem(
-            "server-snippet",
-            &format!(
-                "of the Ingress {} may protect all paths of the host: {SNIPPET}",
-                other.meta.key()
-            ),
-        )),
-        _ => Ok(()),
-    }
 }
 
 fn is_in_effect(annotations: Annotations<'_>, name: &str) -> bool {

@@ -54,7 +54,7 @@ fn ingress(name: &str, path: &str, annotations: &Value) -> String {
     object.to_string()
 }
 
-fn cluster(ingresses: &[(&str, &str, Value)]) -> Cluster {
+pub(super) fn cluster(ingresses: &[(&str, &str, Value)]) -> Cluster {
     let mut cluster = translate(OBJECTS);
     for (name, path, annotations) in ingresses {
         cluster.apply(&ingress(name, path, annotations));
@@ -81,7 +81,7 @@ fn is_closed(route: &Value) -> bool {
     route["backends"] == json!([{"status": 503}])
 }
 
-fn events(cluster: &Cluster) -> String {
+pub(super) fn events(cluster: &Cluster) -> String {
     let problems = cluster.problems().into_iter();
     problems
         .map(|problem| format!("{}: {}\n", problem.reason, problem.message))
@@ -89,7 +89,7 @@ fn events(cluster: &Cluster) -> String {
 }
 
 /// The only route with its service and upstream, and the configurations of plugins by their names.
-fn entities(cluster: &Cluster) -> Value {
+pub(super) fn entities(cluster: &Cluster) -> Value {
     let first = |collection| cluster.entities(collection).into_iter().next();
     let mut all =
         json!({"route": first("routes"), "service": first("services"), "upstream": first("upstreams")});
@@ -100,7 +100,7 @@ fn entities(cluster: &Cluster) -> Value {
 }
 
 #[track_caller]
-fn check(annotations: Value, pointer: &str, expected: Value) {
+pub(super) fn check(annotations: Value, pointer: &str, expected: Value) {
     let all = entities(&cluster(&[("a", "/a", annotations)]));
     assert!(!is_closed(&all["route"]), "{all}");
     assert_eq!(
@@ -240,8 +240,8 @@ fn annotations_become_plugins() {
 fn what_may_protect_and_cannot_be_applied_closes_the_route() {
     for (annotations, reason) in [
         (
-            json!({"configuration-snippet": "deny all;"}),
-            "configuration-snippet is not supported",
+            json!({"configuration-snippet": "internal;"}),
+            "configuration-snippet has the directive `internal`",
         ),
         (json!({"enable-modsecurity": "true"}), "no ModSecurity"),
         (json!({"ssl-passthrough": "yes"}), "true or false"),
@@ -392,7 +392,7 @@ fn a_regex_changes_the_paths_of_its_namespace_and_only_the_order_of_the_others()
 #[test]
 fn a_protection_of_a_host_covers_its_namespace_and_the_later_paths_of_others() {
     for protection in [
-        json!({"server-snippet": "deny all;"}),
+        json!({"server-snippet": "internal;"}),
         json!({"auth-tls-secret": "none"}),
     ] {
         let cluster = cluster(&[

@@ -1,0 +1,240 @@
+//! The rules that a host has beside the paths of its Ingresses: the `location` and `rewrite` directives of its
+//! `server-snippet`, and the 404 for all other paths. A rewrite never leads past the protection of its target.
+
+use super::{
+    annotations::{Annotations, problem},
+    canary,
+    context::{Context, Host, field},
+    headers, paths, redirects,
+    snippet::{Location, Place, Rewrite, Snippet},
+};
+use crate::{
+    ingress_kinds::{
+        BY_HOST, BY_HOST_ANNOTATION, BY_PATH, HAS_DEFAULT_BACKEND, Ingress, class_name, host_annotation_key,
+    },
+    ingress_rule::{PathMatch, Plugin, Rule},
+    model::Object,
+};
+use serde_json::json;
+use troop_expression::{Flavor, RouteRegex};
+
+const NAME: &str = "server-snippet";
+
+/// nginx rewrites first. It then tries exact locations, then regexes in their order, and those of the snippet come first.
+const REWRITE_PRIORITY: i64 = 4 * paths::BEFORE_ALL_PATHS;
+const LOCATION_PRIORITY: i64 = 3 * paths::BEFORE_ALL_PATHS;
+
+#[derive(Default)]
+pub struct Server {
+    pub snippet: Snippet,
+    /// Those that respond themselves. Empty if another Ingress adds them.
+    pub rules: Vec<Rule>,
+    /// Path, priority and target of the rewrites that lead to the rule for `/`.
+    rewrites: Vec<(PathMatch, i64, String)>,
+}
+
+impl Server {
+    /// `first` is a rule of the host. Every Ingress of the host gets the same errors, which close its paths.
+    pub fn of(cx: &mut Context<'_, '_>, host: &Host<'_>, first: &Rule) -> Result<Server, String> {
+        let annotations = host
+            .snippet
+            .map_or(cx.annotations, |owner| Annotations::of(&owner.meta));
+        let owner = host.snippet.unwrap_or(cx.ingress);
+        let key = owner.meta.key();
+        if cx
+            .annotations
+            .text(NAME)
+            .is_some_and(|own| Some(own) != annotations.text(NAME))
+        {
+            cx.warn(
+                NAME,
+                &format!("is ignored: the host has that of the Ingress {key}"),
+            );
+        }
+        let of_owner = |reason: String| format!("{reason} (on the Ingress {key})");
+        let snippet = Snippet::of(annotations, Place::Server).map_err(of_owner)?;
+        let name = first.host.as_deref().unwrap_or_default();
+        if !snippet.locations.is_empty() || !snippet.rewrites.is_empty() {
+            let oldest = cx.classes.oldest::<Ingress>(cx.view, BY_HOST, name);
+            if host.snippet.is_some()
+                && oldest.is_some_and(|oldest| oldest.meta.namespace != owner.meta.namespace)
+            {
+                let predicate = "has `location` or `rewrite` for a host that another namespace had first";
+                return Err(of_owner(problem(NAME, predicate)));
+            }
+        }
+        let mut server = Server::read(cx, host, first, snippet).map_err(of_owner)?;
+        if is_left_to(cx, owner, name) {
+            server.rules.clear();
+        }
+        Ok(server)
+    }
+
+    /// The copies of the rule for `/` that serve the rewrites, with all its protections.
+    pub fn rewritten(&self, rule: &Rule) -> Vec<Rule> {
+        let copy = |(path, priority, target): &(PathMatch, i64, String)| {
+            let mut copy = Rule {
+                path: path.clone(),
+                priority: *priority,
+                suffix: "rewrite".to_owned(),
+                ..rule.clone()
+            };
+            if copy.backend.is_some() {
+                field(&mut copy, "filters")["rewrite"]["path"] = json!({ "template": target });
+            }
+            copy
+        };
+        let is_root = matches!(&rule.path, PathMatch::Segments(path) if path == "/");
+        self.rewrites.iter().filter(|_| is_root).map(copy).collect()
+    }
+
+    fn read(cx: &Context<'_, '_>, host: &Host<'_>, first: &Rule, snippet: Snippet) -> Result<Server, String> {
+        let (mut rules, mut rewrites) = (Vec::new(), Vec::new());
+        let at = |path: PathMatch, priority: i64| Rule {
+            path,
+            priority,
+            written: None,
+            ..redirects::beside(first, "snippet", "/")
+        };
+        let locations = snippet.locations.iter().filter(|_| snippet.response.is_none());
+        for (position, location) in (1..).zip(locations) {
+            let (path, priority) = path_of(host, location, position)?;
+            let (mut rule, content) = (at(path, priority), &location.content);
+            headers::of_snippets(cx, &snippet, content, &mut rule)?;
+            // Without `proxy_pass`, nginx looks for a file.
+            let (status, text) = content.response.clone().unwrap_or((404, String::new()));
+            redirects::respond(cx, &mut rule, NAME, status, &text)?;
+            let addresses = content.addresses.as_ref().or(snippet.addresses.as_ref());
+            if let Some(config) = addresses.filter(|config| config.is_object() && content.response.is_none())
+            {
+                rule.plugins.push(Plugin::new("ip-restriction", config.clone()));
+            }
+            rules.push(rule);
+        }
+        let mut taken: Vec<_> = rules.iter().map(|rule| rule.path.clone()).collect();
+        // From the last, because the target of one may match those after it.
+        for (priority, rewrite) in (REWRITE_PRIORITY..).zip(snippet.rewrites.iter().rev()) {
+            let Rewrite { regex, target, flag } = rewrite;
+            let path = searched(regex, "")?;
+            if !target.starts_with('/') || flag == "redirect" || flag == "permanent" {
+                let mut rule = at(path.clone(), priority);
+                let status = if flag == "permanent" { 301 } else { 302 };
+                let url = target.strip_suffix('?');
+                redirects::to_url(cx, &mut rule, NAME, url.unwrap_or(target), status, url.is_none())?;
+                rules.push(rule);
+            } else if snippet.response.is_none() && leads_to_root(cx, host, first, &taken, target) {
+                rewrites.push((path.clone(), priority, target.clone()));
+            } else {
+                return Err(problem(
+                    NAME,
+                    "has a `rewrite` whose target is not a fixed path that only `/` matches",
+                ));
+            }
+            taken.push(path);
+        }
+        Ok(Server {
+            snippet,
+            rules,
+            rewrites,
+        })
+    }
+}
+
+/// nginx chooses the server first, so a request for this host never gets to the rules of a wildcard or of any host.
+pub fn not_found(cx: &Context<'_, '_>, first: &Rule) -> Option<Rule> {
+    let name = first.host.as_deref().filter(|_| cx.is_of_nginx_class)?;
+    let oldest = |index: &str, key: &str| cx.classes.oldest::<Ingress>(cx.view, index, key);
+    let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+    let has_wider = oldest(BY_HOST, "").or(oldest(BY_PATH, "")).is_some()
+        || wildcard.is_some_and(|wildcard| wildcard != name && oldest(BY_HOST, &wildcard).is_some());
+    if !has_wider
+        || oldest(
+            BY_HOST_ANNOTATION,
+            &host_annotation_key("", name, HAS_DEFAULT_BACKEND),
+        )
+        .is_some()
+        || oldest(BY_HOST, name).is_some_and(|other| is_left_to(cx, other, name))
+    {
+        return None;
+    }
+    let mut rule = redirects::beside(first, "not-found", "/");
+    (rule.path, rule.written) = (PathMatch::Fallback, None);
+    *field(&mut rule, "backends") = json!([{ "status": 404 }]);
+    Some(rule)
+}
+
+/// Whether that is another Ingress, which is sure to add the rules of the host.
+fn is_left_to(cx: &Context<'_, '_>, other: &Object<Ingress>, host: &str) -> bool {
+    other.meta.key() != cx.ingress.meta.key()
+        && class_name(other) == class_name(cx.ingress)
+        && !canary::is_canary(&other.meta)
+        && other
+            .spec
+            .rules
+            .iter()
+            .any(|rule| rule.host == host && !rule.http.paths.is_empty())
+}
+
+/// With its priority.
+fn path_of(host: &Host<'_>, location: &Location, position: i64) -> Result<(PathMatch, i64), String> {
+    let path = &location.path;
+    Ok(match location.modifier.as_str() {
+        "~" => (searched(path, "")?, LOCATION_PRIORITY - position),
+        "~*" => (searched(path, "i")?, LOCATION_PRIORITY - position),
+        "=" if path.starts_with('/') => (PathMatch::Exact(path.clone()), LOCATION_PRIORITY),
+        // Before the regexes of Ingresses, of which `/(.*)` would hide it.
+        "" | "^~" if path.starts_with('/') => (
+            PathMatch::Prefix(path.clone()),
+            if host.has_regex {
+                paths::BEFORE_ALL_PATHS
+            } else {
+                0
+            },
+        ),
+        _ => return Err(problem(NAME, "has a `location` of a kind that is not supported")),
+    })
+}
+
+/// nginx searches the whole path, while the regex of a route is anchored at its start.
+fn searched(regex: &str, flags: &str) -> Result<PathMatch, String> {
+    let pattern = format!("(?s:.*?)(?{flags}:{regex})");
+    if [regex, pattern.as_str()]
+        .iter()
+        .any(|one| RouteRegex::new(one, Flavor::Traditional).is_err())
+    {
+        return Err(problem(NAME, "has a regular expression that is not supported"));
+    }
+    Ok(PathMatch::Regex(pattern))
+}
+
+/// nginx looks for the location after a rewrite. That is done here once, so the path must be fixed.
+fn leads_to_root(
+    cx: &Context<'_, '_>,
+    host: &Host<'_>,
+    first: &Rule,
+    taken: &[PathMatch],
+    target: &str,
+) -> bool {
+    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    let matches = |other: &PathMatch| match other {
+        PathMatch::Regex(regex) => {
+            RouteRegex::new(regex, Flavor::Traditional).is_ok_and(|regex| regex.is_match(path))
+        }
+        PathMatch::Exact(own) => path == own.as_str(),
+        PathMatch::Prefix(own) | PathMatch::Segments(own) => path.starts_with(own.as_str()),
+        PathMatch::Fallback => false,
+    };
+    let name = first.host.as_deref().unwrap_or_default();
+    let ingresses = cx.classes.indexed::<Ingress>(cx.view, BY_HOST, name);
+    let rules = ingresses.into_iter().flat_map(|other| &other.spec.rules);
+    let written = rules
+        .filter(|rule| rule.host == name)
+        .flat_map(|rule| &rule.http.paths);
+    let starts = written.map(|own| own.path.trim_end_matches('/'));
+    let longest = starts
+        .filter(|start| path.starts_with(*start))
+        .map(str::len)
+        .max();
+    let is_fixed = !target.contains('$') && !target.ends_with('?') && !path.contains("..");
+    is_fixed && !host.has_regex && longest == Some(0) && !taken.iter().any(matches)
+}
