@@ -36,7 +36,7 @@ impl Site<'_> {
         let mut spec =
             json!({"ingressClassName": "nginx", "rules": [{"host": host, "http": {"paths": paths}}]});
         if host.ends_with("tls.test") {
-            spec["tls"] = json!([{"hosts": [host], "secretName": "site"}]);
+            spec["tls"] = json!([{"hosts": ["tls.test"], "secretName": "site"}, {"secretName": "below"}]);
         }
         let metadata =
             json!({"namespace": "shop", "name": name, "annotations": Value::Object(annotations.collect())});
@@ -119,6 +119,11 @@ fn ingresses_for_ingress_nginx_behave_as_they_did_there() {
         site.secret(
             "site",
             &json!({"tls.crt": site.files.read("site.pem"), "tls.key": site.files.read("site.key")}),
+        );
+        site.files.add("below", "*.tls.test");
+        site.secret(
+            "below",
+            &json!({"tls.crt": site.files.read("below.pem"), "tls.key": site.files.read("below.key")}),
         );
         defaults(&site);
         paths_and_redirects(&site);

@@ -6,7 +6,7 @@ use super::{
 };
 use aws_lc_rs::digest;
 use std::ops::Range;
-use x509_parser::{certificate::X509Certificate, pem::Pem, prelude::FromDer as _};
+use x509_parser::{certificate::X509Certificate, extensions::GeneralName, pem::Pem, prelude::FromDer as _};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
@@ -44,6 +44,26 @@ impl Certificate {
     /// [`PkiError`].
     pub fn from_pem(text: &str) -> Result<Self, PkiError> {
         Self::of(&first_block(text, CERTIFICATE)?)
+    }
+
+    /// The DNS names of the first certificate of a PEM text or, without any, its common names. In lower case.
+    pub fn host_names(text: &str) -> Vec<String> {
+        let block = first_block(text, CERTIFICATE).ok();
+        let Some((_, certificate)) = block.as_ref().and_then(|block| parsed(block).ok()) else {
+            return Vec::new();
+        };
+        let mut names = Vec::new();
+        let alternatives = certificate.subject_alternative_name().ok().flatten();
+        for name in alternatives.iter().flat_map(|list| &list.value.general_names) {
+            if let GeneralName::DNSName(name) = name {
+                names.push(name.to_ascii_lowercase());
+            }
+        }
+        if names.is_empty() {
+            let common = certificate.subject().iter_common_name();
+            names.extend(common.filter_map(|name| Some(name.as_str().ok()?.to_ascii_lowercase())));
+        }
+        names
     }
 
     /// From when until when a certificate in DER is valid, in seconds since 1970. `None` if it cannot be read.

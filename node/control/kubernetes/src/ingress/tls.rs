@@ -1,14 +1,16 @@
-//! The TLS Secrets of an Ingress as certificates and SNIs. A host has the certificate of the oldest Ingress that names a
+//! The TLS Secrets of an Ingress as certificates and SNIs. A host has the certificate of the first Ingress that has a
 //! valid Secret for it. Without one, clients get the default certificate; the routes stay.
+//! In the class of ingress-nginx the names in a certificate count, also for hosts that `tls` does not list.
 
 use super::conflicts::{foreign_owner, may_use_host};
 use crate::{
-    ingress_kinds::{BY_TLS_HOST, Classes, Ingress, class_name},
+    ingress_kinds::{BY_HOST, BY_TLS_HOST, Classes, Ingress, NGINX_PREFIX, class_name},
     kong::certificates,
     model::{Object, Output, Secret, View},
 };
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use troop_schema::pki::Certificate;
 
 pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
     if ingress.spec.tls.is_empty() {
@@ -20,11 +22,26 @@ pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
     }
     let namespace = &ingress.meta.namespace;
     let mut added = HashMap::new();
-    for (host, secret) in ingress.tls_hosts() {
-        if secret.is_empty() || !may_use_host(view, &classes, ingress, host, out) {
-            continue;
-        }
-        if let Some((older, its_secret)) = older_provider(view, &classes, ingress, host) {
+    let mut hosts: BTreeSet<&str> = ingress.tls_hosts().into_iter().map(|(host, _)| host).collect();
+    if is_nginx(&classes, ingress) {
+        hosts.extend(served_hosts(ingress));
+    }
+    for host in hosts {
+        let secret = match secret_for(view, &classes, ingress, host) {
+            Ok(Some(secret)) if may_use_host(view, &classes, ingress, host, out) => secret,
+            Ok(_) => continue,
+            Err(error) => {
+                out.warning(
+                    ingress,
+                    "InvalidCertificate",
+                    format!("no certificate for {host}: {error}"),
+                );
+                continue;
+            }
+        };
+        if let Some((older, its_secret)) = provider(view, &classes, host)
+            && older.meta.key() != ingress.meta.key()
+        {
             let chain = |namespace: &str, name: &str| view.get::<Secret>(namespace, name)?.text("tls.crt");
             if chain(&older.meta.namespace, its_secret) != chain(namespace, secret) {
                 let message = format!("{host} has the certificate of the older {}", older.reference());
@@ -33,44 +50,138 @@ pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
             continue;
         }
         let certificate = added.entry(secret);
-        match certificate.or_insert_with(|| certificates::certificate(view, namespace, secret, out)) {
-            Ok(id) => {
-                out.optional_entity(
-                    ingress,
-                    "snis",
-                    host,
-                    json!({ "name": host, "certificate": { "id": id } }),
-                );
-            }
-            Err(error) => out.warning(
+        if let Ok(id) = certificate.or_insert_with(|| certificates::certificate(view, namespace, secret, out))
+        {
+            out.optional_entity(
                 ingress,
-                "InvalidCertificate",
-                format!("no certificate for {host}: {error}"),
-            ),
+                "snis",
+                host,
+                json!({ "name": host, "certificate": { "id": id } }),
+            );
         }
     }
 }
 
-/// An older Ingress with a certificate for the host, and the name of its Secret.
-fn older_provider<'a>(
+/// The Ingress whose certificate the host has, and the name of its Secret. Those that list the host come first.
+/// ingress-nginx reads only Ingresses with a rule for the host, so in its class one without comes last.
+fn provider<'a>(
     view: &View<'a>,
     classes: &Classes<'a>,
-    ingress: &Object<Ingress>,
     host: &str,
 ) -> Option<(&'a Object<Ingress>, &'a str)> {
-    let is_older = |other: &&Object<Ingress>| other.meta.age_order() < ingress.meta.age_order();
-    let provides = |other: &'a Object<Ingress>| {
-        let secret = other.tls_secret(host)?;
-        let is_usable = foreign_owner(view, classes, other, host).is_none()
-            && certificates::check(view, &other.meta.namespace, secret).is_ok();
-        is_usable.then_some((other, secret))
+    let first = |index: &str, needs_rule: bool| {
+        let provides = |other: &'a Object<Ingress>| {
+            let lacks_rule =
+                needs_rule && is_nginx(classes, other) && !served_hosts(other).any(|own| own == host);
+            if lacks_rule || foreign_owner(view, classes, other, host).is_some() {
+                return None;
+            }
+            Some((other, secret_for(view, classes, other, host).ok()??))
+        };
+        // Nearly always the oldest has one, and the caller depends on none of the others.
+        provides(classes.oldest::<Ingress>(view, index, host)?).or_else(|| {
+            classes
+                .indexed::<Ingress>(view, index, host)
+                .into_iter()
+                .find_map(provides)
+        })
     };
-    let oldest = classes
-        .oldest::<Ingress>(view, BY_TLS_HOST, host)
-        .filter(is_older)?;
-    // Nearly always the oldest has one, and this Ingress depends on none of the others.
-    provides(oldest).or_else(|| {
-        let all = classes.indexed::<Ingress>(view, BY_TLS_HOST, host);
-        all.into_iter().take_while(is_older).find_map(provides)
-    })
+    first(BY_TLS_HOST, true)
+        .or_else(|| first(BY_HOST, true))
+        .or_else(|| first(BY_TLS_HOST, false))
+}
+
+/// The name of a valid Secret. An error says why the one that is listed for the host cannot be used.
+fn secret_for<'i>(
+    view: &View<'_>,
+    classes: &Classes<'_>,
+    ingress: &'i Object<Ingress>,
+    host: &str,
+) -> Result<Option<&'i str>, String> {
+    let (namespace, reads_names) = (&ingress.meta.namespace, is_nginx(classes, ingress));
+    let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+    let check = |secret: &str| -> Result<(), String> {
+        certificates::check(view, namespace, secret)?;
+        let chain = view
+            .get::<Secret>(namespace, secret)
+            .and_then(|secret| secret.text("tls.crt"));
+        let mut names = chain.into_iter().flat_map(Certificate::host_names);
+        if reads_names && !names.any(|name| name == host || Some(&name) == wildcard.as_ref()) {
+            return Err(format!("the Secret {namespace}/{secret} is for other hosts"));
+        }
+        Ok(())
+    };
+    let is_listed = ingress
+        .spec
+        .tls
+        .iter()
+        .flat_map(|tls| &tls.hosts)
+        .any(|own| own == host);
+    if reads_names && !is_listed {
+        let mut secrets = ingress.spec.tls.iter().map(|tls| tls.secret_name.as_str());
+        return Ok(secrets.find(|secret| check(secret).is_ok()));
+    }
+    let secret = ingress.tls_secret(host).filter(|secret| !secret.is_empty());
+    secret.map(|secret| check(secret).map(|()| secret)).transpose()
+}
+
+/// Those of its rules, and its aliases.
+fn served_hosts(ingress: &Object<Ingress>) -> impl Iterator<Item = &str> {
+    let aliases = ingress.meta.annotation(&format!("{NGINX_PREFIX}server-alias"));
+    let aliases = aliases
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim);
+    let hosts = ingress.spec.rules.iter().map(|rule| rule.host.as_str());
+    // The index has aliases in lower case.
+    hosts
+        .chain(aliases)
+        .filter(|host| !host.is_empty() && !host.contains(char::is_uppercase))
+}
+
+fn is_nginx(classes: &Classes<'_>, ingress: &Object<Ingress>) -> bool {
+    classes
+        .find(class_name(ingress))
+        .is_some_and(|class| class.is_nginx)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        ingress::fixtures::{apply, assert_event, column, ingress, only, service, tls_secret},
+        testing::Cluster,
+    };
+    use serde_json::json;
+    use troop_test_kit::tls_files::TlsFiles;
+
+    #[test]
+    fn in_the_class_nginx_a_host_gets_the_certificate_with_its_name_from_an_ingress_with_its_rule() {
+        let with_tls = |name: &str, rule: &str, listed: &str| {
+            let mut object = ingress(name, json!({}), &[rule]);
+            object["spec"]["ingressClassName"] = json!("nginx");
+            object["spec"]["tls"] = json!([{ "hosts": [listed], "secretName": name }]);
+            object
+        };
+        // Both are for a.test.
+        let files = TlsFiles::make();
+        let (old, new) = (tls_secret("old", &files), tls_secret("new", &files));
+        let expected = new["stringData"]["tls.crt"].clone();
+        let mut cluster = Cluster::new(|options| options.ingress_classes = vec!["nginx".into()]);
+        apply(
+            &mut cluster,
+            &[
+                service("web", json!({})),
+                old,
+                new,
+                with_tls("old", "c.test Prefix / web", "a.test"),
+            ],
+        );
+        apply(&mut cluster, &[with_tls("new", "a.test Prefix / web", "b.test")]);
+        assert_eq!(column(&cluster, "snis", "name"), ["a.test"]);
+        assert_eq!(only(&cluster, "certificates")["cert"], expected);
+        assert_event(&cluster, "Ingress default/new", "is for other hosts");
+        for route in cluster.entities("routes") {
+            assert_eq!(route["protocols"], json!(["https"]));
+        }
+    }
 }

@@ -120,6 +120,10 @@ impl<'v, 'a> Context<'v, 'a> {
         let Some(host) = &rule.host else {
             return !self.ingress.spec.tls.is_empty();
         };
+        // ingress-nginx: with any `tls`, all hosts of the Ingress have a certificate, if only the default one.
+        if self.is_of_nginx_class && !self.ingress.spec.tls.is_empty() {
+            return true;
+        }
         let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
         let own = self.ingress.tls_hosts();
         let mut names = [Some(host), wildcard.as_ref()].into_iter().flatten();
