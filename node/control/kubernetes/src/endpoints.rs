@@ -60,11 +60,18 @@ async fn probe(api: &Api, heard_at: &latest::Sender<Instant>) {
         kind: Namespace::KIND,
         key: Key::new("", "kube-system"),
     };
+    let mut not_before = Instant::now();
     loop {
         sleep(PROBE_INTERVAL).await;
-        if !matches!(api.get(&system).await, Err(ApiError::Unreachable(_))) {
-            heard_at.send_replace(Instant::now());
+        // A server that has asked for a pause is not silent during it.
+        if Instant::now() >= not_before {
+            match api.get(&system).await {
+                Err(ApiError::Unreachable(_)) => continue,
+                Err(error) => not_before = Instant::now() + error.retry_after(),
+                Ok(_) => {}
+            }
         }
+        heard_at.send_replace(Instant::now());
     }
 }
 

@@ -222,6 +222,7 @@ impl Api {
         if !response.status().is_success() {
             return Err(ApiError::of(
                 response.status().as_u16(),
+                response.headers(),
                 &body.unwrap_or_default(),
             ));
         }

@@ -1,10 +1,15 @@
 //! Why the API server gave no usable answer. The messages go into the verdict, and hold nothing of a response's objects.
 
+use http::{HeaderMap, header::RETRY_AFTER};
+use std::time::Duration;
 use thiserror::Error;
 use troop_client::HttpError;
 
 const ACCEPT_HINT: &str = "If what it has now is right, run `kubectl annotate --overwrite namespace kube-system \
                            troop.internal/accept-state=$(date +%s)`";
+
+/// The API server asks for at most about half of this. A proxy's wrong header must not stop changes for hours.
+const RETRY_AFTER_MAX_SECONDS: u64 = 60;
 
 #[derive(Debug, Error)]
 pub enum ApiError {
@@ -19,6 +24,12 @@ pub enum ApiError {
     Forbidden(String),
     #[error("the API server responds with {code}: {message}")]
     Refused { code: u16, message: String },
+    #[error("the API server responds with {code}, and asks to wait {seconds} s: {message}")]
+    Throttled {
+        code: u16,
+        seconds: u64,
+        message: String,
+    },
     #[error("the response of the API server is invalid: {0}")]
     Invalid(&'static str),
     #[error("the watch broke off: {0}")]
@@ -33,13 +44,33 @@ pub enum ApiError {
 
 impl ApiError {
     /// From a `Status` object.
-    pub(super) fn of(code: u16, status: &serde_json::Value) -> Self {
+    pub(super) fn of(code: u16, headers: &HeaderMap, status: &serde_json::Value) -> Self {
         let message = status["message"].as_str().unwrap_or("no message");
         let message = troop_stdx::escaped(message).to_string();
-        match code {
-            401 => ApiError::Unauthorized,
-            403 if !message.contains("being terminated") => ApiError::Forbidden(message),
+        let header = headers
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+        match (code, header.or(status["details"]["retryAfterSeconds"].as_u64())) {
+            (401, _) => ApiError::Unauthorized,
+            (403, _) if !message.contains("being terminated") => ApiError::Forbidden(message),
+            (429, asked) | (500.., asked @ Some(_)) => {
+                let seconds = asked.unwrap_or(1).min(RETRY_AFTER_MAX_SECONDS);
+                ApiError::Throttled {
+                    code,
+                    seconds,
+                    message,
+                }
+            }
             _ => ApiError::Refused { code, message },
+        }
+    }
+
+    /// The least time until the next request. Each caller waits on its own: the API server also says 429 of a single
+    /// kind whose cache it cannot fill.
+    pub fn retry_after(&self) -> Duration {
+        match self {
+            ApiError::Throttled { seconds, .. } => Duration::from_secs(*seconds),
+            _ => Duration::ZERO,
         }
     }
 

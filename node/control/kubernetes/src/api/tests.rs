@@ -79,7 +79,7 @@ async fn serve(listener: TcpListener, mut script: VecDeque<Exchange>, unexpected
         } else {
             return std::future::pending().await;
         };
-        let head = format!("HTTP/1.1 {status} x\r\nconnection: close\r\n\r\n");
+        let head = format!("HTTP/1.1 {status} x\r\nretry-after: 2\r\nconnection: close\r\n\r\n");
         stream.write_all(head.as_bytes()).await.expect("a response");
         // The client hangs up on a body that is too large.
         _ = stream.write_all(body.as_bytes()).await;
@@ -188,4 +188,19 @@ async fn a_page_that_is_too_large_is_asked_for_in_smaller_ones() {
         ("limit=25&continue=x", 200, page(&["b"], 10, "")),
     ];
     assert_eq!(updates(script, 1).await, ["listed ab"]);
+}
+
+#[tokio::test]
+async fn a_list_is_not_repeated_before_retry_after() {
+    let script = vec![
+        ("limit=", 429, String::new()),
+        ("limit=", 200, page(&["a"], 10, "")),
+    ];
+    let began = std::time::Instant::now();
+    let expected = [
+        "the API server responds with 429, and asks to wait 2 s",
+        "listed a",
+    ];
+    assert_eq!(updates(script, 2).await, expected);
+    assert!(began.elapsed() >= Duration::from_secs(2));
 }

@@ -77,7 +77,7 @@ pub async fn watch<T: Send>(
         if began.elapsed() > RETRY_MAX {
             backoff.reset();
         }
-        sleep(backoff.next_delay(rand::random())).await;
+        sleep(error.retry_after() + backoff.next_delay(rand::random())).await;
     }
 }
 
@@ -206,7 +206,7 @@ impl<T: Send> Watcher<T> {
             let text = timeout(SILENCE_GRACE, Limited::new(body, EVENT_MAX_BYTES).collect()).await;
             let text = text.ok().and_then(Result::ok).map(|body| body.to_bytes());
             let status: Value = serde_json::from_slice(&text.unwrap_or_default()).unwrap_or_default();
-            return Err(ApiError::of(head.status.as_u16(), &status));
+            return Err(ApiError::of(head.status.as_u16(), &head.headers, &status));
         }
         let mut events = Events {
             body,
@@ -224,7 +224,7 @@ impl<T: Send> Watcher<T> {
                 Some("BOOKMARK") => None,
                 _ => {
                     let code = object["code"].as_u64().and_then(|code| code.try_into().ok());
-                    return Err(ApiError::of(code.unwrap_or(500), object));
+                    return Err(ApiError::of(code.unwrap_or(500), &head.headers, object));
                 }
             };
             if let Some(reached) = object["metadata"]["resourceVersion"].as_str() {

@@ -93,6 +93,8 @@ pub struct Requests {
     attempts: HashMap<Job, Attempts>,
     paused: HashSet<Job>,
     failures: BTreeMap<Job, String>,
+    /// For each queue, the end of the pause that the API server has asked for.
+    throttled: [Option<Instant>; 4],
 }
 
 impl Requests {
@@ -110,7 +112,9 @@ impl Requests {
             return None;
         }
         let count = if only_fetches { 1 } else { self.queues.len() };
-        let job = self.queues[..count].iter_mut().find_map(VecDeque::pop_front)?;
+        let queues = self.queues[..count].iter_mut().zip(self.throttled);
+        let mut open = queues.filter(|(_, until)| until.is_none_or(|until| until <= Instant::now()));
+        let job = open.find_map(|(queue, _)| queue.pop_front())?;
         self.queued.remove(&job);
         Some(job)
     }
@@ -162,6 +166,10 @@ impl Requests {
         };
         if self.running.remove(&job) == Some(true) {
             self.add(job.clone());
+        }
+        if let Err(error @ ApiError::Throttled { .. }) = &response {
+            let until = Some(Instant::now() + error.retry_after());
+            self.throttled[job.queue()] = until.max(self.throttled[job.queue()]);
         }
         let is_event = matches!(job, Job::Event(_));
         match &response {
@@ -247,6 +255,22 @@ mod tests {
             requests.finished().await.1.expect("a response");
         }
         is_sent
+    }
+
+    #[tokio::test]
+    async fn retry_after_holds_up_the_requests_of_the_same_sort() {
+        let mut requests = Requests::default();
+        let error = ApiError::Throttled {
+            code: 429,
+            seconds: 3_600,
+            message: String::new(),
+        };
+        requests.start(job(0), Some(Request::new(0, async move { Err(error) })));
+        requests.finished().await.1.unwrap_err();
+        requests.add(job(1));
+        assert_eq!(requests.take(false), None);
+        requests.throttled = [Some(Instant::now()); 4];
+        assert_eq!(requests.take(false), Some(job(1)));
     }
 
     #[tokio::test]
