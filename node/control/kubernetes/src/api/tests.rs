@@ -144,13 +144,14 @@ async fn a_kind_is_empty_until_its_crd_is_installed_but_not_when_that_is_missed_
         absent("/v2/"),
         ("/v1/", 200, page(&["a"], 10, "")),
         ("/v1/things?watch=true", 200, String::new()),
+        absent("limit=1 "),
         absent("/v2/"),
         absent("/v1/"),
     ];
     let expected = [
         "listed ",
         "listed a",
-        "the watch broke off",
+        "the API server responds with 404",
         "the API server responds with 404",
     ];
     assert_eq!(updates(script, expected.len()).await, expected);
@@ -203,4 +204,19 @@ async fn a_list_is_not_repeated_before_retry_after() {
     ];
     assert_eq!(updates(script, 2).await, expected);
     assert!(began.elapsed() >= Duration::from_secs(2));
+}
+
+#[tokio::test]
+async fn a_watch_that_ends_cleanly_is_resumed_unless_the_data_is_older() {
+    let script = vec![
+        ("limit=250", 200, page(&["a"], 10, "")),
+        ("resourceVersion=10", 200, event("ADDED", "b", 11)),
+        ("limit=1 ", 200, page(&["a"], 12, "x")),
+        ("resourceVersion=11", 200, event("ADDED", "c", 12)),
+        ("limit=1 ", 200, page(&["a"], 11, "x")),
+    ];
+    assert_eq!(
+        updates(script, 4).await,
+        ["listed a", "put b", "put c", "the watch broke off"]
+    );
 }

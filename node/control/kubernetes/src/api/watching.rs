@@ -1,6 +1,6 @@
-//! Follows the objects of one [`Source`]: a list in pages, then watches from its version. Only a watch that ran for its
-//! whole time is continued. After anything else the API server may have restarted with other data, so the objects are
-//! listed again, and the list is checked against the [`Position`].
+//! Follows the objects of one [`Source`]: a list in pages, then watches from its version. One that ends cleanly is
+//! resumed. After an error the API server may have restarted with other data, so the objects are listed again, and the
+//! list is checked against the [`Position`].
 
 use super::{
     client::{Api, JSON, Source, collection_path, encoded},
@@ -31,6 +31,8 @@ const SILENCE_GRACE: Duration = Duration::from_secs(10);
 const EVENT_MAX_BYTES: usize = 16 << 20;
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Watches in a row that may end at once and without an event. A proxy that cannot stream would hide all changes.
+const EMPTY_WATCHES_MAX: u32 = 5;
 /// How often a kind is looked for whose CRD is not installed.
 const ABSENT_INTERVAL: Duration = Duration::from_secs(5);
 /// An API server that starts may not know its CRDs yet, so a kind that it once had is absent only after this time.
@@ -101,10 +103,11 @@ impl<T: Send> Watcher<T> {
                 .absent(&before, absent_since.unwrap_or_else(Instant::now))
                 .await;
         };
-        self.check(&before, version.parse().ok()).await?;
+        let origin = self.check(&before, version.parse().ok()).await?;
         self.is_absent = false;
         self.advance(&version);
         self.send(Update::Listed(objects)).await;
+        let mut empty_watches = 0;
         while !self.sender.is_closed() {
             let seconds = WATCH_SECONDS + rand::random_range(0..WATCH_JITTER_SECONDS);
             let path = format!(
@@ -112,8 +115,42 @@ impl<T: Send> Watcher<T> {
                 collection_path(kind, self.api.version(kind), self.source.namespace.as_deref()),
                 encoded(&version),
             );
+            let (began, from) = (Instant::now(), version.clone());
             self.watch_once(&path, Duration::from_secs(seconds), &mut version)
                 .await?;
+            let lasted = began.elapsed().as_secs();
+            empty_watches = if lasted == 0 && version == from {
+                empty_watches + 1
+            } else {
+                0
+            };
+            if empty_watches > EMPTY_WATCHES_MAX {
+                return Err(ApiError::Interrupted(
+                    "the API server keeps ending it at once".to_owned(),
+                ));
+            }
+            // The server's clock may run a little faster.
+            if lasted + 1 < seconds {
+                sleep(RETRY_FIRST * 2_u32.pow(empty_watches)).await;
+                self.check_same_data(&origin, &version).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A server that ends a watch early may be restarting. With older data it would accept the next watch and stay
+    /// silent, so it is asked for its version, by a page of one name.
+    async fn check_same_data(&self, origin: &Position, reached: &str) -> Result<(), ApiError> {
+        let Source { kind, namespace } = &self.source;
+        let collection = collection_path(kind, self.api.version(kind), namespace.as_deref());
+        let page = self
+            .api
+            .read(&format!("{collection}?limit=1"), NAMES_LIST)
+            .await?;
+        let number = |text: &str| text.parse::<u64>().ok();
+        let current = page["metadata"]["resourceVersion"].as_str().and_then(number);
+        if current < number(reached) || self.check(origin, None).await? != *origin {
+            return Err(ApiError::Interrupted("the API server has other data".to_owned()));
         }
         Ok(())
     }
@@ -185,13 +222,15 @@ impl<T: Send> Watcher<T> {
         }
     }
 
-    async fn check(&self, before: &Position, version: Option<u64>) -> Result<(), ApiError> {
+    /// Returns the start of the data that the server has.
+    async fn check(&self, before: &Position, version: Option<u64>) -> Result<Position, ApiError> {
         let system = self.api.get_path("/api/v1/namespaces/kube-system").await?;
         let system = system.filter(|system| system["metadata"]["uid"].is_string());
         let system = system.ok_or(ApiError::NoSystemNamespace)?;
         before.check(&system, self.source.kind.name, version)?;
-        self.api.continue_from(&Position::of(&system));
-        Ok(())
+        let origin = Position::of(&system);
+        self.api.continue_from(&origin);
+        Ok(origin)
     }
 
     async fn watch_once(&self, path: &str, duration: Duration, version: &mut String) -> Result<(), ApiError> {
@@ -234,10 +273,6 @@ impl<T: Send> Watcher<T> {
             if let Some(update) = update {
                 self.send(update).await;
             }
-        }
-        // The server's clock may run a little faster.
-        if began.elapsed() + Duration::from_secs(1) < duration {
-            return Err(ApiError::Interrupted("the API server ended it early".to_owned()));
         }
         Ok(())
     }
