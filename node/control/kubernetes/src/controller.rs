@@ -7,6 +7,7 @@ mod report;
 mod serving;
 mod session;
 mod sources;
+mod stored;
 mod writing;
 
 pub use host::{ClosedListener, Host, Parts, Served};

@@ -7,6 +7,7 @@ use super::{
     report::SharedReport,
     serving::{Serving, owners_of},
     sources::{Sources, UPDATES_MAX},
+    stored::has_entities,
     writing::{Writing, Written},
 };
 use crate::{
@@ -140,7 +141,7 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
         while let Some((job, response)) = session.requests.finished().now_or_never() {
             session.responded(job, response);
         }
-        let obstacle = session.advance().await;
+        let obstacle = session.advance().await.or_else(|| session.sources.left_behind());
         session.report.lock().set_obstacle(obstacle);
     }
 }
@@ -166,7 +167,9 @@ impl Session {
             }
             Update::Failed(error) => {
                 self.report.lock().watch_failures_total += 1;
-                self.sources.failed(source, error);
+                let has_stored = |collection: &str| has_entities(&self.parts, &source, collection);
+                self.sources
+                    .failed(&source, error, Instant::now().into_std(), has_stored);
             }
         }
     }
