@@ -282,7 +282,16 @@ fn kongs_resources_protect_an_ingress_which_is_closed_without_them() {
                 .contains("key_name: unknown field"),
             "{condition}"
         );
-        served_by(&with_key("second"), "503");
+        served_by(&with_key("second"), "web");
+        cluster.kill_all();
+        cluster.start_stopped();
+        let annotations = json!({"konghq.com/plugins": "auth"});
+        let rules = ["a.test Prefix /api web", "a.test Prefix /new web"];
+        kubernetes.put(&ingress("api", annotations, &rules));
+        cluster.node_mut(1).wait_answering();
+        served_by(&get("a.test/new"), "401");
+        served_by(&with_key("second"), "web");
+        let admin = cluster.node(1).admin();
 
         kubernetes.delete("KongConsumer", "shop/ann");
         kubernetes.delete("Ingress", "shop/api");

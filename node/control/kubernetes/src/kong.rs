@@ -11,6 +11,7 @@ mod crds;
 mod credentials;
 mod instance;
 mod kinds;
+pub mod last_valid;
 mod openapi;
 pub mod plugins;
 mod privileges;

@@ -89,6 +89,25 @@ impl Cluster {
         self.run()
     }
 
+    /// As if the store had the plugin instances that `other` wants.
+    pub fn store_plugins_of(&mut self, other: &Cluster) {
+        use crate::{kong::last_valid::StoredPlugin, model::Resource};
+        let mut random = || [7; 16];
+        let context = &mut WriteContext::new(1_700_000_000_000, &mut random);
+        let entity = REGISTRY.entity("plugins").expect("a collection");
+        for wanted in other.wanted().filter(|wanted| wanted.collection == "plugins") {
+            let (mut record, key) = (with_id(wanted), &wanted.owner.key);
+            let tags = troop_schema::managed::tags(wanted.owner.kind.name, &key.namespace, &key.name);
+            record["tags"] = json!(tags);
+            let record = record.as_object().cloned().expect("an object");
+            let record = REGISTRY.new_record(entity, record, context);
+            let record = record.and_then(|record| REGISTRY.validated(entity, record, false));
+            let parsed = StoredPlugin::parse(wanted.id, record.expect("a valid plugin"));
+            let key = Key::new("", &wanted.id.to_string());
+            self.engine.set(StoredPlugin::KIND, &key, parsed);
+        }
+    }
+
     /// The entities of a collection as the translations gave them, with their `id`, in the order of the objects.
     pub fn entities(&self, collection: &str) -> Vec<Value> {
         let mut found: Vec<Value> = Vec::new();

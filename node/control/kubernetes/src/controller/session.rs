@@ -7,7 +7,7 @@ use super::{
     report::SharedReport,
     serving::{Serving, owners_of},
     sources::{Sources, UPDATES_MAX},
-    stored::has_entities,
+    stored::{has_entities, load_plugins},
     writing::{Writing, Written},
 };
 use crate::{
@@ -273,6 +273,9 @@ impl Session {
         }
         if let Some(obstacle) = self.sources.obstacle() {
             return Some(obstacle);
+        }
+        if let Err(error) = load_plugins(&self.parts, &mut self.writing.unread_plugins, &mut self.engine) {
+            return Some(format!("cannot read the store: {error}"));
         }
         self.translate();
         self.send(true);

@@ -1,11 +1,19 @@
 //! What the stored entities tell about resources whose current version cannot be served.
 
 use super::host::Parts;
-use crate::api::Source;
+use crate::{
+    api::Source,
+    engine::Engine,
+    kong::last_valid::StoredPlugin,
+    model::{Key, Resource},
+};
+use std::collections::BTreeSet;
 use tokio::task::block_in_place;
+use troop_catalog::CatalogError;
 use troop_schema::managed;
 use troop_stdx::clock::now_ms;
 use troop_store::read;
+use uuid::Uuid;
 
 /// Whether an object of the source owns an entity of the collection. True if the store cannot be read.
 pub fn has_entities(parts: &Parts, source: &Source, collection: &str) -> bool {
@@ -24,4 +32,28 @@ pub fn has_entities(parts: &Parts, source: &Source, collection: &str) -> bool {
         })
     });
     is_found || scanned.is_err()
+}
+
+/// Gives the translations these plugin instances as the store has them now. An event may have an older version, which
+/// would then be written again.
+pub fn load_plugins(
+    parts: &Parts,
+    ids: &mut BTreeSet<Uuid>,
+    engine: &mut Engine,
+) -> Result<(), CatalogError> {
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let catalog = parts.catalog.load();
+    block_in_place(|| {
+        read(&*parts.store, |view| {
+            while let Some(&id) = ids.first() {
+                let record = catalog.stored(view, "plugins", id, now_ms())?;
+                let parsed = record.and_then(|record| StoredPlugin::parse(id, record));
+                engine.set(StoredPlugin::KIND, &Key::new("", &id.to_string()), parsed);
+                ids.remove(&id);
+            }
+            Ok(())
+        })
+    })
 }

@@ -33,6 +33,8 @@ pub struct Writing {
     own: BTreeSet<Revision>,
     /// Entities that are not wanted, and that entities of others refer to.
     held: Vec<EntityKey>,
+    /// Plugin instances whose stored version the translations do not have yet.
+    pub unread_plugins: BTreeSet<Uuid>,
     /// Something has changed that may have been in the way of a unit.
     is_retry_due: bool,
 }
@@ -52,10 +54,11 @@ impl Writing {
         engine: &mut Engine,
     ) -> Result<(Self, Revision), CatalogError> {
         let (catalog, mut wanted) = (parts.catalog.load(), Wanted::default());
+        let mut unread_plugins = BTreeSet::new();
         let revision = read(&*parts.store, |view| {
-            stored_keys(&catalog, view)?
-                .into_iter()
-                .for_each(|key| wanted.touch(key));
+            let keys = stored_keys(&catalog, view)?;
+            unread_plugins.extend(plugins_among(&keys));
+            keys.into_iter().for_each(|key| wanted.touch(key));
             catalog.each(view, LISTENERS, now_ms(), &mut |id, record| {
                 engine.set_listener(id, port(&record));
                 Ok(())
@@ -69,6 +72,7 @@ impl Writing {
             wanted,
             own: BTreeSet::new(),
             held: Vec::new(),
+            unread_plugins,
             is_retry_due: false,
         };
         Ok((writing, revision))
@@ -90,6 +94,7 @@ impl Writing {
         };
         if let Ok(Some(revision)) = committed {
             self.held.extend(plan.held);
+            self.unread_plugins.extend(plugins_among(&plan.changed));
             return Ok(Written::Applied(revision, plan.changed));
         }
         plan.compared.into_iter().for_each(|key| self.wanted.touch(key));
@@ -130,6 +135,9 @@ impl Writing {
             };
             let collection = entity.name();
             self.is_retry_due = true;
+            if collection == "plugins" && managed::is_id(id) {
+                self.unread_plugins.insert(id);
+            }
             if collection == LISTENERS {
                 let record = after.as_ref().and_then(|bytes| decode(bytes).ok());
                 engine.set_listener(id, record.as_ref().and_then(port));
@@ -204,6 +212,12 @@ impl Writing {
         }
         Ok(committed)
     }
+}
+
+fn plugins_among(keys: &[EntityKey]) -> impl Iterator<Item = Uuid> {
+    keys.iter()
+        .filter(|key| key.collection == "plugins")
+        .map(|key| key.id)
 }
 
 fn state_guard(view: &dyn ReadView) -> Result<Guard, ChangeError> {

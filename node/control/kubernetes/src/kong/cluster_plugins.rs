@@ -1,10 +1,11 @@
 //! KongClusterPlugins. One with the label `global: "true"` and a class of ours runs for all requests.
-//! If it cannot be applied, its last valid configuration stays. It may never have had one, so if it can control access,
-//! all routes from Kubernetes are closed too.
+//! If it cannot be applied, its last valid configuration stays. If it has none and can control access, all routes from
+//! Kubernetes are closed.
 
 use super::{
     instance::Source,
     kinds::{BY_NAME, KongClusterPlugin, is_global},
+    last_valid::{STILL_SERVED, runs_globally},
     plugins::{BROKEN_GUARDS, report_disabled, report_if_named, report_programmed},
 };
 use crate::{
@@ -44,7 +45,9 @@ fn add_global(view: &View<'_>, source: &Source<'_>, out: &mut Output) -> Result<
             Ok(())
         }
         Err(mut error) => {
-            if view.registry().descriptors().get(name).has(Property::FailsClosed) {
+            if runs_globally(view, source) {
+                error = format!("{STILL_SERVED}: {error}");
+            } else if view.registry().descriptors().get(name).has(Property::FailsClosed) {
                 out.count(BROKEN_GUARDS);
                 error.push_str(". It may control access, so all routes from Kubernetes are closed");
             }

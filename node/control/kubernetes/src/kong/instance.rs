@@ -108,6 +108,12 @@ impl<'a> Source<'a> {
         }
     }
 
+    pub fn lacks_secret(&self, view: &View<'_>) -> bool {
+        let patches = self.spec.config_patches.iter().map(|patch| &patch.value_from);
+        let mut sources = patches.chain(&self.spec.config_from);
+        sources.any(|source| self.secret_text(view, &source.secret_key_ref).is_err())
+    }
+
     fn config(&self, view: &View<'_>) -> Result<Value, String> {
         let own = self.spec.config.clone().unwrap_or_default();
         if let Some(source) = &self.spec.config_from {

@@ -5,6 +5,7 @@
 use super::{
     instance::Source,
     kinds::{KongPlugin, PLUGINS_ANNOTATION, is_global, named_plugins},
+    last_valid::{self, STILL_SERVED},
     subjects::{self, Subject},
 };
 use crate::{
@@ -115,6 +116,7 @@ fn instances<'a>(
         return Ok(Vec::new());
     }
     let record = source.record(view, out);
+    let record = record.or_else(|error| last_valid::record(view, &source).ok_or(error));
     let record = record.map_err(|error| format!("{}: {error}", source.owner))?;
     let fits = |field: &str| {
         let mut scoped = record.clone();
@@ -237,6 +239,10 @@ pub(super) fn report_if_named(view: &View<'_>, source: &Source<'_>, out: &mut Ou
         return report_disabled(&source.owner, out);
     }
     let result = source.record(view, out).map(drop);
+    let result = result.map_err(|error| match last_valid::record(view, source) {
+        Some(_) => format!("{STILL_SERVED}: {error}"),
+        None => error,
+    });
     report_programmed(&source.owner, result, out);
 }
 

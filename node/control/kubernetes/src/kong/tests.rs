@@ -155,6 +155,67 @@ fn a_missing_or_invalid_plugin_keeps_the_route_closed_until_it_is_corrected() {
     }
 }
 
+/// A new leader that finds the object `now`, and in the store the instance that `before` gave while it was trusted.
+fn after_edit(before: &Value, now: &Value, named: &str) -> Cluster {
+    let around = [service("web", json!({})), route_with(named)];
+    let mut old = Cluster::new(|options| options.trusted_namespaces = vec!["*".into()]);
+    apply(&mut old, &around);
+    old.apply(&before.to_string());
+    let mut new = cluster(&around);
+    new.store_plugins_of(&old);
+    new.apply(&now.to_string());
+    new
+}
+
+#[test]
+fn the_last_valid_version_of_a_plugin_stays_and_protects_new_routes_too() {
+    let mut valid = limit("p");
+    valid["instance_name"] = "per-minute".into();
+    let name = only(&after_edit(&valid, &valid, "p"), "plugins")["instance_name"].clone();
+    let mut cluster = after_edit(
+        &valid,
+        &plugin("p", "rate-limiting", json!({ "minutes": 9 })),
+        "p",
+    );
+    assert!(!is_closed(&only(&cluster, "routes")));
+    assert_eq!(only(&cluster, "plugins")["config"]["minute"], 5);
+    assert_eq!(only(&cluster, "plugins")["instance_name"], name);
+    assert_eq!(programmed(&cluster, "KongPlugin", "default", "p"), "False");
+    assert_event(&cluster, "KongPlugin default/p", "still served");
+    apply(
+        &mut cluster,
+        &[ingress("b", plugins("p"), &["b.test Prefix / web"])],
+    );
+    assert_eq!(instances(&cluster), ["rate-limiting route"; 2]);
+    cluster.delete("KongPlugin", "default", "p");
+    assert!(cluster.entities("routes").iter().all(is_closed));
+
+    let [valid, invalid] = [json!({}), json!({ "typo": 1 })].map(|config| global("g", "key-auth", config));
+    assert!(!is_closed(&only(&after_edit(&valid, &invalid, ""), "routes")));
+
+    let [valid, invalid] =
+        ["enable_client_credentials", "typo"].map(|field| plugin("p", "oauth2", json!({ field: true })));
+    assert!(only(&after_edit(&valid, &invalid, "p"), "plugins")["config"]["provision_key"].is_null());
+}
+
+#[test]
+fn no_earlier_version_stands_in_for_another_plugin_a_missing_secret_or_lost_trust() {
+    let mut from_secret = plugin("p", "rate-limiting", json!({}));
+    from_secret["configFrom"] = json!({ "secretKeyRef": { "name": "s", "key": "k" } });
+    let log = plugin("p", "file-log", json!({ "path": "/tmp/log" }));
+    for (before, now, reason) in [
+        (
+            limit("p"),
+            plugin("p", "key-auth", json!({ "typo": 1 })),
+            "unknown field",
+        ),
+        (limit("p"), from_secret, "there is no Secret"),
+        (log.clone(), log, "writes files"),
+    ] {
+        assert_closed(&after_edit(&before, &now, "p"), reason);
+    }
+}
+
 #[test]
 fn a_configuration_that_is_nested_too_deeply_closes_its_route() {
     let mut deep = plugin("p", "cors", json!({}));

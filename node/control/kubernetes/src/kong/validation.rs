@@ -2,7 +2,7 @@
 //! The schema's messages quote values; for a record with values from a Secret, only the fields are named.
 
 use crate::{masking::without_secrets, model::View};
-use serde_json::Value;
+use serde_json::{Value, json};
 use troop_schema::{ENTITY, FieldError, FieldErrors, ValidationError, WriteContext};
 
 /// The schema fills in times, and takes no 0. A translation reads no clock.
@@ -28,6 +28,22 @@ pub fn check_secret(view: &View<'_>, collection: &str, record: &Value) -> Result
         add_fields(error.errors(), "", &mut found);
         format!("schema violation ({})", found.join("; "))
     })
+}
+
+/// The fields of a plugin's configuration whose default is random.
+pub(super) fn generated_fields(view: &View<'_>, plugin: &str) -> Vec<String> {
+    let (registry, empty) = (view.registry(), json!({ "name": plugin, "config": {} }));
+    let defaults = |byte: u8| {
+        let mut random = || [byte; 16];
+        let context = &mut WriteContext::new(ANY_TIME_MS, &mut random);
+        let record = registry.new_record(registry.entity("plugins")?, empty.as_object()?.clone(), context);
+        record.ok()?.remove("config")
+    };
+    let (Some(Value::Object(one)), Some(other)) = (defaults(1), defaults(2)) else {
+        return Vec::new();
+    };
+    let differing = one.into_iter().filter(|(name, value)| other[name] != *value);
+    differing.map(|(name, _)| name).collect()
 }
 
 fn validate(view: &View<'_>, collection: &str, record: &Value) -> Result<(), ValidationError> {

@@ -96,6 +96,12 @@ impl<'a> View<'a> {
         self.resources.indexed(T::KIND, index, key).next()?.object()
     }
 
+    /// The first of [`View::indexed`], without a walk through the others.
+    pub fn first_indexed<T: Resource>(&self, index: &str, key: &str) -> Option<&'a Object<T>> {
+        self.read(Input::indexed(T::KIND, index, key));
+        self.resources.indexed(T::KIND, index, key).next()?.object()
+    }
+
     /// How often all translations have counted this name.
     pub fn count(&self, name: &str) -> usize {
         self.read(Input::count(name));
