@@ -125,6 +125,9 @@ controller:
   trustedNamespaces: []
   # Whether Ingresses of several namespaces may have paths of one host.
   sharedHosts: true
+  # Refuses invalid KongPlugins when they are applied. troop gets the right to change its own
+  # ValidatingWebhookConfiguration, which reaches beyond `namespaces`.
+  webhook: true
   # Classes of other controllers to serve too, such as nginx or kong.
   extraIngressClasses: []
   # For the status of Ingresses, instead of the address of the Service.

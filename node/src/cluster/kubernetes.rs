@@ -6,6 +6,8 @@ use crate::cluster::kubernetes_members::{
 use anyhow::{Context, Result};
 use futures_util::future::BoxFuture;
 use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -20,14 +22,19 @@ use troop_kubernetes::{
     api::Api,
     controller::{ClosedListener, Controller, Host, Parts, Served},
     model::{Key, Options},
+    webhook::{self, Certificate},
 };
-use troop_runtime::{Shutdown, TaskSet};
+use troop_runtime::{BoundListener, Shutdown, TaskSet};
 use troop_settings::Settings;
 use troop_store::{Revision, Store, read};
 use troop_telemetry::{Exposition, metric};
 use troop_writer::managed;
 
+/// Tools apply a few dozen objects at a time.
+const WEBHOOK_BACKLOG: u32 = 128;
+
 pub struct Kubernetes {
+    webhook_certificate: Arc<Certificate>,
     controller: Arc<Controller>,
     cluster: Arc<Cluster>,
     store: Arc<dyn Store>,
@@ -61,6 +68,17 @@ impl Kubernetes {
             Api::new(&options).context("kubernetes")?,
             options.namespaces.clone(),
         );
+        let webhook_certificate = Arc::new(Certificate::default());
+        if let Some(name) = &settings.kubernetes_webhook {
+            let address = settings.kubernetes_webhook_listen;
+            let listener = bind_webhook(address).and_then(BoundListener::open);
+            let listener = listener.with_context(|| format!("kubernetes_webhook_listen: {address}"))?;
+            let certificate = || Arc::clone(&webhook_certificate);
+            let serving = webhook::serve(listener, certificate(), options.clone(), catalog.clone());
+            spawn("admission webhook", Box::pin(serving));
+            let publishing = certificate().keep_published(api.clone(), name.clone());
+            spawn("certificate of the webhook", Box::pin(publishing));
+        }
         let controller = Controller::new(Parts {
             options,
             api: api.clone(),
@@ -75,6 +93,7 @@ impl Kubernetes {
             async move { troop_kubernetes::endpoints::watch(&api, &namespaces, member.endpoints()).await };
         spawn("endpoints", Box::pin(watching));
         let kubernetes = Arc::new(Kubernetes {
+            webhook_certificate,
             controller,
             cluster: Arc::clone(cluster),
             store: Arc::clone(store),
@@ -108,7 +127,10 @@ impl Kubernetes {
             awaits_first_sync: !is_ready,
             obstacle: obstacle.map(str::to_owned),
             leader_has_none,
-            request_failure: report.request_failure.clone(),
+            request_failure: report
+                .request_failure
+                .clone()
+                .or_else(|| self.webhook_certificate.failure()),
         }
     }
 
@@ -186,6 +208,17 @@ impl Host for ClusterHost {
                 closed_listeners: closed.collect(),
             }
         })
+    }
+}
+
+/// `[::]` accepts IPv4 too, and only that on a machine without IPv6.
+fn bind_webhook(address: SocketAddr) -> io::Result<BoundListener> {
+    let bind = |address: SocketAddr| BoundListener::tcp(address, false, WEBHOOK_BACKLOG);
+    match bind(address) {
+        Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse => {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        }
+        bound => bound,
     }
 }
 

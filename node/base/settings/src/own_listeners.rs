@@ -16,7 +16,10 @@ pub fn own_ports(settings: &Settings) -> BTreeMap<u16, &'static str> {
         .into_iter()
         .flat_map(|(name, listens)| listens.iter().map(move |listen| (listen.address.ip(), name)));
     let streams = settings.stream_listen.iter();
+    let webhook = settings.kubernetes_webhook.as_ref();
+    let webhook = webhook.map(|_| settings.kubernetes_webhook_listen);
     let own = own
+        .chain([(webhook, "kubernetes_webhook_listen")])
         .chain(streams.map(|listen| (listen.address().ip(), "stream_listen")))
         .chain([(Some(settings.peer_listen), "peer_listen")]);
     own.filter_map(|(address, name)| Some((address?.port(), name)))

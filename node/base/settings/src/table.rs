@@ -644,6 +644,11 @@ settings! {
         /// Whether Ingresses of several namespaces may have the same host. Off: a host belongs to the namespace of its
         /// oldest Ingress.
         kubernetes_shared_hosts: bool = "on";
+        /// Name of the ValidatingWebhookConfiguration that calls the members. Each adds its certificate to it. Unset: no
+        /// [admission webhook](../kubernetes/controller.md#the-admission-webhook) is served.
+        kubernetes_webhook: Option<String> = "";
+        /// Address of the admission webhook, with TLS. `[::]` includes IPv4.
+        kubernetes_webhook_listen: SocketAddr = "[::]:8446";
     }
 }
 

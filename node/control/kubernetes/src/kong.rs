@@ -1,6 +1,7 @@
 //! The resources and annotations of Kong's ingress controller. Ingresses and Gateway API routes get their services,
 //! certificates and plugins from here; consumers, their groups and global plugins are translated on their own.
 
+pub mod admission;
 mod annotations;
 pub mod backend;
 pub mod certificates;

@@ -23,3 +23,4 @@ pub mod reference_grant;
 #[cfg(test)]
 pub mod testing;
 pub mod translators;
+pub mod webhook;

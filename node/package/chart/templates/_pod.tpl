@@ -86,6 +86,9 @@ spec:
         {{- end }}
         - { name: status, containerPort: 8007 }
         - { name: peer, containerPort: 7443 }
+        {{- if and $isMember $values.controller.enabled (dig "webhook" true $values.controller) }}
+        - { name: webhook, containerPort: 8446 }
+        {{- end }}
         {{- if $hasAdmin }}
         - { name: admin, containerPort: 8444 }
         - { name: console, containerPort: 8445 }

@@ -49,6 +49,9 @@ kubernetes_gateway_service_type: {{ $values.controller.gatewayServiceType }}
 {{- with $values.controller.namespaces }}
 kubernetes_namespaces: {{ toJson . }}
 {{- end }}
+{{- if dig "webhook" true $values.controller }}
+kubernetes_webhook: {{ include "troop.roleName" .root }}
+{{- end }}
 kubernetes_gateway_aliases: {{ $values.controller.gatewayAliases }}
 kubernetes_shared_hosts: {{ $values.controller.sharedHosts }}
 {{- with $values.controller.trustedNamespaces }}

@@ -115,6 +115,18 @@ impl Api {
             .await
     }
 
+    /// Lists of a built-in kind are merged by the names of their entries.
+    pub async fn patch(&self, object: &ObjectRef, patch: &Value) -> Result<Value, ApiError> {
+        let path = format!("{}?fieldManager=troop", self.path_of(object));
+        self.write(
+            Method::PATCH,
+            &path,
+            "application/strategic-merge-patch+json",
+            patch,
+        )
+        .await
+    }
+
     /// Creates the object, or makes the manifest's fields those that troop manages in it.
     pub async fn apply(&self, object: &ObjectRef, manifest: &Value) -> Result<Value, ApiError> {
         let path = format!("{}?fieldManager=troop&force=true", self.path_of(object));

@@ -26,15 +26,12 @@ pub fn fields(view: &View<'_>, service: Annotations<'_>, out: &mut Output) -> Re
         );
         return Record::new();
     };
-    let mut fields = upstream_fields(&policy.spec);
-    let mut upstream = Value::Object(fields.clone());
-    upstream["name"] = "upstream".into();
-    let conditions = match validation::check(view, "upstreams", &upstream) {
-        Ok(()) => ["Accepted", "Programmed"].map(|name| condition(name, true, name, "")),
+    let fields = checked(view, &policy.spec);
+    let conditions = match &fields {
+        Ok(_) => ["Accepted", "Programmed"].map(|name| condition(name, true, name, "")),
         Err(error) => {
             service.ignore(ANNOTATION, &format!("{}: {error}", policy.reference()), out);
-            fields.clear();
-            ["Accepted", "Programmed"].map(|name| condition(name, false, "Invalid", &error))
+            ["Accepted", "Programmed"].map(|name| condition(name, false, "Invalid", error))
         }
     };
     let ancestor = json!({
@@ -43,7 +40,14 @@ pub fn fields(view: &View<'_>, service: Annotations<'_>, out: &mut Output) -> Re
         "conditions": conditions,
     });
     out.status(policy, json!({ "ancestors": [ancestor] }));
-    fields
+    fields.unwrap_or_default()
+}
+
+pub fn checked(view: &View<'_>, policy: &PolicySpec) -> Result<Record, String> {
+    let fields = upstream_fields(policy);
+    let mut upstream = Value::Object(fields.clone());
+    upstream["name"] = "upstream".into();
+    validation::check(view, "upstreams", &upstream).map(|()| fields)
 }
 
 fn upstream_fields(policy: &PolicySpec) -> Record {

@@ -30,6 +30,23 @@ pub fn check_secret(view: &View<'_>, collection: &str, record: &Value) -> Result
     })
 }
 
+/// For a record that lacks values yet.
+///
+/// # Errors
+/// The fields that the schema does not know.
+pub(super) fn check_names(view: &View<'_>, collection: &str, record: &Value) -> Result<(), String> {
+    let mut found = Vec::new();
+    if let Err(error) = validate(view, collection, record) {
+        add_fields(error.errors(), "", &mut found);
+    }
+    found.retain(|field| field.ends_with("unknown field"));
+    if found.is_empty() {
+        Ok(())
+    } else {
+        Err(found.join("; "))
+    }
+}
+
 /// The fields of a plugin's configuration whose default is random.
 pub(super) fn generated_fields(view: &View<'_>, plugin: &str) -> Vec<String> {
     let (registry, empty) = (view.registry(), json!({ "name": plugin, "config": {} }));
