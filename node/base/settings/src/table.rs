@@ -641,8 +641,8 @@ settings! {
         /// Namespaces whose plugins may use Lua, references to vaults, files and the cloud identity of the nodes; `*`
         /// is all. Whoever may write a KongPlugin there can read the secrets of the nodes.
         kubernetes_trusted_namespaces: Vec<String> = "";
-        /// Whether Ingresses of several namespaces may have the same host. Off: a host belongs to the namespace of its
-        /// oldest Ingress.
+        /// Whether Ingresses of several namespaces may have the same host. Off: a host belongs to the namespace that
+        /// named it first.
         kubernetes_shared_hosts: bool = "on";
         /// Name of the ValidatingWebhookConfiguration that calls the members. Each adds its certificate to it. Unset: no
         /// [admission webhook](../kubernetes/controller.md#the-admission-webhook) is served.

@@ -1,8 +1,10 @@
 //! Runs translations: only those whose inputs changed. A *unit* is one translation of one object. A unit that reads a
 //! Secret which is not fetched yet waits for it, and its last output stays in force. No I/O.
 
+use crate::ingress_kinds::Classes;
 use crate::model::{
-    Counts, Input, Key, Kind, ObjectRef, Options, Output, Parsed, Ports, Reads, Resources, Translators, View,
+    Claims, Counts, Input, Key, Kind, ObjectRef, Options, Output, Parsed, Ports, Reads, Resources,
+    Translators, View,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -65,6 +67,10 @@ impl Engine {
 
     pub fn resources(&self) -> &Resources {
         &self.resources
+    }
+
+    pub fn claims(&mut self) -> &mut Claims {
+        &mut self.resources.claims
     }
 
     pub fn options(&self) -> &Options {
@@ -137,6 +143,7 @@ impl Engine {
     /// Runs the units whose inputs changed, and passes on their outputs. That of a deleted object is empty. A later
     /// output of a unit replaces an earlier one.
     pub fn translate(&mut self, mut emit: impl FnMut(&UnitId, Output, &Resources)) {
+        self.settle_claims();
         for _ in 0..PASSES_MAX {
             let mut counts_before = BTreeMap::new();
             for id in std::mem::take(&mut self.dirty) {
@@ -158,6 +165,24 @@ impl Engine {
             "translations of Kubernetes resources do not settle"
         );
         self.dirty.clear();
+    }
+
+    fn settle_claims(&mut self) {
+        let view = View::new(
+            &self.resources,
+            &self.options,
+            &self.registry,
+            &self.counts,
+            &mut self.ports,
+        );
+        let served = Classes::of(&view).names();
+        // Each once: thousands may share a host.
+        let mut inputs = BTreeSet::new();
+        for (subject, is_holder) in self.resources.claims.settle(served) {
+            inputs.insert(Input::claimants(subject));
+            inputs.extend(is_holder.then(|| Input::holder(subject)));
+        }
+        inputs.into_iter().for_each(|input| self.invalidate(input));
     }
 
     fn invalidate(&mut self, input: Input) {
@@ -276,19 +301,19 @@ mod tests {
         const KIND: &'static Kind = &Kind::new("a.test", &["v1"], "Thing", "things");
 
         fn index(thing: &Object<Self>, keys: &mut IndexKeys) {
-            keys.add("host", &thing.host);
+            keys.claim("troop", "host", &thing.host);
         }
     }
 
     fn translate(view: &View<'_>, thing: &Object<Thing>, out: &mut Output) {
         assert_ne!(thing.host, "panic");
-        let oldest = view.oldest::<Thing>("host", &thing.host).expect("itself");
+        let holder = view.holder::<Thing>("host", &thing.host).expect("itself");
         let secret = thing
             .secret
             .as_ref()
             .and_then(|name| view.get::<Secret>("", name));
         let secret = secret.and_then(|secret| secret.text("key")).unwrap_or_default();
-        out.notice(thing, "Seen", format!("{}{secret}", oldest.meta.name));
+        out.notice(thing, "Seen", format!("{}{secret}", holder.meta.name));
     }
 
     fn engine() -> Engine {

@@ -1,6 +1,8 @@
 //! Translates an Ingress of one of our classes: its paths become rules, annotations change these, and then they become
 //! routes. A path that cannot be served as it is written answers 503, so that no other route gets its requests.
 
+#[cfg(test)]
+mod claim_tests;
 mod conflicts;
 #[cfg(test)]
 pub mod fixtures;

@@ -17,6 +17,10 @@ const KONG_CONTROLLER: &str = "ingress-controllers.konghq.com/kong";
 pub const BY_HOST: &str = "host";
 /// Index by [`path_key`]. Canaries are not in it.
 pub const BY_PATH: &str = "path";
+/// Index by [`location_key`]. Canaries are not in it.
+pub const BY_LOCATION: &str = "location";
+/// The aliases on which an Ingress claims its paths: each is a stored row for each path. On more, it comes last.
+const CLAIMING_ALIASES_MAX: usize = 8;
 /// Index by [`Ingress::tls_hosts`].
 pub const BY_TLS_HOST: &str = "tls";
 /// Index by [`host_annotation_key`], for the annotations of ingress-nginx that affect other Ingresses with the same
@@ -114,7 +118,7 @@ impl Resource for Ingress {
 
     fn index(ingress: &Object<Self>, keys: &mut IndexKeys) {
         let (meta, class) = (&ingress.meta, class_name(ingress));
-        let mut add = |index, key: &str| keys.add(index, class_key(class, key));
+        let mut add = |index, key: &str| keys.claim(class, index, key);
         let nginx = |name: &str| meta.annotation(&format!("{NGINX_PREFIX}{name}"));
         let is_canary = nginx("canary").and_then(nginx_flag) == Some(true);
         for rule in &ingress.spec.rules {
@@ -147,11 +151,20 @@ impl Resource for Ingress {
                     );
                 } else {
                     add(BY_PATH, &path_key(meta, &rule.host, Some((*path_type, path))));
+                    let aliases = meta.annotation(HOST_ALIASES).filter(|_| !rule.host.is_empty());
+                    let aliases = aliases.unwrap_or_default().split(',').map(str::trim);
+                    let aliases = aliases
+                        .take(CLAIMING_ALIASES_MAX)
+                        .filter(|alias| !alias.is_empty());
+                    for host in aliases.chain([rule.host.as_str()]) {
+                        add(BY_LOCATION, &location_key(host, Some((*path_type, path))));
+                    }
                 }
             }
         }
         if ingress.spec.default_backend.is_some() && !is_canary {
             add(BY_PATH, &path_key(meta, "", None));
+            add(BY_LOCATION, &location_key("", None));
         }
         let aliases = [meta.annotation(HOST_ALIASES), nginx("server-alias")];
         for alias in aliases.into_iter().flatten().flat_map(|list| list.split(',')) {
@@ -206,6 +219,17 @@ pub fn path_key(meta: &Meta, host: &str, path: Option<(PathType, &str)>) -> Stri
     key
 }
 
+/// Equal for paths that the router ranks alike, whatever narrows them. `None` is the default backend.
+pub fn location_key(host: &str, path: Option<(PathType, &str)>) -> String {
+    let host = host.to_ascii_lowercase();
+    match path {
+        Some((PathType::Exact, path)) => format!("{host} ={path}"),
+        Some((PathType::Prefix, path)) => format!("{host} /{}", path.trim_matches('/')),
+        Some((_, path)) => format!("{host} /{}", path.trim_start_matches('/')),
+        None => host,
+    }
+}
+
 /// `annotation` is without [`NGINX_PREFIX`]. `namespace` is empty for all.
 pub fn host_annotation_key(namespace: &str, host: &str, annotation: &str) -> String {
     format!("{namespace} {host} {annotation}")
@@ -238,11 +262,6 @@ fn host_wide(meta: &Meta, rule: &IngressRule) -> Vec<&'static str> {
         names.push("use-regex");
     }
     names
-}
-
-/// An index key of an object of a class. The oldest object under a key must be ours, so the class is part of the key.
-pub fn class_key(class: &str, key: &str) -> String {
-    format!("{class} {key}")
 }
 
 /// Empty for the default class. The annotation wins, as in other controllers.
@@ -327,21 +346,18 @@ impl<'a> Classes<'a> {
         self.find(annotated_class(meta)).is_some()
     }
 
-    /// As [`View::oldest`], among the objects of our classes. Their keys are made by [`class_key`].
-    pub fn oldest<T: Resource>(&self, view: &View<'a>, index: &str, key: &str) -> Option<&'a Object<T>> {
-        let classes = self.0.iter();
-        let oldest = classes.filter_map(|class| view.oldest::<T>(index, &class_key(class.name, key)));
-        oldest.min_by(|one, other| one.meta.age_order().cmp(&other.meta.age_order()))
+    pub fn names(&self) -> Vec<String> {
+        self.0.iter().map(|class| class.name.to_owned()).collect()
     }
 
-    /// As [`View::indexed`], among the objects of our classes.
+    /// The object of our classes with the oldest claim to the key: [`View::holder`].
+    pub fn oldest<T: Resource>(&self, view: &View<'a>, index: &str, key: &str) -> Option<&'a Object<T>> {
+        view.holder(index, key)
+    }
+
+    /// All that claim it: [`View::claimants`].
     pub fn indexed<T: Resource>(&self, view: &View<'a>, index: &str, key: &str) -> Vec<&'a Object<T>> {
-        let classes = self.0.iter();
-        let mut all: Vec<_> = classes
-            .flat_map(|class| view.indexed::<T>(index, &class_key(class.name, key)))
-            .collect();
-        all.sort_by(|one, other| one.meta.age_order().cmp(&other.meta.age_order()));
-        all
+        view.claimants(index, key)
     }
 }
 

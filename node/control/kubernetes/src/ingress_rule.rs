@@ -15,6 +15,8 @@ pub struct Rule {
     pub path: PathMatch,
     /// Among the rules of a host, the greater is tried first, whatever the paths are.
     pub priority: i64,
+    /// How many Ingresses claimed the path before this one. 0 where their ages give the same order.
+    pub earlier_claims: usize,
     pub methods: Vec<String>,
     /// As in the `match` of a route: `name` with `value` or `regex`.
     pub headers: Vec<Value>,

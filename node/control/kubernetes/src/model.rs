@@ -1,6 +1,7 @@
 //! What a translation is written against: kinds and their objects, the [`View`] that it reads, and the [`Output`] that
 //! it fills. A translation is a pure function. What it reads is recorded, and it runs again when that changes.
 
+mod claims;
 mod core_kinds;
 mod kind;
 mod object;
@@ -12,6 +13,7 @@ mod selector;
 mod translator;
 mod view;
 
+pub use claims::{ChangedClaims, Claim, Claims, Turn};
 pub use core_kinds::{
     ConfigMap, LoadBalancerIngress, Namespace, Secret, Service, ServicePort, ServiceSpec, TargetPort,
 };

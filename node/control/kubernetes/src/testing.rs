@@ -2,7 +2,7 @@
 
 use crate::{
     engine::{Engine, UnitId},
-    model::{Key, Kind, Options, Output, Parser, Problem, WantedEntity},
+    model::{ChangedClaims, Key, Kind, Options, Output, Parser, Problem, WantedEntity},
     translators,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -34,6 +34,9 @@ pub struct Cluster {
     /// Secrets and ConfigMaps, which the engine forgets when nothing reads them.
     on_demand: BTreeMap<(&'static Kind, Key), Value>,
     applied: u32,
+    /// What the API server and the store have for the next leader.
+    listed: BTreeMap<(&'static Kind, Key), Value>,
+    claims: ChangedClaims,
 }
 
 pub fn translate(yaml: &str) -> Cluster {
@@ -62,6 +65,8 @@ impl Cluster {
             outputs: BTreeMap::new(),
             on_demand: BTreeMap::new(),
             applied: 0,
+            listed: BTreeMap::new(),
+            claims: ChangedClaims::new(),
         };
         cluster.apply(OWN_SERVICE);
         cluster
@@ -77,6 +82,7 @@ impl Cluster {
             let key = parsed.key.clone();
             assert_eq!(parsed.error(), None, "{} {key} is unreadable", kind.name);
             self.engine.set(kind, &key, Some(parsed));
+            self.listed.insert((kind, key.clone()), object.clone());
             if kind.is_on_demand {
                 self.on_demand.insert((kind, key), object);
             }
@@ -85,7 +91,9 @@ impl Cluster {
     }
 
     pub fn delete(&mut self, kind: &str, namespace: &str, name: &str) -> Vec<String> {
-        self.engine.set(self.kind(kind), &Key::new(namespace, name), None);
+        let (kind, key) = (self.kind(kind), Key::new(namespace, name));
+        self.engine.set(kind, &key, None);
+        self.listed.remove(&(kind, key));
         self.run()
     }
 
@@ -106,6 +114,25 @@ impl Cluster {
             let key = Key::new("", &wanted.id.to_string());
             self.engine.set(StoredPlugin::KIND, &key, parsed);
         }
+    }
+
+    /// Starts over with the stored claims. The manifests were applied while nobody watched.
+    pub fn change_leader(&mut self, meanwhile: &str) {
+        self.claims.extend(self.engine.claims().take_changed());
+        let options = self.engine.options().clone();
+        self.engine = Engine::new(translators::all(), options, Arc::clone(&REGISTRY));
+        self.outputs.clear();
+        for claim in self.claims.values().flatten() {
+            self.engine.claims().restore(claim.clone());
+        }
+        for (id, object) in &self.listed {
+            self.engine.set(id.0, &id.1, Some(self.kinds[id.0](object)));
+        }
+        self.apply(if meanwhile.is_empty() {
+            OWN_SERVICE
+        } else {
+            meanwhile
+        });
     }
 
     /// The entities of a collection as the translations gave them, with their `id`, in the order of the objects.

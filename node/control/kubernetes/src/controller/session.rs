@@ -344,6 +344,7 @@ impl Session {
                 problems.insert(unit.clone(), output.problems);
             });
         });
+        writing.wanted.set_claim_rows(engine.claims().take_changed());
         for (unit, problems) in problems {
             announce(events.set(&unit, false, problems), requests);
         }

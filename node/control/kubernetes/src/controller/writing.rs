@@ -3,7 +3,7 @@
 use super::host::Parts;
 use crate::{
     engine::Engine,
-    entities::{EntityKey, Plan, Wanted, stored_keys},
+    entities::{EntityKey, Plan, Wanted, restore_claims, stored_keys},
 };
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::{task::block_in_place, time::timeout};
@@ -59,6 +59,7 @@ impl Writing {
             let keys = stored_keys(&catalog, view)?;
             unread_plugins.extend(plugins_among(&keys));
             keys.into_iter().for_each(|key| wanted.touch(key));
+            restore_claims(view, engine.claims())?;
             catalog.each(view, LISTENERS, now_ms(), &mut |id, record| {
                 engine.set_listener(id, port(&record));
                 Ok(())

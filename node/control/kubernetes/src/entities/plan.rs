@@ -2,6 +2,7 @@
 //! store would refuse is found first, entity by entity: the schema, unique keys, and references.
 
 use super::{
+    claim_rows,
     record::{closed_route, completed, differ},
     wanted::{EntityKey, Failure, Form, Wanted},
 };
@@ -114,7 +115,10 @@ impl<'a> Planner<'a> {
         while self.wanted.has_work() {
             let touched = self.wanted.take_touched();
             self.compared.extend(&touched);
-            for key in touched {
+            for key in touched
+                .into_iter()
+                .filter(|key| key.collection != claim_rows::TABLE)
+            {
                 self.compare(key)?;
             }
             // An entity that is about to be withdrawn must not win a unique key first.
@@ -326,6 +330,12 @@ impl<'a> Planner<'a> {
             plan.changed.push(key);
         }
         (plan.ops, plan.conditions) = write.finish_guarded(self.catalog, self.view)?;
+        let rows = self
+            .compared
+            .iter()
+            .filter(|key| key.collection == claim_rows::TABLE);
+        plan.ops
+            .extend(rows.map(|key| claim_rows::op(key.id, self.wanted.claim_rows.get(&key.id))));
         plan.comment = comment(owners);
         Ok(plan)
     }

@@ -321,3 +321,45 @@ fn a_ca_that_somebody_has_stored_is_used_and_an_invalid_one_leaves_its_list() {
     assert_eq!(rig.write().0, 1);
     assert_eq!(rig.stored("services", "web")["ca_certificates"], json!([theirs]));
 }
+
+#[test]
+fn claims_are_stored_for_the_next_leader_in_a_form_that_stays() {
+    use crate::{
+        ingress_kinds::Ingress,
+        model::{Parsed, Resource, Resources},
+    };
+    let ingress =
+        json!({"metadata": {"namespace": "a", "name": "shop"}, "spec": {"rules": [{"host": "a.test"}]}});
+    let id = uuid::Uuid::from_u128(0x6b3891a645778ed991ca9e54882c7321);
+    let key = troop_store::Key::system("kubernetes_claims", id.as_bytes());
+    let golden = concat!(
+        "\u{1}",
+        r#"{"subject":"6b38cac1-faaf-8b21-acdf-ae5d930e7321","kind":"Ingress","namespace":"a","name":"shop","#,
+        r#""turn":{"of_namespace":1,"of_object":1}}"#
+    );
+    let mut rig = Rig::new();
+    for (exists, is_written) in [(true, true), (true, false), (false, true)] {
+        rig.change_leader();
+        let mut resources = Resources::default();
+        read(&rig.store, |view| {
+            super::restore_claims(view, &mut resources.claims)
+        })
+        .unwrap();
+        if exists {
+            resources.set(
+                Ingress::KIND,
+                &Key::new("a", "shop"),
+                Some(Parsed::of::<Ingress>(&ingress)),
+            );
+        }
+        resources.claims.settle(vec![String::new()]);
+        rig.wanted.set_claim_rows(resources.claims.take_changed());
+        assert_eq!(rig.wanted.has_work(), is_written);
+        assert_eq!(rig.write(), (0, None));
+        let row = read(&rig.store, |view| view.get(&key)).unwrap();
+        assert_eq!(
+            row.as_ref().map(|row| &row.value[..]),
+            exists.then_some(golden.as_bytes())
+        );
+    }
+}

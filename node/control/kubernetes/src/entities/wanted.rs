@@ -2,10 +2,10 @@
 //! entity that is refused wants what is safe without it: its routes closed, and its listeners, certificates and global
 //! plugins as far as they are valid.
 
-use super::record::closed_route;
+use super::{claim_rows, record::closed_route};
 use crate::{
     engine::UnitId,
-    model::{ObjectRef, Problem, WantedEntity},
+    model::{ChangedClaims, Claim, ObjectRef, Problem, WantedEntity},
 };
 use serde_json::{Value, json};
 use std::{
@@ -84,6 +84,8 @@ pub struct Wanted {
     units: HashMap<UnitId, Unit>,
     /// The unit is always there; `None` only starts a range.
     claims: BTreeMap<(EntityKey, Option<UnitId>), Form>,
+    /// The claims to hosts, paths and names that began in this term, by the ids of their rows.
+    pub(super) claim_rows: HashMap<Uuid, Claim>,
     /// Entities that may differ from what is stored.
     touched: BTreeSet<EntityKey>,
     /// Units that have an entity which is refused or borrowed.
@@ -122,6 +124,18 @@ impl Wanted {
             borrowed: Vec::new(),
         };
         self.store(id, unit);
+    }
+
+    /// They are written with the next plan.
+    pub fn set_claim_rows(&mut self, changed: ChangedClaims) {
+        let collection = claim_rows::TABLE;
+        for (id, claim) in changed {
+            match claim {
+                Some(claim) => self.claim_rows.insert(id, claim),
+                None => self.claim_rows.remove(&id),
+            };
+            self.touch(EntityKey { collection, id });
+        }
     }
 
     /// Compares this entity with the stored one again.

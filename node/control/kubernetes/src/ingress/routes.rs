@@ -48,6 +48,11 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
             name = format!("{name}~{earlier}");
         }
         *earlier += 1;
+        // `~` sorts after every date.
+        let since = match common.earlier_claims {
+            0 => meta.created.clone(),
+            count => format!("~{count:06}"),
+        };
         let mut route = json!({
             "name": name,
             "protocols": ["http", "https"],
@@ -55,7 +60,7 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
             "preserve_host": true,
             "match": {
                 "wildcard": "one_label",
-                "order": format!("{} {} {position:04}", meta.created, meta.key()),
+                "order": format!("{since} {} {position:04}", meta.key()),
                 "rules": conditions,
             },
         });

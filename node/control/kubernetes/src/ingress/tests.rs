@@ -171,7 +171,7 @@ fn the_default_backend_comes_last_and_for_any_host() {
     assert_event(
         &cluster,
         "Ingress default/b",
-        "the default backend gets no requests: the older Ingress default/a",
+        "the default backend loses its requests to Ingress default/a",
     );
 }
 
@@ -232,7 +232,11 @@ fn of_equal_paths_the_older_sorts_first_and_the_younger_is_told() {
         &mut cluster,
         &[ingress("a", json!({}), &["a.test Prefix /a/ web"])],
     );
-    assert_event(&cluster, "Ingress default/a", "the older Ingress default/z");
+    assert_event(
+        &cluster,
+        "Ingress default/a",
+        "Ingress default/z, which had it first",
+    );
     let mut routes = cluster.entities("routes");
     routes.sort_by_key(|route| route["match"]["order"].to_string());
     assert_eq!(routes[0]["name"], "default.z.web.a.test.80");
@@ -284,7 +288,7 @@ fn a_host_has_the_certificate_of_the_oldest_ingress_with_a_valid_secret() {
     assert_event(
         &cluster,
         "Ingress other/b",
-        "the certificate of the older Ingress default/a",
+        "the certificate of Ingress default/a",
     );
 }
 

@@ -44,7 +44,7 @@ pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
         {
             let chain = |namespace: &str, name: &str| view.get::<Secret>(namespace, name)?.text("tls.crt");
             if chain(&older.meta.namespace, its_secret) != chain(namespace, secret) {
-                let message = format!("{host} has the certificate of the older {}", older.reference());
+                let message = format!("{host} has the certificate of {}", older.reference());
                 out.warning(ingress, "Conflict", message);
             }
             continue;

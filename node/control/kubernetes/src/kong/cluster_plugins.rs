@@ -31,7 +31,7 @@ pub fn translate(view: &View<'_>, object: &Object<KongClusterPlugin>, out: &mut 
     let name = source.spec.plugin.as_str();
     let oldest = classes.oldest::<KongClusterPlugin>(view, BY_NAME, name);
     let result = match oldest.filter(|oldest| oldest.meta.name != object.meta.name) {
-        Some(older) => Err(format!("the older {} is the global {name}", older.reference())),
+        Some(older) => Err(format!("{} is the global {name} already", older.reference())),
         None => add_global(view, &source, out),
     };
     report_programmed(&source.owner, result, out);

@@ -3,7 +3,7 @@
 
 use super::openapi::described;
 use crate::{
-    ingress_kinds::{annotated_class, class_key},
+    ingress_kinds::annotated_class,
     model::{IndexKeys, Kind, Meta, Object, Resource, StatusShape},
 };
 use std::collections::BTreeMap;
@@ -220,10 +220,7 @@ impl Resource for KongClusterPlugin {
 
     fn index(object: &Object<Self>, keys: &mut IndexKeys) {
         if is_global(&object.meta) && !object.0.disabled {
-            keys.add(
-                BY_NAME,
-                class_key(annotated_class(&object.meta), &object.0.plugin),
-            );
+            keys.claim(annotated_class(&object.meta), BY_NAME, &object.0.plugin);
         }
     }
 }
@@ -268,10 +265,10 @@ impl Resource for KongUpstreamPolicy {
 fn index_subject(meta: &Meta, names: Vec<(&'static str, &str)>, keys: &mut IndexKeys) {
     let class = annotated_class(meta);
     for (index, name) in names {
-        keys.add(index, class_key(class, name));
+        keys.claim(class, index, name);
     }
     for (namespace, name) in named_plugins(meta) {
-        keys.add(BY_PLUGIN, class_key(class, &format!("{namespace}/{name}")));
+        keys.add(BY_PLUGIN, format!("{namespace}/{name}"));
     }
 }
 

@@ -1,5 +1,5 @@
 //! Consumers and consumer groups as what a plugin can be limited to: which of them are served, and under which ids.
-//! Their names are unique among all namespaces, and the oldest object keeps a name.
+//! Their names are unique among all namespaces, and the object that claimed a name first keeps it.
 
 use super::kinds::{BY_NAME, BY_PLUGIN, KongConsumer, KongConsumerGroup};
 use crate::{
@@ -36,7 +36,7 @@ pub fn consumer_id<'a>(
         let oldest = classes.oldest::<KongConsumer>(view, index, name);
         if let Some(older) = oldest.filter(|oldest| oldest.meta.key() != consumer.meta.key()) {
             let field = if index == BY_NAME { "username" } else { "custom_id" };
-            return Err(format!("the older {} has the same {field}", older.reference()));
+            return Err(format!("{} had the same {field} first", older.reference()));
         }
     }
     Ok(entity_id("consumers", &key(&consumer.meta)))
@@ -55,7 +55,7 @@ pub fn group_id<'a>(
             Ok(entity_id("consumer_groups", &key(&group.meta)))
         }
         Some(older) if classes.include(&group.meta) => {
-            Err(format!("the older {} has the same name", older.reference()))
+            Err(format!("{} had the same name first", older.reference()))
         }
         _ => Err("it has no served class in kubernetes.io/ingress.class".to_owned()),
     }
@@ -64,13 +64,15 @@ pub fn group_id<'a>(
 /// The consumers and groups that name a plugin, given as `namespace/name`.
 pub fn naming(view: &View<'_>, plugin: &str) -> Vec<Subject> {
     let classes = Classes::of(view);
-    let consumers = classes.indexed::<KongConsumer>(view, BY_PLUGIN, plugin);
+    let mut consumers = view.indexed::<KongConsumer>(BY_PLUGIN, plugin);
+    consumers.retain(|object| classes.include(&object.meta));
     let consumers = consumers.into_iter().map(|consumer| Subject {
         owner: consumer.reference(),
         field: "consumer",
         id: consumer_id(view, &classes, consumer).ok(),
     });
-    let groups = classes.indexed::<KongConsumerGroup>(view, BY_PLUGIN, plugin);
+    let mut groups = view.indexed::<KongConsumerGroup>(BY_PLUGIN, plugin);
+    groups.retain(|object| classes.include(&object.meta));
     let groups = groups.into_iter().map(|group| Subject {
         owner: group.reference(),
         field: "consumer_group",

@@ -539,12 +539,12 @@ fn the_oldest_consumer_and_group_keep_their_names() {
     assert_event(
         &cluster,
         "KongConsumer other/ann",
-        "the older KongConsumer default/ann has the same username",
+        "KongConsumer default/ann had the same username first",
     );
     assert_event(
         &cluster,
         "KongConsumerGroup other/gold",
-        "the older KongConsumerGroup default/gold",
+        "KongConsumerGroup default/gold had the same name first",
     );
     assert_event(
         &cluster,

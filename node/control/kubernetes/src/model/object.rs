@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt, ops::Deref};
 pub trait Resource: DeserializeOwned + PartialEq + Send + Sync + 'static {
     const KIND: &'static Kind;
 
-    /// The keys under which `View::indexed` and `View::oldest` find the object.
+    /// The keys under which `View::indexed` finds the object, and those that it claims.
     fn index(_object: &Object<Self>, _keys: &mut IndexKeys) {}
 }
 
@@ -64,7 +64,7 @@ impl Meta {
         self.labels.get(name).map(String::as_str)
     }
 
-    /// Sorts the oldest object first, as conflicts are decided.
+    /// Sorts the oldest object first. Conflicts are decided by `View::turn` instead.
     pub fn age_order(&self) -> (&str, &str, &str) {
         (&self.created, &self.namespace, &self.name)
     }
@@ -128,10 +128,20 @@ impl From<&ObjectRef> for ObjectRef {
 }
 
 #[derive(Debug, Default)]
-pub struct IndexKeys(pub(super) Vec<(&'static str, String)>);
+pub struct IndexKeys {
+    pub(super) plain: Vec<(&'static str, String)>,
+    pub(super) claimed: Vec<(&'static str, String)>,
+    pub(super) class: String,
+}
 
 impl IndexKeys {
     pub fn add(&mut self, index: &'static str, key: impl Into<String>) {
-        self.0.push((index, key.into()));
+        self.plain.push((index, key.into()));
+    }
+
+    /// For `View::holder` and `View::claimants`. It counts while the ingress class of the object is served.
+    pub fn claim(&mut self, class: &str, index: &'static str, key: &str) {
+        class.clone_into(&mut self.class);
+        self.claimed.push((index, key.to_owned()));
     }
 }

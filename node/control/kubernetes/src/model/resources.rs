@@ -2,6 +2,7 @@
 //! An object that cannot be parsed is kept as unreadable, and is missing for translations.
 
 use super::{
+    claims::Claims,
     kind::{Kind, StatusShape},
     object::{IndexKeys, Key, Meta, Object, ObjectRef, Resource},
 };
@@ -12,6 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{Hash, Hasher},
 };
+use uuid::Uuid;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// kubectl's copy of the whole object.
@@ -48,8 +50,12 @@ impl Input {
         Input::of(("indexed", kind.name, index, key))
     }
 
-    pub(super) fn oldest(kind: &Kind, index: &str, key: &str) -> Self {
-        Input::of(("oldest", kind.name, index, key))
+    pub fn holder(subject: Uuid) -> Self {
+        Input::of(("holder", subject))
+    }
+
+    pub fn claimants(subject: Uuid) -> Self {
+        Input::of(("claimants", subject))
     }
 
     fn of(parts: impl Hash) -> Self {
@@ -62,7 +68,7 @@ impl Input {
 /// An [`Object`] of any kind.
 trait AnyObject: Any + Send + Sync {
     fn meta(&self) -> &Meta;
-    fn index_keys(&self) -> Vec<(&'static str, String)>;
+    fn index_keys(&self) -> IndexKeys;
     fn equals(&self, other: &dyn Any) -> bool;
 }
 
@@ -71,10 +77,10 @@ impl<T: Resource> AnyObject for Object<T> {
         &self.meta
     }
 
-    fn index_keys(&self) -> Vec<(&'static str, String)> {
+    fn index_keys(&self) -> IndexKeys {
         let mut keys = IndexKeys::default();
         T::index(self, &mut keys);
-        keys.0
+        keys
     }
 
     fn equals(&self, other: &dyn Any) -> bool {
@@ -175,6 +181,7 @@ impl Parsed {
 #[derive(Default)]
 pub struct Resources {
     tables: HashMap<&'static str, Table>,
+    pub claims: Claims,
 }
 
 /// Objects by the time of their creation.
@@ -236,6 +243,12 @@ impl Resources {
             changed.push(Input::object(kind, key));
             changed.push(Input::all(kind, None));
             changed.push(Input::all(kind, Some(&key.namespace)));
+            let object = new.as_ref().and_then(|parsed| parsed.content.object());
+            self.claims.set(
+                kind,
+                key,
+                object.map(|object| (object.meta(), object.index_keys())),
+            );
             for (parsed, is_member) in [(&old, false), (&new, true)] {
                 if let Some(object) = parsed.as_ref().and_then(|parsed| parsed.content.object()) {
                     table.set_member(kind, object, is_member, &mut changed);
@@ -258,12 +271,9 @@ impl Resources {
 impl Table {
     fn set_member(&mut self, kind: &Kind, object: &dyn AnyObject, is_member: bool, changed: &mut Vec<Input>) {
         let member = (object.meta().created.clone(), object.meta().key());
-        for (index, key) in object.index_keys() {
+        for (index, key) in object.index_keys().plain {
             let keys = self.indexes.entry(index).or_default();
             let members = keys.entry(key.clone()).or_default();
-            if members.first().is_none_or(|oldest| *oldest >= member) {
-                changed.push(Input::oldest(kind, index, &key));
-            }
             changed.push(Input::indexed(kind, index, &key));
             if is_member {
                 members.insert(member.clone());

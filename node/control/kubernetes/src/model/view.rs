@@ -1,6 +1,7 @@
 //! What one run of a translation sees. Everything that it reads is recorded, also that something is missing.
 
 use super::{
+    claims::{Turn, subject},
     core_kinds::Service,
     object::{Key, Object, ObjectRef, Resource},
     options::Options,
@@ -90,10 +91,31 @@ impl<'a> View<'a> {
         members.filter_map(Parsed::object).collect()
     }
 
-    /// The first of [`View::indexed`]. Changes of the others do not repeat the translation.
-    pub fn oldest<T: Resource>(&self, index: &str, key: &str) -> Option<&'a Object<T>> {
-        self.read(Input::oldest(T::KIND, index, key));
-        self.resources.indexed(T::KIND, index, key).next()?.object()
+    /// The objects of served classes that claim this key, by their [`Turn`]. A change of any of them repeats the
+    /// translation.
+    pub fn claimants<T: Resource>(&self, index: &str, key: &str) -> Vec<&'a Object<T>> {
+        let subject = subject(T::KIND, index, key);
+        self.read(Input::claimants(subject));
+        let resources = self.resources;
+        let keys = resources.claims.queue(subject);
+        keys.filter_map(|key| resources.get(T::KIND, key)?.object())
+            .collect()
+    }
+
+    /// The first of [`View::claimants`]. Changes of the others do not repeat the translation.
+    pub fn holder<T: Resource>(&self, index: &str, key: &str) -> Option<&'a Object<T>> {
+        let subject = subject(T::KIND, index, key);
+        self.read(Input::holder(subject));
+        let first = self.resources.claims.queue(subject).next()?;
+        self.resources.get(T::KIND, first)?.object()
+    }
+
+    /// Since when the object claims this key; after all others if it does not. That changes only with the object or
+    /// with the served classes, which the caller has read.
+    pub fn turn<T: Resource>(&self, object: &Object<T>, index: &str, key: &str) -> Turn {
+        self.resources
+            .claims
+            .turn(T::KIND, object.meta.key(), subject(T::KIND, index, key))
     }
 
     /// The first of [`View::indexed`], without a walk through the others.

@@ -4,8 +4,8 @@
 use super::annotations::{Annotations, problem};
 use crate::{
     ingress_kinds::{
-        ANY_HOST_WIDE, BY_HOST_ANNOTATION, BY_TLS_HOST, Class, Classes, DEFAULT_CLASS_ANNOTATION, Ingress,
-        IngressClass, host_annotation_key,
+        ANY_HOST_WIDE, BY_HOST, BY_HOST_ANNOTATION, BY_TLS_HOST, Class, Classes, DEFAULT_CLASS_ANNOTATION,
+        Ingress, IngressClass, host_annotation_key,
     },
     ingress_rule::Rule,
     model::{Key, Object, ObjectRef, Output, Resource, View},
@@ -128,10 +128,12 @@ impl<'v, 'a> Context<'v, 'a> {
         let own = self.ingress.tls_hosts();
         let mut names = [Some(host), wildcard.as_ref()].into_iter().flatten();
         let meta = &self.ingress.meta;
-        let counts = |other: &Object<Ingress>| {
-            other.meta.namespace == meta.namespace || other.meta.age_order() < meta.age_order()
-        };
+        let since = self.view.turn(self.ingress, BY_HOST, host).of_object;
         names.any(|name| {
+            let counts = |other: &Object<Ingress>| {
+                other.meta.namespace == meta.namespace
+                    || self.view.turn(other, BY_TLS_HOST, name).of_namespace < since
+            };
             if own.iter().any(|(listed, _)| *listed == name.as_str()) {
                 return true;
             }
@@ -174,7 +176,9 @@ impl<'a> Host<'a> {
         // A protection of another namespace covers the paths that came later. It cannot close those that were there.
         let mut protection = |name: &str| {
             let any = oldest("", name)?;
-            let found = own(name).or((any.meta.age_order() < ingress.meta.age_order()).then_some(any));
+            let since = view.turn(any, BY_HOST_ANNOTATION, &host_annotation_key("", host, name));
+            let is_earlier = since.of_namespace < view.turn(ingress, BY_HOST, host).of_object;
+            let found = own(name).or(is_earlier.then_some(any));
             if found.is_none() {
                 let key = any.meta.key();
                 let predicate = format!(
