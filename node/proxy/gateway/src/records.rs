@@ -309,6 +309,7 @@ pub(crate) struct TargetRecord {
     pub weight: u32,
     #[serde(default)]
     pub failover: bool,
+    pub tags: Option<Vec<String>>,
     /// Unix time in seconds, with millisecond precision.
     #[serde(default)]
     pub created_at: f64,

@@ -12,7 +12,7 @@ use super::{
 use crate::model::{ConfigMap, Object, Output, Secret, Service, ServicePort, TargetPort, View, digest};
 use serde_json::{Value, json};
 use std::{fmt, net::IpAddr};
-use troop_schema::Record;
+use troop_schema::{Record, managed::EXTERNAL_ONLY_TAG};
 use uuid::Uuid;
 
 const SERVICE_UPSTREAM: &str = "ingress.kubernetes.io/service-upstream";
@@ -170,12 +170,11 @@ impl Target<'_> {
                 true => format!("[{host}]:{port}"),
                 false => format!("{host}:{port}"),
             };
-            out.entity(
-                &owner,
-                "targets",
-                &name,
-                json!({ "upstream": { "id": id }, "target": target }),
-            );
+            let mut target = json!({ "upstream": { "id": id }, "target": target });
+            if external_name(self.object).is_some() && !is_trusted(view, &meta.namespace) {
+                target["tags"] = json!([EXTERNAL_ONLY_TAG]);
+            }
+            out.entity(&owner, "targets", &name, target);
         }
         let id = out.entity(&owner, "services", &name, service);
         plugins.add_to(Scope::Service(id), out);
@@ -274,8 +273,8 @@ impl Target<'_> {
     }
 }
 
-/// Whether a name leads to the node, whose Admin API may be there, or to one of its built-in hosts. Names that only
-/// resolve to such an address are not found.
+/// Whether a name leads to the node, whose Admin API may be there, or to one of its built-in hosts. What a name
+/// resolves to is checked by each node, for targets with [`EXTERNAL_ONLY_TAG`].
 fn is_of_node(name: &str) -> bool {
     let is_local = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_link_local(),

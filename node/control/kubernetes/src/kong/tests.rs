@@ -663,6 +663,10 @@ fn an_external_name_is_a_target_unless_it_is_the_node() {
         column(&mapped, "targets", "target"),
         ["api.test:80", "api.test:8080"]
     );
+    assert_eq!(
+        mapped.entities("targets")[0]["tags"],
+        json!(["k8s-external-only"])
+    );
     for name in ["localhost", "127.0.0.2", "db.other.svc.troop.internal"] {
         assert_closed(&external(name, json!([])), "the node itself");
     }

@@ -6,6 +6,7 @@
 
 pub(crate) mod dns_client;
 mod echo;
+pub(crate) mod local;
 
 use crate::{
     balancing::resolver::{

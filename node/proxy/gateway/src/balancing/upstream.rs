@@ -9,7 +9,7 @@ use crate::{
         clock::now_ms,
         endpoints::{Generation, SharedBackends},
         health_checks::{self, ActiveCheck, HealthChecks},
-        resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
+        resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress, local::is_local},
         sticky::StickySessions,
     },
     records::{CompileError, TargetRecord, UpstreamRecord},
@@ -23,7 +23,7 @@ use std::{
     collections::{BTreeMap, HashSet},
     fmt::Display,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Once, PoisonError, Weak},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -32,6 +32,7 @@ use troop_balancer::{
     health::{HealthChange, Limits, Report},
 };
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
+use troop_schema::managed::EXTERNAL_ONLY_TAG;
 use uuid::Uuid;
 
 /// Names are looked up again after this time even if their answers live longer or shorter.
@@ -43,6 +44,8 @@ pub(crate) struct TargetEntry {
     pub target: Arc<Target>,
     pub weight: u32,
     is_failover: bool,
+    is_external_only: bool,
+    refusal_logged: Once,
     created_at: f64,
     source: Source,
 }
@@ -97,6 +100,8 @@ impl TargetEntry {
             target: Arc::new(target),
             weight: record.weight,
             is_failover: record.failover,
+            is_external_only: record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG),
+            refusal_logged: Once::new(),
             created_at: record.created_at,
         })
     }
@@ -105,6 +110,17 @@ impl TargetEntry {
     pub fn by_age(&self, other: &Self) -> Ordering {
         let by_time = self.created_at.total_cmp(&other.created_at);
         by_time.then_with(|| self.id.cmp(&other.id))
+    }
+
+    /// Asked for every DNS answer, because a name can move to the node at any time.
+    fn refuses(&self, ip: IpAddr) -> bool {
+        let is_refused = self.is_external_only && is_local(ip);
+        if is_refused {
+            self.refusal_logged.call_once(|| {
+                tracing::warn!(host = %self.target, %ip, "an ExternalName leads to a local address, which needs kubernetes_trusted_namespaces");
+            });
+        }
+        is_refused
     }
 
     fn own_backend(&self, ip: IpAddr) -> Backend {
@@ -123,7 +139,8 @@ impl TargetEntry {
         addresses: &'a [ResolvedAddress],
         use_alias: bool,
     ) -> impl Iterator<Item = Backend> + 'a {
-        addresses.iter().map(move |address| Backend {
+        let allowed = addresses.iter().filter(move |address| !self.refuses(address.ip));
+        allowed.map(move |address| Backend {
             target: Arc::clone(&self.target),
             address: (address.ip, address.port_or(self.target.port())).into(),
             weight: address.weight().unwrap_or(self.weight),
@@ -229,6 +246,7 @@ impl Upstream {
         let mut backends = Vec::new();
         for entry in &self.targets {
             match entry.source {
+                Source::Address(ip) if entry.refuses(ip) => {}
                 Source::Address(ip) => backends.push(entry.own_backend(ip)),
                 Source::Endpoints(_) => backends.extend(sets.iter().flat_map(|sets| entry.backends_in(sets))),
                 Source::Dns => {
@@ -555,6 +573,9 @@ impl Upstream {
                 Some(dns_error) => Err(dns_error.to_string()),
                 None if entry.endpoint_set().is_some() && !addresses.contains_key(&*entry.target) => {
                     Err("no ready endpoints".to_owned())
+                }
+                None if entry.refusal_logged.is_completed() && !addresses.contains_key(&*entry.target) => {
+                    Err("only local addresses, which an ExternalName must not have".to_owned())
                 }
                 None if self.is_service(entry) => Ok("SRV"),
                 None => Ok("A"),

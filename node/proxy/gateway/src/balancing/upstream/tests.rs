@@ -11,6 +11,7 @@ fn upstream(hosts: &[&str], before: Option<&Upstream>, resolver: &Resolver) -> A
     let targets = hosts.iter().zip(1..).map(|(host, id)| {
         let record = json!({
             "id": Uuid::from_u128(id), "upstream": {"id": record.id}, "target": format!("{host}:80"), "weight": 100, "created_at": 1,
+            "tags": host.starts_with("external.").then_some([EXTERNAL_ONLY_TAG]),
         });
         let record: TargetRecord = serde_json::from_value(record).expect("a target");
         Arc::new(TargetEntry::compile(&record).expect("a target"))
@@ -86,4 +87,21 @@ async fn a_new_generation_keeps_addresses_that_were_resolved_before() {
     let after = upstream(&["a.test", "b.test"], Some(&before), &server.resolver);
     assert!(after.is_resolved());
     assert_eq!(addresses(&after), ["10.0.0.1:80"]);
+}
+
+#[tokio::test]
+async fn an_external_name_loses_its_backend_when_it_moves_to_the_node() {
+    let server = NameServer::start(&[
+        ("external.test", Reply::Address([203, 0, 113, 7], 0)),
+        ("trusted.test", Reply::Address([127, 0, 0, 2], 60)),
+    ])
+    .await;
+    let upstream = upstream(&["external.test", "trusted.test"], None, &server.resolver);
+    tokio::spawn(keep_resolved(
+        Arc::downgrade(&upstream),
+        Arc::clone(&server.resolver),
+    ));
+    until("both answers", || addresses(&upstream).len() == 2).await;
+    server.set_reply("external.test", Reply::Address([127, 0, 0, 1], 60));
+    until("the move", || addresses(&upstream) == ["127.0.0.2:80"]).await;
 }
