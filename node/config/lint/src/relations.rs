@@ -284,7 +284,7 @@ impl Loss {
             ),
         };
         if route.has_rules && winners.iter().all(|winner| !winner.has_rules) {
-            message.push_str(", as is every route without `match`");
+            message.push_str(", because it has no `match`");
         }
         let is_left = |service: &Uuid| {
             winners

@@ -182,7 +182,12 @@ fn a_route_is_hidden_only_if_another_takes_all_its_requests() {
         &["[duplicate-route]"],
     );
     pair(
-        "hosts: ['*.a.test']",
+        "paths: [/]",
+        "hosts: [x.a.test], match: {rules: [{path: {exact: /a}}]}",
+        &[],
+    );
+    pair(
+        "hosts: ['*.a.test'], paths: [/]",
         "hosts: [x.a.test], match: {rules: [{path: {exact: /a}}]}",
         &["routes[1]: gets no request"],
     );

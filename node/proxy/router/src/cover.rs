@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::fields::{RouteError, RouteFields};
 use crate::host::{HostPattern, HostRule, OneLabel, PortRule};
 use crate::literal::literal_prefix;
-use crate::rank::{PathRank, Rank};
+use crate::rank::{PathRank, Rank, Ranking};
 use crate::rule::{MatchFields, Rule, RulePath, ValueRule, WantedValue};
 use crate::spec::RouteSpec;
 
@@ -68,7 +68,7 @@ impl RoutePart {
                 path,
                 rule,
             }
-            .for_hosts(&spec.hosts)
+            .for_hosts(&spec.hosts, spec.rank_inputs.ranking)
         };
         if let Some(rules) = &spec.rules {
             let of_rule = |rule: &Arc<Rule>| {
@@ -125,7 +125,7 @@ impl RoutePart {
         self.path.covers(&other.path) && !other.path.covers(&self.path)
     }
 
-    fn for_hosts(self, hosts: &[HostRule]) -> Vec<Self> {
+    fn for_hosts(self, hosts: &[HostRule], ranking: Ranking) -> Vec<Self> {
         if hosts.is_empty() {
             return vec![self];
         }
@@ -133,7 +133,7 @@ impl RoutePart {
             let mut part = self.clone();
             part.host = Some(host.clone());
             if part.rule.is_some() {
-                part.rank.add_host(&host.pattern);
+                part.rank.add_host(&host.pattern, ranking);
             }
             part
         };

@@ -49,7 +49,7 @@ const LENGTH_MASK: u32 = (1 << REGEX_PRIORITY) - 1;
 /// Kong: an expression brings its own number, and is tried before all other routes. So the topmost bit is an
 /// expression's: of the others' top three, which are always alike, it is cleared.
 ///
-/// The rules of `match` come after all others, with a `priority` of 0.
+/// The rules of `match` come after all others, with a `priority` of 0, but see [`Rank::add_host`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     priority: u64,
@@ -99,7 +99,16 @@ impl Rank {
     }
 
     /// Makes the rank of a rule that for one host of its route.
-    pub(crate) fn add_host(&mut self, pattern: &HostPattern) {
+    ///
+    /// It moves before a route that has only the path `/`, which would hide every Ingress, and so before what Kong
+    /// tries after that. A path of two bytes has the same `priority`, and stays ahead by its `age`.
+    pub(crate) fn add_host(&mut self, pattern: &HostPattern, ranking: Ranking) {
+        let only_paths = RankInputs {
+            fields_set: FieldSet::PATHS,
+            ranking,
+            ..RankInputs::default()
+        };
+        self.priority = Rank::new(only_paths, PathRank::Plain(2), self.id).priority;
         self.age |= specific::of_host(pattern);
     }
 }

@@ -105,6 +105,8 @@ impl RouteSpec {
         let flavor = Flavor::TraditionalCompatible;
         Ok(RouteSpec {
             rules: Some(Arc::new(rules)),
+            // With the real flavor, which has its own numbers for the routes around the rules.
+            rank_inputs: rank_inputs(&fields, &[]),
             ..RouteSpec::parse(RouteFields { flavor, ..fields })?
         })
     }

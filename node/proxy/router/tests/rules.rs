@@ -206,10 +206,22 @@ fn values_are_compared_with_their_case() {
 }
 
 #[test]
-fn a_route_without_match_comes_first() {
-    for flavor in FLAVORS {
-        let paths = ["/".to_owned()];
+fn a_route_without_match_comes_first_unless_it_takes_everything_and_the_rule_has_a_host() {
+    let rows = [
+        ("h.test", None, "/", "match"),
+        ("*.test", None, "/", "match"),
+        ("", None, "/", "other"),
+        ("h.test", None, "/a", "other"),
+        ("h.test", Some("h.test"), "/", "other"),
+        ("h.test", Some("*.test"), "/", "other"),
+    ];
+    let cases = FLAVORS
+        .into_iter()
+        .flat_map(|flavor| rows.map(|row| (flavor, row)));
+    for (flavor, (rule_host, host, path, winner)) in cases {
+        let (host, paths) = (host.map(str::to_owned), [path.to_owned()]);
         let other = RouteSpec::parse(RouteFields {
+            hosts: host.as_slice(),
             paths: &paths,
             created_at: 2_000_000_000,
             flavor,
@@ -217,7 +229,7 @@ fn a_route_without_match_comes_first() {
         });
         let specific = rule(json!({"path": {"exact": "/a"}, "priority": 8_000_000}));
         let routes = [
-            (spec(1, "h", &specific, flavor), "match"),
+            (spec(1, rule_host, &specific, flavor), "match"),
             (other.unwrap(), "other"),
         ];
         let router: Router<_> = routes
@@ -225,8 +237,9 @@ fn a_route_without_match_comes_first() {
             .map(|(spec, name)| (spec, Arc::new(name)))
             .collect();
         let none: [(&str, &str); 0] = [];
-        let found = router.find(&head("GET", "h", "/a", &none[..]));
-        assert_eq!(found.map(|found| **found.payload), Some("other"));
+        let found = router.find(&head("GET", "h.test", "/a", &none[..]));
+        let found = found.map(|found| **found.payload);
+        assert_eq!(found, Some(winner), "{flavor:?} {rule_host} {host:?} {path}");
     }
 }
 
