@@ -195,7 +195,10 @@ impl Model {
             "mistral" => ("api.mistral.ai".to_owned(), format!("/v1/{openai_path}")),
             "cerebras" => ("api.cerebras.ai".to_owned(), format!("/v1/{openai_path}")),
             "dashscope" => (
-                "dashscope-intl.aliyuncs.com".to_owned(),
+                match self.options.dashscope.international {
+                    Some(false) => "dashscope.aliyuncs.com".to_owned(),
+                    _ => "dashscope-intl.aliyuncs.com".to_owned(),
+                },
                 format!("/compatible-mode/v1/{openai_path}"),
             ),
             "deepseek" => ("api.deepseek.com".to_owned(), format!("/v1/{openai_path}")),
@@ -401,6 +404,12 @@ pub(crate) mod tests {
             json!({"mistral_format": "openai"}),
             false,
             "https://api.mistral.ai/v1/chat/completions",
+        );
+        check(
+            "dashscope",
+            json!({"dashscope": {"international": false}}),
+            false,
+            "https://dashscope.aliyuncs.com/compatible-mode/v1/chat/completions",
         );
         check("xai", json!({}), false, "https://api.x.ai/v1/chat/completions");
         check(

@@ -91,6 +91,12 @@ pub(crate) struct ModelOptions {
     pub gemini: GeminiOptions,
     pub bedrock: BedrockOptions,
     pub huggingface: HuggingFaceOptions,
+    pub dashscope: DashScopeOptions,
+}
+
+#[derive(Clone, Default, Deserialize)]
+pub(crate) struct DashScopeOptions {
+    pub international: Option<bool>,
 }
 
 #[derive(Clone, Default, Deserialize)]

@@ -193,22 +193,7 @@ fn options() -> Field {
             "upstream_path",
             text("Path to call instead of the provider's own."),
         ),
-        (
-            "gemini",
-            Field::record(vec![
-                (
-                    "api_endpoint",
-                    text("Host of Vertex AI, such as `us-central1-aiplatform.googleapis.com`."),
-                ),
-                ("project_id", text("Project on Google Cloud.")),
-                (
-                    "location_id",
-                    text("Location of the model, such as `us-central1`."),
-                ),
-            ])
-            .nullable()
-            .describe("Where Gemini runs on Vertex AI; null for Google's public API."),
-        ),
+        ("gemini", gemini()),
         (
             "bedrock",
             Field::record(vec![(
@@ -233,9 +218,39 @@ fn options() -> Field {
             .nullable()
             .describe("Options for Hugging Face."),
         ),
+        ("dashscope", dashscope()),
     ])
     .nullable()
     .describe("Options of the model. They take precedence over those of the request.")
+}
+
+fn dashscope() -> Field {
+    let international = Field::boolean()
+        .default(true)
+        .unlisted()
+        .describe("Whether the international server is called, or that for mainland China.");
+    Field::record(vec![("international", international)])
+        .default(serde_json::json!({"international": true}))
+        .nullable()
+        .unlisted()
+        .describe("Options for DashScope.")
+}
+
+fn gemini() -> Field {
+    let text = |text| Field::string().describe(text);
+    Field::record(vec![
+        (
+            "api_endpoint",
+            text("Host of Vertex AI, such as `us-central1-aiplatform.googleapis.com`."),
+        ),
+        ("project_id", text("Project on Google Cloud.")),
+        (
+            "location_id",
+            text("Location of the model, such as `us-central1`."),
+        ),
+    ])
+    .nullable()
+    .describe("Where Gemini runs on Vertex AI; null for Google's public API.")
 }
 
 fn logging() -> Field {

@@ -279,12 +279,6 @@ pub(super) const FIELDS: &[NewerField] = &[
     without_effect("consumers", "username_lower"),
     without_effect("session", "config.hash_subject"),
     without_effect("prometheus", "config.wasm_metrics"),
-    field(
-        "ai-*",
-        "*options.dashscope",
-        Accepts::Default(r#"{"international": true}"#),
-        "set `upstream_url` for another region",
-    ),
     without_effect(
         "ai-*",
         "*options.databricks config.llm.description config.llm.metadata config.llm.weight",
