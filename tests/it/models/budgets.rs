@@ -193,7 +193,7 @@ fn streams_count_what_the_provider_counts_and_failures_nothing() {
     route(&node, "c", &[preserved, budget("c", 1_000, json!({}))]);
     node.proxy(&chat("c", json!({"stream": true, "max_tokens": 500})))
         .expecting(200);
-    wait_for(&node, "c", 16 + 500, 0);
+    wait_for(&node, "c", CALL_TOKENS, 0);
 }
 
 #[test]

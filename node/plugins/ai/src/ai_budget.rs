@@ -89,7 +89,7 @@ impl Plugin for AiBudget {
                     .required()
                     .default("reserved")
                     .one_of(["reserved", "estimated"])
-                    .describe("What a call costs that ends before the provider has counted it: at least its reservation, or an estimate of prompt and text so far."),
+                    .describe("What a call costs that ends before the provider has counted it: its prompt and at least the reserved completion, or an estimate of prompt and text so far."),
             ),
             (
                 "fault_tolerant",

@@ -14,11 +14,17 @@ use crate::schema::{ANTHROPIC_FORMAT, NEWER_PROVIDER, llm_format_field, max_body
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Privilege};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, Meaning, PluginSchema, Privilege};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("One API for the models of several providers.")
-    .fields(&[ANTHROPIC_FORMAT, NEWER_PROVIDER, endpoints::NEWER_ROUTE_TYPE])
+    .fields(&[
+        ANTHROPIC_FORMAT,
+        NEWER_PROVIDER,
+        endpoints::NEWER_ROUTE_TYPE,
+        ("model.options.cache_read_cost", Meaning::Level5),
+        ("model.options.cache_write_cost", Meaning::Level5),
+    ])
     .privilege(Privilege::CloudIdentity);
 
 const FORMAT: &str = "config.llm_format";

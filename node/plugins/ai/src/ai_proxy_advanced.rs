@@ -16,7 +16,7 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Shape,
+    Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Privilege, Property, Shape,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
@@ -26,6 +26,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forward
         ("", TRANSLATED_MESSAGES),
         ("targets", TRANSLATED_RESPONSES),
         ("targets", DASHSCOPE),
+        ("targets.model.options.cache_read_cost", Meaning::Level5),
+        ("targets.model.options.cache_write_cost", Meaning::Level5),
     ])
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::ProtectsByBody])

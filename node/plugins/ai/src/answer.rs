@@ -97,6 +97,31 @@ pub(crate) fn error_in(document: &Json) -> Option<Json> {
     }
 }
 
+/// The status that an error within a response or an event would have had by itself.
+pub(crate) fn error_status(document: &Json) -> Option<u16> {
+    const KINDS: [(&str, u16); 4] = [
+        ("overloaded", 529),
+        ("unavailable", 503),
+        ("rate_limit throttl quota too_many", 429),
+        ("invalid validation context_length content_filter", 400),
+    ];
+    let error = match document["type"].as_str() {
+        Some("response.failed") => error_in(&document["response"])?,
+        Some("error") => error_in(document).unwrap_or_else(|| document.clone()),
+        // A job that the provider has stored, whose error is not that of this request.
+        _ if document["status"].as_str().is_some() && !document["id"].is_null() => return None,
+        _ => error_in(document).filter(|error| !error.is_empty())?,
+    };
+    if let Some(code @ 400..600) = error["code"].as_count() {
+        return Some(code as u16);
+    }
+    let kind = format!("{} {}", error["type"], error["code"]).to_ascii_lowercase();
+    let known = KINDS
+        .iter()
+        .find(|(words, _)| words.split(' ').any(|word| kind.contains(word)));
+    Some(known.map_or(500, |(_, status)| *status))
+}
+
 /// An id for a call. Clients send it back with the result, and not all providers give one.
 pub(crate) fn new_call_id() -> String {
     format!("call_{}", Uuid::new_v4().simple())

@@ -263,6 +263,11 @@ impl TextTransformer {
         }
         let response = Json::parse(response.body()).unwrap_or_default();
         meter.read(&response);
+        if let Some(status) = meter.rejection() {
+            return Err(failed(format!(
+                "the response is an error, as with status code {status}"
+            )));
+        }
         let answer = model.format.answer(response).unwrap_or_default();
         meter.add_text(&answer.text);
         let estimate = permits.if_dropped.map_or(0, |spent| spent.tokens.prompt);
@@ -301,7 +306,7 @@ pub(crate) fn model_call(model: &Model, name: &str, meter: &Meter, took: Duratio
         response_model: meter.model.clone(),
         prompt_tokens,
         completion_tokens,
-        cost: model.cost(prompt_tokens, completion_tokens).unwrap_or_default(),
+        cost: model.cost(meter.tokens()).unwrap_or_default(),
         latency_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
     }
 }

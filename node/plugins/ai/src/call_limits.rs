@@ -26,8 +26,27 @@ const CHOICES_MAX: u64 = 128;
 /// Costs are counted in millionths, as prices are those of a million tokens.
 const MILLION: f64 = 1_000_000.0;
 
-/// Of a million tokens: those of the prompt and those of the completion.
-pub(crate) type Prices = (f64, f64);
+/// Of a million tokens.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Prices {
+    pub input: f64,
+    pub output: f64,
+    pub cache_read: f64,
+    pub cache_write: f64,
+}
+
+impl Prices {
+    /// What the tokens cost, in millionths.
+    pub fn of(self, tokens: Tokens) -> f64 {
+        let uncached = tokens
+            .prompt
+            .saturating_sub(tokens.cache_read.saturating_add(tokens.cache_write));
+        uncached as f64 * self.input
+            + tokens.cache_read as f64 * self.cache_read
+            + tokens.cache_write as f64 * self.cache_write
+            + tokens.completion as f64 * self.output
+    }
+}
 
 /// What a limit counts.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,17 +91,14 @@ impl Measure {
     }
 
     /// In counted units, rounded up.
-    pub fn amount(self, tokens: Tokens, (input, output): Prices) -> u64 {
+    pub fn amount(self, tokens: Tokens, prices: Prices) -> u64 {
         /// A product such as 10 × 0.1 may be a trace too large.
         const ROUNDING_ERROR: f64 = 1e-6;
         match self {
             Measure::TotalTokens => tokens.prompt.saturating_add(tokens.completion),
             Measure::PromptTokens => tokens.prompt,
             Measure::CompletionTokens => tokens.completion,
-            Measure::Cost => {
-                let cost = tokens.prompt as f64 * input + tokens.completion as f64 * output;
-                (cost - ROUNDING_ERROR).ceil() as u64
-            }
+            Measure::Cost => (prices.of(tokens) - ROUNDING_ERROR).ceil() as u64,
         }
     }
 }
@@ -91,6 +107,19 @@ impl Measure {
 pub(crate) struct Tokens {
     pub prompt: u64,
     pub completion: u64,
+    /// Both are parts of the prompt.
+    pub cache_read: u64,
+    pub cache_write: u64,
+}
+
+impl Tokens {
+    pub fn uncached(prompt: u64, completion: u64) -> Self {
+        Tokens {
+            prompt,
+            completion,
+            ..Tokens::default()
+        }
+    }
 }
 
 /// What a request may take, as far as it tells.
@@ -137,6 +166,7 @@ impl Demand {
         Tokens {
             prompt: self.prompt_tokens,
             completion: each.unwrap_or(unlimited_tokens) * self.choices.clamp(1, CHOICES_MAX),
+            ..Tokens::default()
         }
     }
 }
@@ -189,7 +219,7 @@ impl PlannedCall<'_> {
 }
 
 /// What a call took.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Spent {
     /// As the provider counted them, or else estimated.
     pub tokens: Tokens,
@@ -202,10 +232,7 @@ impl Spent {
     /// The client left before any response.
     pub fn unanswered(demand: Demand) -> Self {
         Spent {
-            tokens: Tokens {
-                prompt: demand.prompt_tokens,
-                completion: 0,
-            },
+            tokens: Tokens::uncached(demand.prompt_tokens, 0),
             is_cut: true,
         }
     }
@@ -313,15 +340,20 @@ mod tests {
             (json!({"inferenceConfig": {"maxTokens": 8}}), None, 9, 8),
         ] {
             let demand = Demand::of(&Json::from(request), configured);
-            assert_eq!(demand.tokens(50), Tokens { prompt, completion });
+            assert_eq!(demand.tokens(50), Tokens::uncached(prompt, completion));
         }
     }
 
     #[test]
     fn costs_are_millionths_and_never_rounded_to_nothing() {
-        let tokens = |prompt, completion| Tokens { prompt, completion };
-        assert_eq!(Measure::Cost.amount(tokens(30, 4), (0.1, 10.0)), 43);
-        assert_eq!(Measure::Cost.amount(tokens(1, 0), (0.02, 1.0)), 1);
-        assert_eq!(Measure::Cost.amount(tokens(0, 0), (1.0, 1.0)), 0);
+        let tokens = Tokens::uncached;
+        let prices = |input, output| Prices {
+            input,
+            output,
+            ..Prices::default()
+        };
+        assert_eq!(Measure::Cost.amount(tokens(30, 4), prices(0.1, 10.0)), 43);
+        assert_eq!(Measure::Cost.amount(tokens(1, 0), prices(0.02, 1.0)), 1);
+        assert_eq!(Measure::Cost.amount(tokens(0, 0), prices(1.0, 1.0)), 0);
     }
 }

@@ -1,6 +1,7 @@
 //! A configured model: where it is, and how requests to it look.
 
 use super::{
+    call_limits::Tokens,
     formats::Format,
     options::{AuthConfig, ModelConfig, ModelOptions, RouteType},
 };
@@ -275,9 +276,8 @@ impl Model {
     }
 
     /// What the tokens cost; `None` without prices.
-    pub fn cost(&self, prompt_tokens: u64, completion_tokens: u64) -> Option<f64> {
-        let (input, output) = self.options.costs()?;
-        Some((prompt_tokens as f64 * input + completion_tokens as f64 * output) / 1_000_000.0)
+    pub fn cost(&self, tokens: Tokens) -> Option<f64> {
+        Some(self.options.costs()?.of(tokens) / 1_000_000.0)
     }
 }
 
@@ -503,7 +503,7 @@ pub(crate) mod tests {
     #[test]
     fn costs_are_prices_of_a_million_tokens() {
         let priced = model("openai", json!({"input_cost": 2, "output_cost": 10}));
-        assert_eq!(priced.cost(500_000, 100_000), Some(2.0));
-        assert_eq!(model("openai", json!({})).cost(1, 1), None);
+        assert_eq!(priced.cost(Tokens::uncached(500_000, 100_000)), Some(2.0));
+        assert_eq!(model("openai", json!({})).cost(Tokens::uncached(1, 1)), None);
     }
 }

@@ -1,5 +1,6 @@
 //! What requests to a model contain, and the options that a configuration sets for all of them.
 
+use crate::call_limits::Prices;
 use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +81,8 @@ pub(crate) struct ModelOptions {
     top_k: Option<i64>,
     input_cost: Option<f64>,
     output_cost: Option<f64>,
+    cache_read_cost: Option<f64>,
+    cache_write_cost: Option<f64>,
     pub anthropic_version: Option<String>,
     pub azure_api_version: Option<String>,
     pub azure_deployment_id: Option<String>,
@@ -127,9 +130,14 @@ impl ModelOptions {
         }
     }
 
-    /// Prices of a million tokens.
-    pub fn costs(&self) -> Option<(f64, f64)> {
-        self.input_cost.zip(self.output_cost)
+    pub fn costs(&self) -> Option<Prices> {
+        let (input, output) = self.input_cost.zip(self.output_cost)?;
+        Some(Prices {
+            input,
+            output,
+            cache_read: self.cache_read_cost.unwrap_or(input),
+            cache_write: self.cache_write_cost.unwrap_or(input),
+        })
     }
 
     /// Those that may have placeholders.

@@ -132,6 +132,7 @@ fn model() -> Field {
 fn options() -> Field {
     let text = |text| Field::string().describe(text);
     let cost = |text| Field::number().gt(0).describe(text);
+    let cache_cost = |text| Field::number().between(0, 1e12).unlisted().describe(text);
     Field::record(vec![
         (
             "max_tokens",
@@ -143,6 +144,14 @@ fn options() -> Field {
             cost("Price of a million prompt tokens, for logs and metrics."),
         ),
         ("output_cost", cost("Price of a million tokens of responses.")),
+        (
+            "cache_read_cost",
+            cache_cost("Price of a million prompt tokens from the provider's cache; null for `input_cost`."),
+        ),
+        (
+            "cache_write_cost",
+            cache_cost("Price of a million prompt tokens that are written to it; null for `input_cost`."),
+        ),
         (
             "temperature",
             Field::number()
@@ -194,15 +203,7 @@ fn options() -> Field {
             text("Path to call instead of the provider's own."),
         ),
         ("gemini", gemini()),
-        (
-            "bedrock",
-            Field::record(vec![(
-                "aws_region",
-                text("Region of Bedrock; null for `AWS_REGION` in the node's environment."),
-            )])
-            .nullable()
-            .describe("Options for Bedrock."),
-        ),
+        ("bedrock", bedrock()),
         (
             "huggingface",
             Field::record(vec![
@@ -222,6 +223,14 @@ fn options() -> Field {
     ])
     .nullable()
     .describe("Options of the model. They take precedence over those of the request.")
+}
+
+fn bedrock() -> Field {
+    let region =
+        Field::string().describe("Region of Bedrock; null for `AWS_REGION` in the node's environment.");
+    Field::record(vec![("aws_region", region)])
+        .nullable()
+        .describe("Options for Bedrock.")
 }
 
 fn dashscope() -> Field {

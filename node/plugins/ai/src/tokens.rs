@@ -3,6 +3,7 @@
 //! As with OpenAI, the prompt includes what came from a cache, and the completion includes thoughts.
 
 use super::{
+    answer::error_status,
     call_limits::{Tokens, tokens_of_bytes},
     json::{Json, object},
 };
@@ -18,6 +19,8 @@ pub(crate) struct Meter {
     counts_cache_apart: bool,
     reasoning: Option<u64>,
     pub model: Option<String>,
+    /// Of an error within a response whose own status is 200.
+    pub error_status: Option<u16>,
     /// For providers that do not count.
     prompt_estimate: u64,
     words: usize,
@@ -45,6 +48,7 @@ impl Meter {
 
     /// Reads a response or an event. Later counts replace earlier ones.
     pub fn read(&mut self, document: &Json) {
+        self.error_status = self.error_status.or_else(|| error_status(document));
         // Streams have a whole response within an event.
         for holder in [
             document,
@@ -181,6 +185,12 @@ impl Meter {
         self.prompt.or(self.completion).is_some()
     }
 
+    /// The status of an error, if the provider has neither written nor counted anything besides.
+    pub fn rejection(&self) -> Option<u16> {
+        self.error_status
+            .filter(|_| !self.has_counts() && self.bytes == 0)
+    }
+
     pub fn prompt_tokens(&self) -> u64 {
         let cache = sum([self.cache_read, self.cache_write]).filter(|_| self.counts_cache_apart);
         sum([self.prompt, cache]).unwrap_or(self.prompt_estimate)
@@ -195,11 +205,21 @@ impl Meter {
         self.completion.is_some()
     }
 
+    pub fn tokens(&self) -> Tokens {
+        Tokens {
+            prompt: self.prompt_tokens(),
+            completion: self.completion_tokens(),
+            cache_read: self.cache_read.unwrap_or(0),
+            cache_write: self.cache_write.unwrap_or(0),
+        }
+    }
+
     /// For limits. Where the provider has not counted, bytes are, as a client could leave out the spaces between words.
     pub fn limited_tokens(&self, prompt_estimate: u64) -> Tokens {
         Tokens {
             prompt: self.prompt.map_or(prompt_estimate, |_| self.prompt_tokens()),
             completion: self.completion.unwrap_or_else(|| tokens_of_bytes(self.bytes)),
+            ..self.tokens()
         }
     }
 

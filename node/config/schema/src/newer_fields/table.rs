@@ -224,9 +224,9 @@ pub(super) const FIELDS: &[NewerField] = &[
     ),
     field(
         "ai-*",
-        "*options.cache_read_cost *options.cache_write_cost *options.cache_write_cost_list *options.context_window_factor *options.service_tier_factor",
+        "*options.cache_write_cost_list *options.context_window_factor *options.service_tier_factor",
         Accepts::Blank,
-        "costs are computed from `input_cost` and `output_cost`",
+        "costs are computed from `input_cost`, `output_cost`, `cache_read_cost` and `cache_write_cost`",
     ),
     field(
         "ai-*",

@@ -92,7 +92,8 @@ struct RequestBudgets {
 struct Reservations {
     all: Vec<(Measure, Reservation)>,
     prices: Prices,
-    charges_reservation: bool,
+    /// The least that a call is taken to have written if it ends without a count.
+    cut_completion_tokens: u64,
 }
 
 impl BudgetGuard {
@@ -238,7 +239,11 @@ impl RequestBudgets {
         Ok(Box::new(Reservations {
             all,
             prices: call.prices.unwrap_or_default(),
-            charges_reservation: budgets.charges_reservation,
+            cut_completion_tokens: if budgets.charges_reservation {
+                tokens.completion
+            } else {
+                0
+            },
         }))
     }
 }
@@ -300,13 +305,13 @@ impl Budget {
 
 impl Permit for Reservations {
     fn settle(self: Box<Self>, spent: Spent) {
+        let mut tokens = spent.tokens;
+        if spent.is_cut {
+            // Not the whole reservation: the provider may have told that the prompt came from its cache.
+            tokens.completion = tokens.completion.max(self.cut_completion_tokens);
+        }
         for (measure, reservation) in self.all {
-            let least = if spent.is_cut && self.charges_reservation {
-                reservation.amount
-            } else {
-                0
-            };
-            reservation.settle(measure.amount(spent.tokens, self.prices).max(least));
+            reservation.settle(measure.amount(tokens, self.prices));
         }
     }
 }

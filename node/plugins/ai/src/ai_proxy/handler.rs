@@ -183,9 +183,12 @@ impl ModelProxy {
 
     /// `is_whole` is whether the response was read to its end.
     fn spent(&self, call: &Call, meter: &Meter, is_whole: bool) -> Spent {
-        // In a request that is not translated, it is the client who asks for the count or not.
-        let is_clients_choice = !self.translates() && (call.streams || call.demand.is_in_background);
-        let may_lack_count = !is_whole || is_clients_choice;
+        if meter.rejection().is_some() {
+            return Spent::default();
+        }
+        // After an error the model writes no more, and the client need not wait for the end.
+        let has_ended = is_whole || meter.error_status.is_some();
+        let may_lack_count = !has_ended || (!self.translates() && call.demand.is_in_background);
         Spent {
             tokens: meter.limited_tokens(call.demand.prompt_tokens),
             is_cut: may_lack_count && !meter.has_completion_count(),
@@ -212,7 +215,7 @@ impl ModelProxy {
         }
         let is_whole = progress.ended.is_some();
         self.settle(call, progress, is_whole);
-        if !progress.was_served {
+        if !progress.was_served || progress.meter.rejection().is_some() {
             return None;
         }
         let took = progress.ended.unwrap_or_else(Instant::now) - call.started;
@@ -230,7 +233,12 @@ impl ModelProxy {
     /// For a response of the provider that no plugin has replaced.
     fn body_filter_for(&self, call: &Call, response: &mut Response<'_>, meter: &mut Meter) -> BodyFilter {
         let (model, is_ok) = (&self.options.caller.model, response.status() == 200);
+        let content_type = response.arrived().first("content-type");
+        let has_events = content_type.is_some_and(|own| own.starts_with(b"text/event-stream"));
         match (self.translates(), model.format) {
+            (false, _) if is_ok && has_events && !call.asks_for_usage => {
+                BodyFilter::Relay(RelayedStream::new(false))
+            }
             (false, _) if is_ok && call.has_prompt => BodyFilter::counting(response, meter),
             (false, _) => BodyFilter::Pass,
             (true, Format::OpenAi) if !is_ok => BodyFilter::Pass,

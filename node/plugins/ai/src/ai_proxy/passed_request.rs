@@ -1,6 +1,7 @@
 //! A request that is not translated: one that is preserved, or in the provider's own format.
 //!
-//! Method, query and body stay as they are, byte for byte, except for credentials. A body that is checked is unpacked.
+//! Method, query and body stay as they are, byte for byte, except for credentials. A body that is checked is unpacked,
+//! and under a limit, a streamed chat asks for its usage.
 
 use super::{
     credentials,
@@ -9,6 +10,7 @@ use super::{
 };
 use crate::{
     call_limits::{self, Demand},
+    formats::Format,
     json::Json,
     model::{Model, Target},
     native::ClientFormat,
@@ -37,6 +39,8 @@ struct Body {
     is_changed: bool,
     model_name: Option<String>,
     streams: bool,
+    /// The gateway asks what the stream takes, and the client does not.
+    hides_usage: bool,
     estimated_prompt_tokens: u64,
     demand: Demand,
 }
@@ -74,7 +78,6 @@ pub(super) async fn prepare(
             .ends_with("/files")
         && !path.contains([';', '#', '%']);
     let body = read(options, &model, exchange, is_restricted && !is_upload).await?;
-    let is_free = options.resource.as_ref().is_some_and(|own| own.is_free(&path));
     let (in_path, operation) = model_in(&path, &model).unzip();
     let operation = operation.flatten();
     // `…/converse-stream` or `…:streamGenerateContent`; the route may have the word in its path.
@@ -96,21 +99,32 @@ pub(super) async fn prepare(
     };
     let method = Method::try_from(exchange.request.method());
     let method = method.map_err(|error| PluginError::caused_by("ai-proxy: no valid method", error))?;
-    let has_prompt = !is_free && body.bytes.as_ref().is_none_or(|bytes| !bytes.is_empty());
+    let has_body = body.bytes.as_ref().is_none_or(|bytes| !bytes.is_empty());
     let own_method = (!is_native).then_some(method);
     let request = options
         .caller
         .request(&model, target, own_method, body.bytes.unwrap_or_default());
+    let request = request.await.map_err(|reason| failure(exchange, &reason))?;
+    let has_prompt = has_body && !counts_tokens(request.uri().path());
     Ok(Prepared {
-        request: request.await.map_err(|reason| failure(exchange, &reason))?,
+        request,
         keeps_body: !body.is_changed,
         api: None,
         model_name: name,
         streams,
-        asks_for_usage: false,
+        asks_for_usage: !body.hides_usage,
         estimated_prompt_tokens: has_prompt.then_some(body.estimated_prompt_tokens),
         demand: body.demand,
     })
+}
+
+/// Whether the provider only counts the prompt at this path of its own, which is free.
+fn counts_tokens(path: &str) -> bool {
+    const ENDS: &str =
+        "/count_tokens /input_tokens :countTokens /count-tokens /count-tokens:rawPredict /tokenize";
+    // Names on Bedrock have these escapes. Any other might hide the end of the path from a server.
+    let plain = path.replace("%3A", ":").replace("%2F", "/");
+    !plain.contains([';', '%']) && ENDS.split(' ').any(|end| path.ends_with(end))
 }
 
 /// Model and operation in the paths of Gemini and Bedrock.
@@ -266,6 +280,21 @@ fn of_json(
         if generates && options.streams == Some(true) && !body.streams {
             object.set("stream", &true.into());
             body.streams = true;
+        }
+        let path = model
+            .options
+            .upstream_path
+            .as_deref()
+            .unwrap_or(exchange.request.raw_path());
+        // The other APIs always tell the usage, and refuse the option.
+        let has_option = (has("messages") && !path.ends_with("/messages"))
+            || (has("prompt") && path.contains("/completions"));
+        let can_ask = has_option && model.format == Format::OpenAi && model.knows_stream_options();
+        if body.streams && can_ask && call_limits::apply_to(&exchange.shared) {
+            let mut asked = document["stream_options"].clone();
+            body.hides_usage = !asked["include_usage"].is_true();
+            asked.put("include_usage", true);
+            object.set("stream_options", &serde_json::json!(asked));
         }
     }
     if model.logs_payloads {

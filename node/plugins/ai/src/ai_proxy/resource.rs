@@ -33,9 +33,4 @@ impl Resource {
             false => Err(refusal(&format!("this path below '{name}' is not supported"))),
         }
     }
-
-    /// Whether the provider runs no model for this path of its own.
-    pub(super) fn is_free(&self, path: &str) -> bool {
-        matches!(self, Resource::Messages(own) if path.strip_prefix(own.as_str()) == Some(COUNT_TOKENS))
-    }
 }

@@ -16,7 +16,7 @@ pub(super) struct Prepared {
     pub api: Option<ClientApi>,
     pub model_name: String,
     pub streams: bool,
-    /// Whether the client wants to know what a stream takes.
+    /// Whether the client wants to know what a stream takes. Without translation it does, unless only the gateway asked.
     pub asks_for_usage: bool,
     /// `None` if the request has no prompt: it may fetch an earlier response, whose tokens were counted then.
     pub estimated_prompt_tokens: Option<u64>,

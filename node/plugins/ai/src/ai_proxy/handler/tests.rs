@@ -1,5 +1,6 @@
 //! Requests for providers, and what clients get back.
 
+mod charges;
 mod client_apis;
 mod protections;
 mod unread_bodies;
