@@ -155,6 +155,23 @@ fn consumers_and_groups_have_their_budgets_and_the_admin_api_shows_them() {
         Some("30")
     );
     node.proxy(&other).expecting(429);
+
+    eventually(DEADLINE, "the node is synchronized", || {
+        let found = spending(&node, "");
+        (found["synchronized"] == true).then_some(()).ok_or(found)
+    });
+    for (query, spent, status) in [
+        ("budget=daily", 0, 400),
+        ("budget=none", 0, 404),
+        ("consumer=alice", -1, 400),
+        ("consumer=alice", 60, 200),
+    ] {
+        let path = format!("/ai-budget/spending?{query}");
+        node.admin()
+            .patch(&path, &json!({ "spent": spent }))
+            .expecting(status);
+    }
+    assert_eq!(served(&node, &other, 3), 2);
 }
 
 #[test]

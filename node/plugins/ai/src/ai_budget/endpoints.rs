@@ -1,5 +1,5 @@
 //! `GET /ai-budget/spending`: the accounts of the current and the previous period, as this node knows them. It needs no
-//! quorum.
+//! quorum. `PATCH` corrects one of them.
 
 use crate::{
     budgets::{
@@ -12,7 +12,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Value, json};
-use std::sync::{Arc, OnceLock};
+use siphasher::sip::SipHasher13;
+use std::{
+    hash::Hasher as _,
+    sync::{Arc, OnceLock},
+};
 use troop_plugin_api::{AdminEndpoints, AdminRequest, BackgroundTasks};
 use troop_stdx::clock::now_s;
 use troop_web::query::{arguments, encoded};
@@ -24,6 +28,9 @@ const PATH: &str = "/ai-budget/spending";
 const SIZE_DEFAULT: usize = 100;
 const SIZE_MAX: usize = 1_000;
 
+/// The highest `limit` of a budget.
+const SPENT_MAX: f64 = 1e13;
+
 const DAY_S: u64 = 86_400;
 
 pub(super) struct SpendingEndpoints {
@@ -34,6 +41,7 @@ pub(super) struct SpendingEndpoints {
 
 #[derive(Default)]
 struct Filter {
+    id: Option<String>,
     budget: Option<String>,
     owner: Option<(Per, String)>,
     is_previous: bool,
@@ -51,6 +59,14 @@ fn entity(per: Per) -> (&'static str, &'static str, &'static str) {
     }
 }
 
+/// Tells apart the accounts of one owner in equally named budgets.
+fn account_id(key: &AccountKey) -> String {
+    let (per, measure, mut hasher) = (key.per.name(), key.measure.name(), SipHasher13::new());
+    let parts = json!([key.budget, per, key.owner, measure, key.starts_s, key.ends_s]);
+    hasher.write(parts.to_string().as_bytes());
+    format!("{:016x}", hasher.finish())
+}
+
 impl Filter {
     fn read(query: &str) -> Result<Self, String> {
         let mut filter = Filter {
@@ -63,6 +79,7 @@ impl Filter {
                 filter.kept += &format!("{}={}&", encoded(&name), encoded(&value));
             }
             match (name.as_str(), value.as_str()) {
+                ("id", _) => filter.id = Some(value),
                 ("budget", _) => filter.budget = Some(value),
                 ("consumer" | "consumer_group", _) if filter.owner.is_some() => {
                     return Err("only one consumer or consumer_group can be given".to_owned());
@@ -78,7 +95,7 @@ impl Filter {
                 }
                 _ => {
                     return Err(
-                        "the arguments are budget, consumer, consumer_group, period, size and offset"
+                        "the arguments are budget, consumer, consumer_group, id, period, size and offset"
                             .to_owned(),
                     );
                 }
@@ -93,17 +110,56 @@ impl Filter {
             && self.owner.as_ref().is_none_or(is_of_owner)
             && (key.ends_s <= now_s) == self.is_previous
             && !key.is_expired(now_s)
+            && self.id.as_ref().is_none_or(|id| account_id(key) == *id)
     }
 }
 
 impl SpendingEndpoints {
-    async fn list(&self, query: &str) -> Result<Value, (StatusCode, String)> {
+    async fn filter(&self, query: &str) -> Result<Filter, (StatusCode, String)> {
         let mut filter = Filter::read(query).map_err(|message| (StatusCode::BAD_REQUEST, message))?;
         if let Some((per, owner)) = &mut filter.owner
             && let Some(id) = self.id_of(*per, owner).await?
         {
             *owner = id;
         }
+        Ok(filter)
+    }
+
+    async fn correct(&self, query: &str, request: &AdminRequest) -> Result<Value, (StatusCode, String)> {
+        let spent = match request.fields.get("spent").filter(|_| request.fields.len() == 1) {
+            Some(Value::String(text)) if request.is_form => text.parse::<f64>().ok(),
+            value => value.and_then(Value::as_f64),
+        };
+        let Some(spent) = spent.filter(|spent| (0.0..=SPENT_MAX).contains(spent)) else {
+            let message = format!("the body must have only spent, a number between 0 and {SPENT_MAX}");
+            return Err((StatusCode::BAD_REQUEST, message));
+        };
+        let filter = self.filter(query).await?;
+        let (mut accounts, now_s) = (self.ledger.accounts(), now_s());
+        accounts.retain(|account| filter.takes(&account.key, now_s));
+        let (status, message) = match &accounts[..] {
+            [account] if self.ledger.is_synchronized() => {
+                let (key, before) = (&account.key, account.total().spent());
+                let after = (spent * key.measure.scale()).round() as u64;
+                self.ledger.correct(account, after);
+                tracing::info!(budget = %key.budget, owner = %key.owner, before, after, "spending was corrected");
+                return Ok(self.shown(account).await);
+            }
+            [_] => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the spending of the other nodes is unknown",
+            ),
+            [] => (StatusCode::NOT_FOUND, "no account matches the arguments"),
+            _ => (
+                StatusCode::BAD_REQUEST,
+                "several accounts match the arguments; add the id of one",
+            ),
+        };
+        Err((status, message.to_owned()))
+    }
+
+    async fn list(&self, query: &str) -> Result<Value, (StatusCode, String)> {
+        let filter = self.filter(query).await?;
         // First: what is read afterwards is at least as new.
         let has_majority = self.ledger.is_synchronized();
         let unheard = self.ledger.unheard.load().to_vec();
@@ -144,6 +200,7 @@ impl SpendingEndpoints {
             _ => Value::from(amount),
         };
         let mut shown = json!({
+            "id": account_id(key),
             "budget": key.budget,
             "per": key.per.name(),
             "consumer": null,
@@ -177,13 +234,17 @@ impl AdminEndpoints for SpendingEndpoints {
     }
 
     fn methods(&self, path: &str) -> Option<Vec<Method>> {
-        (path.trim_end_matches('/') == PATH).then(|| vec![Method::GET])
+        (path.trim_end_matches('/') == PATH).then(|| vec![Method::GET, Method::PATCH])
     }
 
     fn respond(&self, request: AdminRequest) -> BoxFuture<'_, Response<Bytes>> {
         Box::pin(async move {
             let query = request.target.split_once('?').map_or("", |(_, query)| query);
-            let (status, document) = match self.list(query).await {
+            let result = match request.method {
+                Method::PATCH => self.correct(query, &request).await,
+                _ => self.list(query).await,
+            };
+            let (status, document) = match result {
                 Ok(document) => (StatusCode::OK, document),
                 Err((status, message)) => (status, json!({ "message": message })),
             };

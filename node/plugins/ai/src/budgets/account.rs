@@ -102,6 +102,8 @@ pub(crate) struct Account {
     pub(super) own: AtomicAmounts,
     /// Of all others, also the earlier ones of this node.
     pub(super) others: AtomicAmounts,
+    /// What admins have taken off the spending.
+    pub(super) credit: AtomicU64,
     /// That of the last call.
     pub(super) limit: AtomicU64,
     /// Whether it waits for its changes to be collected.
@@ -114,13 +116,16 @@ impl Account {
             key,
             own: AtomicAmounts::default(),
             others: AtomicAmounts::default(),
+            credit: AtomicU64::new(0),
             limit: AtomicU64::new(0),
             is_changed: AtomicBool::new(false),
         }
     }
 
     pub fn total(&self) -> Amounts {
-        self.own.get().plus(self.others.get())
+        let mut total = self.own.get().plus(self.others.get());
+        total.used = total.used.saturating_sub(self.credit.load(SeqCst));
+        total
     }
 
     pub fn limit(&self) -> u64 {
@@ -130,11 +135,12 @@ impl Account {
     /// Checking and reserving are one step. Returns what was used before; `None` if that has reached the limit.
     pub(super) fn reserve(&self, amount: u64, limit: u64) -> Option<u64> {
         self.limit.store(limit, SeqCst);
-        let others = self.others.used.load(SeqCst);
-        let with_call = |own: u64| (own.saturating_add(others) < limit).then(|| own.saturating_add(amount));
+        let (others, credit) = (self.others.used.load(SeqCst), self.credit.load(SeqCst));
+        let total = |own: u64| own.saturating_add(others).saturating_sub(credit);
+        let with_call = |own: u64| (total(own) < limit).then(|| own.saturating_add(amount));
         let before = self.own.used.fetch_update(SeqCst, SeqCst, with_call).ok()?;
         self.own.reserved.fetch_add(amount, SeqCst);
-        Some(before.saturating_add(others))
+        Some(total(before))
     }
 
     /// Replaces a reservation by what was spent.

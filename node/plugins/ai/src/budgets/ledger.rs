@@ -4,7 +4,7 @@
 
 use super::{
     account::{Account, AccountKey, Amounts},
-    share::{SHARES_MAX, Share},
+    share::{CREDIT_VERSION, SHARES_MAX, Share},
 };
 use arc_swap::ArcSwap;
 use imbl::OrdMap;
@@ -185,6 +185,26 @@ impl Ledger {
         Ok(reservation)
     }
 
+    /// Sets what was spent. The difference is a share of its own, so calls that this node does not know yet still count.
+    pub(crate) fn correct(&self, account: &Account, spent: u64) {
+        let (mut shares, now_ms) = (self.shares(), now_ms());
+        let counted = account.own.get().plus(account.others.get()).spent();
+        let wanted = spent.saturating_add(account.credit.load(SeqCst));
+        let (version, used, limit) = match wanted.checked_sub(counted) {
+            Some(0) => return,
+            Some(more) => (now_ms, more, account.limit()),
+            None => (CREDIT_VERSION, 0, counted - wanted),
+        };
+        shares.put(Share {
+            key: Arc::clone(&account.key),
+            process: rand::random(),
+            version,
+            amounts: Amounts { used, reserved: 0 },
+            limit,
+        });
+        self.sum_others(&shares, account, now_ms / 1_000);
+    }
+
     /// The more accounts a budget has, the more of the reserve it must leave to the others.
     fn check_room(&self, budget: &str, total: usize) -> Result<(), Denial> {
         if total < self.accounts_max {
@@ -239,7 +259,7 @@ impl Ledger {
             let (version, limit) = (share.version, share.limit);
             shares.put(share);
             self.sum_others(&shares, &account, now_s);
-            if shares.of(&account.key).all(|share| share.version <= version) {
+            if version != CREDIT_VERSION && shares.of(&account.key).all(|share| share.version <= version) {
                 account.limit.store(limit, SeqCst);
             }
         }
@@ -259,6 +279,11 @@ impl Ledger {
         account
             .others
             .set(others.map(amounts).fold(Amounts::default(), Amounts::plus));
+        let credits = shares
+            .of(&account.key)
+            .filter(|share| share.version == CREDIT_VERSION);
+        let credit = credits.map(|share| share.limit).fold(0, u64::saturating_add);
+        account.credit.store(credit, SeqCst);
     }
 
     pub(super) fn has_changes_since(&self, position: u64) -> bool {

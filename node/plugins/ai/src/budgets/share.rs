@@ -20,6 +20,10 @@ pub(super) struct Share {
     pub limit: u64,
 }
 
+/// The version of a share by which an admin has lowered the spending. It has no amounts, and the credit as its `limit`: so
+/// nodes of releases without credits store it and pass it on, and only go on counting too much.
+pub(super) const CREDIT_VERSION: u64 = 0;
+
 pub(super) fn write(shares: &[Share], out: &mut Vec<u8>) {
     for Share {
         key,

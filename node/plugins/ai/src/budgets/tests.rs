@@ -278,3 +278,22 @@ fn fifty_edges_admit_at_most_one_call_more_than_the_budget() {
         assert!(total(&edges[0].0).used >= 5, "{seed}");
     }
 }
+
+#[test]
+fn a_correction_reaches_other_nodes_and_outlives_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let paths = ["a", "b"].map(|name| directory.path().join(name));
+    let (mut nodes, now) = (paths.each_ref().map(|path| start(path)), Instant::now());
+    spend(&nodes[1].ledger, 0, 900);
+    call(&mut nodes, 0, 1, now, false);
+    for corrected in [100, 100, 500, 20] {
+        nodes[0].ledger.correct(&nodes[0].ledger.accounts()[0], corrected);
+        call(&mut nodes, 0, 1, now, false);
+        assert_eq!(total(&nodes[1].ledger), spent(corrected));
+    }
+    nodes[1].file.save(false).unwrap();
+    let ledger = start(&paths[1]).ledger;
+    assert_eq!(ledger.accounts()[0].limit(), u64::MAX);
+    assert!(ledger.reserve(key(0), 1, 20).is_err());
+    assert!(ledger.reserve(key(0), 1, 21).is_ok());
+}
