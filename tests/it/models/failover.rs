@@ -32,6 +32,9 @@ fn each_failure_leads_to_the_next_target_only_if_the_criteria_say_so() {
             json!(["error", "timeout", "http_500", "non_idempotent"]),
             429,
         ),
+        (Status(529), json!(["http_503"]), 200),
+        (Status(401), json!(["error"]), 200),
+        (ReportsOverload, json!(["error"]), 200),
         (Closes, json!(["error"]), 502),
         (Closes, json!(["error", "non_idempotent"]), 200),
         (ClosesAfterHead, json!(["error", "non_idempotent"]), 200),
@@ -150,6 +153,23 @@ fn attempts_are_limited_and_a_target_that_keeps_failing_is_avoided() {
     unreachable.1["targets"][0]["model"]["options"]["upstream_url"] = "http://127.0.0.1:1/".into();
     route(&node, "c", &[unreachable]);
     assert_eq!(model(&node.proxy(&chat("c", json!({})))), "openai/second");
+}
+
+#[test]
+fn a_target_that_asks_for_a_pause_is_called_once() {
+    let node = Node::single(&[]);
+    let [first, second] = [Behaviour::AsksForPause, Behaviour::Answers].map(Provider::start);
+    let balancer = json!({"failover_criteria": ["http_429"]});
+    let alone = json!({"targets": [first.proxy().1], "balancer": balancer});
+    route(&node, "a", &[(PLUGIN, alone)]);
+    let refused = node.proxy(&chat("a", json!({}))).expecting(429);
+    assert_eq!(
+        (refused.header("Retry-After"), first.requests().len()),
+        (Some("300"), 1)
+    );
+    route(&node, "b", &[in_order(&first, second.proxy().1, balancer)]);
+    (0..3).for_each(|_| drop(node.proxy(&chat("b", json!({}))).expecting(200)));
+    assert_eq!(first.requests().len(), 2);
 }
 
 #[test]

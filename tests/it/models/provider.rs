@@ -20,6 +20,10 @@ pub enum Behaviour {
     #[default]
     Answers,
     Status(u16),
+    /// With 429 and `Retry-After`.
+    AsksForPause,
+    /// With the status 200.
+    ReportsOverload,
     /// Until it is told something else.
     Waits,
     /// Sends the text of a stream, and the rest when it is told something else.
@@ -119,6 +123,16 @@ fn serve(mut stream: &TcpStream, state: &SharedState) -> Result<()> {
     let usage = json!({"prompt_tokens": 10, "completion_tokens": 20});
     let response = match wait_while(state, Behaviour::Waits) {
         Behaviour::Status(status) => whole(status, json!({"error": {"message": format!("status {status}")}})),
+        Behaviour::AsksForPause => head(429, "text/plain") + "Retry-After: 300\r\nContent-Length: 0\r\n\r\n",
+        Behaviour::ReportsOverload => {
+            let error = json!({"type": "error", "error": {"type": "overloaded_error"}});
+            if request.json()["stream"] == true {
+                write!(stream, "{}\r\nevent: error\n", head(200, "text/event-stream"))?;
+                format!("data: {error}\n\n")
+            } else {
+                whole(200, error)
+            }
+        }
         Behaviour::Closes => String::new(),
         Behaviour::ClosesAfterHead => head(200, "text/event-stream") + "Content-Length: 100\r\n\r\n",
         Behaviour::SendsNonsense => "nonsense\r\n\r\n".to_owned(),

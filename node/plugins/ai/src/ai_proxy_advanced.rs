@@ -4,6 +4,7 @@
 mod access_rules;
 mod balancer;
 mod balancer_options;
+mod first_event;
 mod handler;
 mod targets;
 

@@ -74,4 +74,4 @@ pub use session::{Handshake, HandshakeOptions, Session, SessionRecord};
 pub use shared::{ScriptValue, Shared};
 pub use subject::Subject;
 pub use troop_stdx::ClientAddr;
-pub use upstream_failure::UpstreamFailure;
+pub use upstream_failure::{BodyCheck, UpstreamFailure};

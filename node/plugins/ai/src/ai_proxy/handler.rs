@@ -50,7 +50,7 @@ const CLIENT_LEFT: u16 = 499;
 
 pub(crate) struct ModelProxy {
     id: Uuid,
-    options: ProxyOptions,
+    pub options: ProxyOptions,
 }
 
 /// The call of a request. All phases have the same; only one runs at a time.

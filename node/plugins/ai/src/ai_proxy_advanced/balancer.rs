@@ -9,12 +9,16 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 use troop_plugin_api::UpstreamFailure;
 use troop_plugins_shared::usage::ModelCall;
 
 /// With `lowest-latency`, one call in so many goes round, so that a target that has become faster is noticed.
 const PROBE_INTERVAL: u64 = 20;
+
+/// Providers count per minute. A longer `Retry-After`, which may be wrong, costs one failed call in this time.
+const AVOIDED_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct Balancer {
     pub options: BalancerOptions,
@@ -146,6 +150,12 @@ impl Balancer {
         target.score.fetch_add(used.max(1), Relaxed);
     }
 
+    /// The target has asked for a pause.
+    pub fn avoid(&self, target: usize, wait: Duration, now_ms: u64) {
+        let until_ms = now_ms + wait.min(AVOIDED_MAX).as_millis() as u64;
+        self.targets[target].avoided_until_ms.fetch_max(until_ms, Relaxed);
+    }
+
     pub fn failed(&self, target: usize, failure: UpstreamFailure, now_ms: u64) {
         // These are the client's fault.
         if matches!(failure, UpstreamFailure::Status(400 | 413 | 422)) {
@@ -172,7 +182,7 @@ impl Balancer {
         if target.fails.fetch_add(1, Relaxed) + 1 >= options.max_fails {
             target
                 .avoided_until_ms
-                .store(now_ms + options.fail_timeout, Relaxed);
+                .fetch_max(now_ms + options.fail_timeout, Relaxed);
         }
     }
 }

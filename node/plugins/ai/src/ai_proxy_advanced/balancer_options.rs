@@ -81,6 +81,19 @@ pub(super) fn field() -> Field {
         .describe("How targets are chosen and called.")
 }
 
+/// For a status that is the target's own trouble, but has no criterion.
+pub(super) fn nearest_criterion(status: u16) -> Option<&'static str> {
+    match status {
+        401 | 402 => Some("http_403"),
+        408 => Some("http_504"),
+        529 => Some("http_503"),
+        // Bedrock: the model has failed.
+        424 => Some("http_502"),
+        501 | 505.. => Some("http_500"),
+        _ => None,
+    }
+}
+
 fn has_header(balancer: &Value) -> Result<(), FieldError> {
     match balancer["algorithm"] == "consistent-hashing" && balancer["hash_on_header"].is_null() {
         true => Err("consistent-hashing needs hash_on_header".into()),
@@ -135,13 +148,20 @@ impl BalancerOptions {
             .any(|own| own == criterion)
     }
 
+    fn has_status(&self, status: u16) -> bool {
+        match nearest_criterion(status) {
+            Some(criterion) => self.has("error") || self.has(criterion),
+            None => self.has(&format!("http_{status}")),
+        }
+    }
+
     /// A provider that has got the request may bill it. One that responds with an error does not, so a status needs no
     /// `non_idempotent`, unlike in Kong.
     pub fn fails_over(&self, failure: UpstreamFailure, method: &str) -> bool {
         let may_repeat =
             |was_sent: bool| !was_sent || !matches!(method, "POST" | "PATCH") || self.has("non_idempotent");
         match failure {
-            UpstreamFailure::Status(status) => self.has(&format!("http_{status}")),
+            UpstreamFailure::Status(status) => self.has_status(status),
             UpstreamFailure::Error { was_sent } => self.has("error") && may_repeat(was_sent),
             UpstreamFailure::Timeout { was_sent } => self.has("timeout") && may_repeat(was_sent),
             _ => self.has("invalid_header") && may_repeat(true),
@@ -152,7 +172,7 @@ impl BalancerOptions {
     pub fn counts(&self, failure: UpstreamFailure) -> bool {
         match failure {
             UpstreamFailure::Status(403 | 404) => false,
-            UpstreamFailure::Status(status) => self.has(&format!("http_{status}")),
+            UpstreamFailure::Status(status) => self.has_status(status),
             _ => true,
         }
     }

@@ -4,18 +4,20 @@
 use super::{
     access_rules::{AccessOptions, AccessRules},
     balancer::{ActiveCall, Balancer},
-    balancer_options::BalancerOptions,
+    balancer_options::{BalancerOptions, nearest_criterion},
+    first_event,
     targets::{self, Target},
 };
 use crate::{ai_proxy::handler::ModelProxy, request::refusal};
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
-use http::Method;
+use http::{HeaderMap, Method};
 use serde::Deserialize;
-use std::sync::Arc;
+use std::{sync::Arc, time::SystemTime};
+use troop_client::retry_after;
 use troop_plugin_api::{
-    AccessResult, Action, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError,
-    Response, Setup, Shared, UpstreamFailure,
+    AccessResult, Action, BodyCheck, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases,
+    PluginError, Response, Setup, Shared, UpstreamFailure,
 };
 use troop_plugins_shared::{
     body::{self, Unreadable},
@@ -198,6 +200,10 @@ impl BalancingProxy {
         if let Some(body) = original.body.as_ref().filter(|body| !body.is_empty()) {
             let name = proxy.model_name(exchange)?;
             exchange.request.body().replace(with_model(body, name));
+            // Without a body, the response may be a file with any content.
+            exchange
+                .shared
+                .put(BodyCheck::NAME, BodyCheck(first_event::status));
         }
         let allows =
             |provider: &str, model: &str| self.access_rules.allow(&original.access_rules, provider, model);
@@ -207,13 +213,11 @@ impl BalancingProxy {
 
     /// Returns whether the request is now one for another attempt.
     async fn attempt_again(&self, exchange: &mut Exchange<'_>, failure: UpstreamFailure) -> Option<()> {
-        let attempts = exchange.shared.get::<Attempts>(ATTEMPTS)?.clone();
-        let (at, options) = (attempts.current.as_ref()?.0, &self.balancer.options);
-        self.balancer.failed(at, failure, now_ms());
+        let mut attempts = exchange.shared.get::<Attempts>(ATTEMPTS)?.clone();
+        let at = attempts.current.as_ref()?.0;
         // What it has reserved must not stand in the way of the next one.
         self.targets[at].proxy.release(&exchange.shared);
-        let may_repeat = attempts.original.body.is_some() && attempts.count < options.attempts_max();
-        if !may_repeat || !options.fails_over(failure, exchange.request.method()) {
+        if !self.note_failure(exchange, &mut attempts, at, failure) || attempts.original.body.is_none() {
             return None;
         }
         let edits = exchange.request.edits_mut();
@@ -231,6 +235,37 @@ impl BalancingProxy {
         edits.headers.append(of_later_plugins);
         tracing::debug!(?failure, target = at, "a request goes to another model");
         Some(())
+    }
+
+    /// Returns whether another attempt may follow.
+    fn note_failure(
+        &self,
+        exchange: &mut Exchange<'_>,
+        attempts: &mut Attempts,
+        at: usize,
+        failure: UpstreamFailure,
+    ) -> bool {
+        let headers = exchange.shared.take::<HeaderMap>(UpstreamFailure::HEADERS);
+        let status = match failure {
+            UpstreamFailure::Status(status) => Some(status),
+            _ => None,
+        };
+        let wait = headers.and_then(|headers| retry_after(&headers, SystemTime::now()));
+        let wait = wait.filter(|wait| !wait.is_zero());
+        // The trouble of one client's own key must not move the others.
+        let takes_keys = self.targets[at].proxy.options.caller.model.auth.keeps_clients_key;
+        if !(takes_keys && matches!(status, Some(401 | 402 | 429))) {
+            self.balancer.failed(at, failure, now_ms());
+            if let Some(wait) = wait {
+                self.balancer.avoid(at, wait, now_ms());
+            }
+        }
+        // It would give the same response again.
+        if wait.is_some() || status.and_then(nearest_criterion).is_some() {
+            attempts.candidates.retain(|other| *other != at);
+        }
+        let options = &self.balancer.options;
+        attempts.count < options.attempts_max() && options.fails_over(failure, exchange.request.method())
     }
 
     fn current(&self, shared: &Shared) -> Option<(usize, &ModelProxy)> {

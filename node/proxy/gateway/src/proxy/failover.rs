@@ -3,13 +3,17 @@
 
 use crate::{
     config::compile::Service,
-    http::{error::ProxyError, optional_body::OptionalBody},
-    proxy::{ProxyOutcome, RequestState, routed_request::RoutedRequest},
+    http::{body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody},
+    proxy::{
+        ProxyOutcome, RequestState, client::Client, response_body::ResponseSource,
+        routed_request::RoutedRequest,
+    },
     timer::ConnectionState,
     upstream::retry::UpstreamResponse,
 };
+use http::{HeaderMap, HeaderName, HeaderValue};
 use std::{mem, rc::Rc, time::Instant};
-use troop_plugin_api::{Exchange, Phases, Request, RequestInfo, UpstreamFailure};
+use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure};
 use troop_traffic::{Cause, ErrorKind};
 
 /// Plugins have lower limits of their own. This one ends a plugin that has none.
@@ -30,6 +34,10 @@ impl RequestState<'_> {
                 Ok(response) => {
                     let (backend, status) = (response.backend, response.head.status);
                     let failure = UpstreamFailure::Status(status.as_u16());
+                    if status.as_u16() >= 400 {
+                        let headers = header_map(&response.head.headers);
+                        self.shared.put(UpstreamFailure::HEADERS, headers);
+                    }
                     if status.as_u16() >= 400 && self.fail_over(routed, failure, &mut next_body).await {
                         let clock = &self.client.worker.clock;
                         self.attempt_log
@@ -39,7 +47,10 @@ impl RequestState<'_> {
                         body = next_body;
                         continue;
                     }
-                    let result = self.read_edited(routed, response).await;
+                    let Some(result) = self.read_checked(routed, response, &mut next_body).await else {
+                        body = next_body;
+                        continue;
+                    };
                     if status.as_u16() >= 400 {
                         return result;
                     }
@@ -58,6 +69,40 @@ impl RequestState<'_> {
         }
         let response = self.send_edited(routed, service, body).await?;
         self.read_edited(routed, response).await
+    }
+
+    /// As [`read_edited`](Self::read_edited). `None` if the body is an error, and a plugin has made another request.
+    async fn read_checked(
+        &mut self,
+        routed: &RoutedRequest<'_>,
+        response: UpstreamResponse,
+        next_body: &mut OptionalBody,
+    ) -> Option<Result<UpstreamResponse, ProxyOutcome>> {
+        let (request, backend) = (routed.request, response.backend);
+        let is_checked = response.head.status == 200 && !is_grpc(&request.headers);
+        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let Some(BodyCheck(status_of)) = check.filter(|_| is_checked) else {
+            return Some(self.read_edited(routed, response).await);
+        };
+        let edits = self.edits.upstream.as_deref();
+        let reads_whole = edits.is_some_and(|edits| edits.buffer_response);
+        let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
+        let parts = match self.read_parts(request, response, reads_whole, &mut memory).await {
+            Ok(parts) => parts,
+            Err(error) => return Some(Err(error.into())),
+        };
+        if let ResponseSource::ReadAhead(body) = &parts.bytes {
+            let start = &body.front[..body.front.len().min(BodyCheck::MAX_BYTES)];
+            let status = status_of(&parts.headers, start).unwrap_or(200);
+            let failure = UpstreamFailure::Status(status);
+            if status >= 400 && self.fail_over(routed, failure, next_body).await {
+                let kind = ErrorKind::new(status, Cause::UpstreamStatus);
+                self.attempt_log.failures.push((backend, kind));
+                return None;
+            }
+        }
+        let outcome = self.prepare_parts(request, parts, reads_whole, &mut memory).await;
+        Some(Err(outcome))
     }
 
     /// `None` if it is not the upstream that failed.
@@ -109,6 +154,17 @@ impl RequestState<'_> {
         self.response_headers = mem::take(&mut exchange.response_headers);
         let (request, shared, _) = exchange.into_parts();
         (self.edits, self.shared) = (request.into_edits(), shared);
+        self.shared.take::<HeaderMap>(UpstreamFailure::HEADERS);
         is_changed
     }
+}
+
+fn header_map(head: &dyn Head) -> HeaderMap {
+    let mut map = HeaderMap::new();
+    head.each(&mut |name, value| {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value)) {
+            map.append(name, value);
+        }
+    });
+    map
 }

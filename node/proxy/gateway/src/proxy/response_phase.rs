@@ -19,7 +19,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use std::{future::poll_fn, rc::Rc, time::Instant};
-use troop_plugin_api::{Phases, Response};
+use troop_plugin_api::{BodyCheck, Phases, Response};
 
 impl RequestState<'_> {
     /// Reads the response and runs the phase, or else reads only its first chunk. An upgraded connection has no response
@@ -30,6 +30,21 @@ impl RequestState<'_> {
         response: UpstreamResponse,
         reads_whole: bool,
     ) -> ProxyOutcome {
+        let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
+        match self.read_parts(request, response, reads_whole, &mut memory).await {
+            Ok(parts) => self.prepare_parts(request, parts, reads_whole, &mut memory).await,
+            Err(error) => error.into(),
+        }
+    }
+
+    /// The first half of [`prepare_response`](Self::prepare_response): no plugin sees the response yet.
+    pub async fn read_parts(
+        &mut self,
+        request: &ClientRequest,
+        response: UpstreamResponse,
+        reads_whole: bool,
+        memory: &mut BodyMemory,
+    ) -> Result<Box<ResponseParts>, ProxyError> {
         let head_at = Instant::now();
         let took = head_at.saturating_duration_since(self.started);
         let mut parts = self.upstream_parts(request, response, head_at, took);
@@ -40,10 +55,20 @@ impl RequestState<'_> {
                 .length()
                 .is_none_or(|length| length <= max_bytes as u64);
             let limit = if reads_whole && may_fit { max_bytes } else { 0 };
-            let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
-            if let Err(error) = self.read_ahead(&mut parts, limit, &mut memory).await {
-                return error.into();
-            }
+            self.read_ahead(&mut parts, limit, memory).await?;
+        }
+        Ok(Box::new(parts))
+    }
+
+    /// The second half.
+    pub async fn prepare_parts(
+        &mut self,
+        request: &ClientRequest,
+        mut parts: Box<ResponseParts>,
+        reads_whole: bool,
+        memory: &mut BodyMemory,
+    ) -> ProxyOutcome {
+        if parts.tunnel.is_none() {
             if reads_whole && let Err(outcome) = self.run_response_phase(request, &mut parts).await {
                 return outcome;
             }
@@ -51,10 +76,10 @@ impl RequestState<'_> {
                 *replaced = memory.attach(std::mem::take(replaced));
             }
         }
-        ProxyOutcome::Prepared(Box::new(parts))
+        ProxyOutcome::Prepared(parts)
     }
 
-    /// Reads the body until it ends or has more than `limit` bytes.
+    /// Reads the body until it ends or has more than `limit` bytes, and as many as a [`BodyCheck`] asks for.
     async fn read_ahead(
         &mut self,
         parts: &mut ResponseParts,
@@ -64,7 +89,12 @@ impl RequestState<'_> {
         let mut rest = std::mem::replace(&mut parts.bytes, ResponseSource::Memory(Bytes::new()));
         let mut front = BytesMut::new();
         let length = length_up_to(rest.length(), limit);
-        while front.len() <= limit {
+        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let is_too_short = |front: &[u8]| {
+            let check = check.filter(|_| front.len() < BodyCheck::MAX_BYTES);
+            check.is_some_and(|BodyCheck(status)| status(&parts.headers, front).is_none())
+        };
+        while front.len() <= limit || is_too_short(&front[..]) {
             let demand = Demand {
                 bytes: front.len(),
                 length,
