@@ -326,3 +326,18 @@ fn a_route_for_files_reaches_only_the_paths_below_files() {
         .collect();
     assert_eq!(paths, ["/v1/files", "/v1/files/file-1/content"]);
 }
+
+#[test]
+fn an_id_that_the_node_has_not_seen_is_searched_among_the_targets() {
+    let node = Node::single(&[]);
+    let [first, second] = [Behaviour::Status(400), Behaviour::Answers].map(Provider::start);
+    let other = second.target("openai", "second", json!({"route_type": "llm/v1/responses"}));
+    let mut proxy = in_order(&first, other, json!({"retries": 0}));
+    proxy.1["targets"][0]["route_type"] = "llm/v1/responses".into();
+    route(&node, "a", &[proxy]);
+    for (id, status) in [(None, 400), (Some("resp_1"), 200)] {
+        let body = json!({"input": "Hi", "previous_response_id": id});
+        node.proxy(&Request::new("POST", "/a/v1/responses").json(&body))
+            .expecting(status);
+    }
+}

@@ -2,6 +2,7 @@
 
 use crate::{
     json::Json,
+    model_list,
     native::{ClientFormat, Prompt},
     request::{BodyLimit, is_anthropics, read_json, refusal},
     schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
@@ -90,6 +91,9 @@ struct Prompts {
 
 impl Decorator {
     async fn decorate(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        if model_list::is_requested(exchange) {
+            return Ok(Action::Continue);
+        }
         let document = read_json::<Json>(exchange, self.max_request_body_size.0).await?;
         let (mut document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;

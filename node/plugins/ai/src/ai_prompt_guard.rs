@@ -4,6 +4,7 @@ mod ambiguity;
 mod texts;
 
 use crate::{
+    model_list,
     native::ClientFormat,
     request::{BodyLimit, json_text, refusal},
     schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
@@ -183,6 +184,9 @@ impl Guard {
 
 impl GuardHandler {
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        if model_list::is_requested(exchange) {
+            return Ok(Action::Continue);
+        }
         let not_json = || refusal("this LLM route only supports application/json requests");
         let guard = Arc::clone(&self.0);
         let max_bytes = guard.config.max_request_body_size.0;

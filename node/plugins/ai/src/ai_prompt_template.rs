@@ -1,6 +1,7 @@
 //! `ai-prompt-template`: lets clients fill in prepared prompts.
 
 use crate::{
+    model_list,
     request::{BodyLimit, read_json, refusal},
     schema::max_body_field,
 };
@@ -88,6 +89,9 @@ struct Template {
 
 impl Templates {
     async fn fill_in(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        if model_list::is_requested(exchange) {
+            return Ok(Action::Continue);
+        }
         let document = read_json::<Value>(exchange, self.max_request_body_size.0).await?;
         let (document, _charge) =
             document.ok_or_else(|| refusal("this LLM route only supports application/json requests"))?;

@@ -4,9 +4,13 @@
 mod access_rules;
 mod balancer;
 mod balancer_options;
+mod candidates;
 mod first_event;
 mod handler;
+mod stored_ids;
 mod targets;
+#[cfg(test)]
+mod tests;
 
 use crate::{
     ai_proxy::endpoints::{DASHSCOPE, TRANSLATED_MESSAGES, TRANSLATED_RESPONSES},

@@ -26,6 +26,7 @@ pub(crate) mod json;
 pub(crate) mod members;
 pub(crate) mod message;
 pub(crate) mod model;
+pub(crate) mod model_list;
 pub(crate) mod native;
 pub(crate) mod options;
 pub(crate) mod request;

@@ -19,6 +19,8 @@ pub(crate) struct Meter {
     counts_cache_apart: bool,
     reasoning: Option<u64>,
     pub model: Option<String>,
+    /// Of a response, a file or anything else that the provider may keep.
+    pub stored_id: Option<String>,
     /// Of an error within a response whose own status is 200.
     pub error_status: Option<u16>,
     /// For providers that do not count.
@@ -70,6 +72,13 @@ impl Meter {
             if let Some(model) = model.filter(|model| !model.is_empty() && self.model.is_none()) {
                 self.model = Some(model.to_owned());
             }
+        }
+        // Chats and messages are not continued by their ids.
+        if document["choices"].is_null()
+            && document["type"] != "message"
+            && let Some(id) = document["response"]["id"].as_str().or(document["id"].as_str())
+        {
+            self.stored_id = Some(id.to_owned());
         }
         // Ollama, models of Bedrock, embeddings of Vertex AI, and Hugging Face.
         let predictions = document["predictions"].items().iter();

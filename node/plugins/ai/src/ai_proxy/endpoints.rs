@@ -12,7 +12,7 @@ use troop_schema::{Field, FieldError, Kind, Meaning, Shape};
 use troop_web::query::encoded;
 
 /// Route types that are a part of OpenAI's API. Each ends with its path there.
-const ENDPOINTS: &str = "llm/v1/batches llm/v1/files llm/v1/embeddings llm/v1/responses audio/v1/audio/speech \
+pub(crate) const ENDPOINTS: &str = "llm/v1/batches llm/v1/files llm/v1/embeddings llm/v1/responses audio/v1/audio/speech \
     audio/v1/audio/transcriptions audio/v1/audio/translations image/v1/images/generations image/v1/images/edits";
 
 /// The providers that have them. For the others, responses are translated.

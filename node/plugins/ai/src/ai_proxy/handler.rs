@@ -12,6 +12,7 @@ use crate::{
     call_limits::{self, Demand, Permits, PlannedCall, Spent},
     client_api::{api::ClientApi, writer::ResponseWriter},
     formats::Format,
+    model_list,
     native::ClientFormat,
     options::RouteType,
     request::error,
@@ -174,6 +175,12 @@ impl ModelProxy {
         Ok(())
     }
 
+    /// The id of what the provider has stored, when the response has just told it.
+    pub fn take_stored_id(&self, shared: &Shared) -> Option<String> {
+        let call = self.own_call(shared).filter(|_| !self.translates())?;
+        call.progress().meter.stored_id.take()
+    }
+
     /// The call has failed, and counts against no limit.
     pub fn release(&self, shared: &Shared) {
         if let Some(call) = self.own_call(shared) {
@@ -268,6 +275,11 @@ impl Handler for ModelProxy {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(async move {
+            if !self.options.passes_model_list() && model_list::is_requested(exchange) {
+                let model = &self.options.caller.model;
+                let named = model.name.as_deref().map(|name| (name, model.provider.as_str()));
+                return Ok(Action::Respond(Box::new(model_list::reply(named))));
+            }
             let called = self.call(exchange, &|_, _| true, false).await;
             finish(called.map(|()| Action::Continue))
         })

@@ -28,6 +28,8 @@ struct InstanceOptions {
 
 pub(crate) struct ProxyOptions {
     pub caller: ModelCaller,
+    /// As in the configuration.
+    pub route_type: String,
     /// Never Anthropic's, which is a `resource` or an `api`.
     pub client_format: ClientFormat,
     /// Of all requests that are translated; `None` leaves it to their paths.
@@ -48,6 +50,7 @@ impl ProxyOptions {
             ClientFormat::Anthropic => Some(ClientApi::Messages),
             _ => (model.route_type.as_deref() == Some("llm/v1/responses")).then_some(ClientApi::Responses),
         };
+        let route_type = model.route_type.clone().unwrap_or_default();
         let resource = fix_endpoint(&mut model, api);
         let caller = ModelCaller::configure(&model, setup)?;
         let (client_format, needed) = match config.llm_format {
@@ -60,6 +63,7 @@ impl ProxyOptions {
         }
         Ok(ProxyOptions {
             caller,
+            route_type,
             client_format,
             api,
             streams: match config.response_streaming.as_deref() {
@@ -79,6 +83,11 @@ impl ProxyOptions {
         let model = self.caller.model.for_request(&read);
         let model = model.map_err(|reason| refusal(&reason))?;
         Ok(credentials::with_key_in_query(model, exchange.request.query()))
+    }
+
+    /// Whether it is the provider who gets a request for the list of models.
+    pub fn passes_model_list(&self) -> bool {
+        self.route_type == "preserve" || self.client_format != ClientFormat::OpenAi
     }
 
     pub fn check_streaming(&self, streams: bool) -> Result<(), Stop> {

@@ -150,6 +150,10 @@ impl Balancer {
         target.score.fetch_add(used.max(1), Relaxed);
     }
 
+    pub fn is_avoided(&self, target: usize, now_ms: u64) -> bool {
+        self.targets[target].avoided_until_ms.load(Relaxed) > now_ms
+    }
+
     /// The target has asked for a pause.
     pub fn avoid(&self, target: usize, wait: Duration, now_ms: u64) {
         let until_ms = now_ms + wait.min(AVOIDED_MAX).as_millis() as u64;

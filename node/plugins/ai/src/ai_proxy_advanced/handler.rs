@@ -5,10 +5,12 @@ use super::{
     access_rules::{AccessOptions, AccessRules},
     balancer::{ActiveCall, Balancer},
     balancer_options::{BalancerOptions, nearest_criterion},
+    candidates::Candidates,
     first_event,
+    stored_ids::StoredIds,
     targets::{self, Target},
 };
-use crate::{ai_proxy::handler::ModelProxy, request::refusal};
+use crate::{ai_proxy::handler::ModelProxy, model_list, request::refusal};
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
 use http::{HeaderMap, Method};
@@ -39,6 +41,7 @@ pub(super) struct BalancingProxy {
     targets: Vec<Target>,
     balancer: Balancer,
     access_rules: AccessRules,
+    stored_ids: StoredIds,
 }
 
 /// The request as it was before any target changed it.
@@ -56,8 +59,7 @@ struct Original {
 #[derive(Clone)]
 struct Attempts {
     original: Arc<Original>,
-    /// The targets that may serve the request.
-    candidates: Vec<usize>,
+    candidates: Candidates,
     /// Those of them that have had their turn in this round.
     tried: Vec<usize>,
     count: u64,
@@ -76,11 +78,16 @@ impl BalancingProxy {
         Ok(BalancingProxy {
             balancer: Balancer::new(options.balancer.clone(), weights),
             access_rules: access_rules.unwrap_or_default(),
+            stored_ids: StoredIds::default(),
             targets,
         })
     }
 
     async fn begin(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
+        let takes_list = |target: &Target| target.alias.is_none() && target.proxy.options.passes_model_list();
+        if model_list::is_requested(exchange) && !self.targets.iter().any(takes_list) {
+            return self.list_models(exchange).await;
+        }
         let body = match body::decoded(exchange).await {
             Ok(body) => Some(body),
             // A target that has to read it refuses it.
@@ -89,7 +96,11 @@ impl BalancingProxy {
         };
         let candidates = {
             let _charge = body::reserve_parsed(exchange, body.as_deref().unwrap_or_default())?;
-            self.candidates(body.as_ref())?
+            let (path, object) = (
+                exchange.request.raw_path(),
+                body.as_ref().and_then(JsonObject::read),
+            );
+            Candidates::of(&self.targets, &self.stored_ids, path, object.as_ref())?
         };
         let header = self.balancer.options.hash_on_header.as_deref();
         let edits = exchange.request.edits();
@@ -113,33 +124,17 @@ impl BalancingProxy {
         self.attempt(exchange, attempts).await.map(|()| Action::Continue)
     }
 
-    /// The targets with the alias that the client names, or else those without one.
-    fn candidates(&self, body: Option<&Bytes>) -> Result<Vec<usize>, Stop> {
-        let with = |alias: Option<&str>| -> Vec<usize> {
-            let positions = 0..self.targets.len();
-            positions
-                .filter(|at| self.targets[*at].alias.as_deref() == alias)
-                .collect()
-        };
-        let others = with(None);
-        if others.len() == self.targets.len() {
-            return Ok(others);
-        }
-        let object = body.and_then(JsonObject::read);
-        let sent = object.and_then(|object| serde_json::from_slice::<String>(object.value("model")?).ok());
-        let found = [with(sent.as_deref()), others]
-            .into_iter()
-            .find(|found| !found.is_empty());
-        found.ok_or_else(|| {
-            let mut aliases: Vec<_> = self
-                .targets
-                .iter()
-                .filter_map(|target| target.alias.as_deref())
-                .collect();
-            aliases.sort_unstable();
-            aliases.dedup();
-            refusal(&format!("model must be one of: {}", aliases.join(", ")))
-        })
+    /// Those that the client may call, by their aliases or else their names.
+    async fn list_models(&self, exchange: &Exchange<'_>) -> Result<Action, Stop> {
+        let rules = self.access_rules.of_request(exchange).await?;
+        let models = self.targets.iter().filter_map(|target| {
+            let model = &target.proxy.options.caller.model;
+            let (name, provider) = (model.name.as_deref(), model.provider.as_str());
+            let listed = target.alias.as_deref().or(name)?;
+            let is_allowed = self.access_rules.allow(&rules, provider, name.unwrap_or(listed));
+            is_allowed.then_some((listed, provider))
+        });
+        Ok(Action::Respond(Box::new(model_list::reply(models))))
     }
 
     /// Makes the request one for the next target that takes it: one may lack a feature, or have reached a limit.
@@ -149,11 +144,23 @@ impl BalancingProxy {
     async fn attempt(&self, exchange: &mut Exchange<'_>, mut attempts: Attempts) -> Result<(), Stop> {
         let mut refused: Option<Stop> = None;
         loop {
-            if attempts.candidates.iter().all(|at| attempts.tried.contains(at)) {
+            if attempts
+                .candidates
+                .all
+                .iter()
+                .all(|at| attempts.tried.contains(at))
+            {
                 attempts.tried.clear();
             }
-            let mut untried = attempts.candidates.clone();
+            let mut untried = attempts.candidates.all.clone();
             untried.retain(|at| !attempts.tried.contains(at));
+            let comes_first = |at: &usize| !attempts.candidates.fallbacks.contains(at);
+            if untried
+                .iter()
+                .any(|at| comes_first(at) && !self.balancer.is_avoided(*at, now_ms()))
+            {
+                untried.retain(comes_first);
+            }
             let Some(at) = self
                 .balancer
                 .pick(&untried, attempts.original.hashed.as_deref(), now_ms())
@@ -173,7 +180,7 @@ impl BalancingProxy {
                     return Ok(());
                 }
                 Err(stop) => {
-                    attempts.candidates.retain(|other| *other != at);
+                    attempts.candidates.all.retain(|other| *other != at);
                     let tells_more =
                         |first: &Stop| !matches!(first, Stop::Respond(reply) if reply.status == 403);
                     refused = refused.filter(tells_more).or(Some(stop));
@@ -250,6 +257,12 @@ impl BalancingProxy {
             UpstreamFailure::Status(status) => Some(status),
             _ => None,
         };
+        // OpenAI responds to an unknown `previous_response_id` with 400. It is no failure, and no retry.
+        if attempts.candidates.is_search && matches!(status, Some(400 | 404)) {
+            attempts.candidates.all.retain(|other| *other != at);
+            attempts.count -= 1;
+            return true;
+        }
         let wait = headers.and_then(|headers| retry_after(&headers, SystemTime::now()));
         let wait = wait.filter(|wait| !wait.is_zero());
         // The trouble of one client's own key must not move the others.
@@ -262,7 +275,7 @@ impl BalancingProxy {
         }
         // It would give the same response again.
         if wait.is_some() || status.and_then(nearest_criterion).is_some() {
-            attempts.candidates.retain(|other| *other != at);
+            attempts.candidates.all.retain(|other| *other != at);
         }
         let options = &self.balancer.options;
         attempts.count < options.attempts_max() && options.fails_over(failure, exchange.request.method())
@@ -325,8 +338,16 @@ impl Handler for BalancingProxy {
         if let Some((_, call)) = attempts.and_then(|attempts| attempts.current.as_ref()) {
             call.end();
         }
-        let current = self.current(shared);
-        current.map_or(Ok(()), |(_, proxy)| proxy.body_filter(shared, chunk))
+        let Some((at, proxy)) = self.current(shared) else {
+            return Ok(());
+        };
+        proxy.body_filter(shared, chunk)?;
+        if self.targets.len() > 1
+            && let Some(id) = proxy.take_stored_id(shared)
+        {
+            self.stored_ids.insert(&id, at);
+        }
+        Ok(())
     }
 
     fn log(&self, record: &LogRecord<'_>) {

@@ -1,0 +1,39 @@
+//! Which target has stored a response, a file or a batch, as far as this node has seen. It takes no lock, and a new id may
+//! displace any other: the targets are then asked in turn. A mark within the ids would need no memory, but nodes of
+//! earlier releases would send it on to the provider.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// 256 KiB. After 1,000 further ids, one is still known in 97 of 100 cases.
+const SLOTS: u64 = 32_768;
+
+/// A slot has the position of the target in these bits, and the hash of the id in the others.
+const TARGET_BITS: u64 = 0xff;
+
+#[derive(Default)]
+pub(super) struct StoredIds {
+    hasher: RandomState,
+    slots: OnceLock<Box<[AtomicU64]>>,
+}
+
+impl StoredIds {
+    pub fn insert(&self, id: &str, target: usize) {
+        let slots = self
+            .slots
+            .get_or_init(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
+        let hash = self.hasher.hash_one(id);
+        slots[(hash % SLOTS) as usize].store((hash & !TARGET_BITS) | target as u64, Relaxed);
+    }
+
+    pub fn target(&self, id: &str) -> Option<usize> {
+        let hash = self.hasher.hash_one(id);
+        let slot = self.slots.get()?[(hash % SLOTS) as usize].load(Relaxed);
+        ((slot ^ hash) <= TARGET_BITS).then_some((slot & TARGET_BITS) as usize)
+    }
+}
