@@ -341,3 +341,17 @@ fn an_id_that_the_node_has_not_seen_is_searched_among_the_targets() {
             .expecting(status);
     }
 }
+
+#[test]
+fn a_target_without_its_secret_fails_only_the_requests_that_need_it() {
+    let (node, provider) = (Node::single(&[]), Provider::start(Behaviour::Answers));
+    let auth = json!({"header_name": "authorization", "header_value": "{vault://env/missing-key}"});
+    let broken = provider.target("openai", "broken", json!({ "auth": auth }));
+    let mut targets = json!([broken, broken, provider.proxy().1]);
+    targets[0]["model"]["model_alias"] = "private".into();
+    route(&node, "a", &[(PLUGIN, json!({ "targets": targets }))]);
+    for _ in 0..2 {
+        assert_eq!(model(&node.proxy(&chat("a", json!({})))), "openai/m");
+    }
+    node.proxy(&chat("a", json!({"model": "private"}))).expecting(500);
+}

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Privilege, Property, Shape,
+    Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Privilege, Property, Record,
+    Shape,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
@@ -93,6 +94,10 @@ impl Plugin for AiProxyAdvanced {
             setup,
             &setup.read(self)?,
         )?))
+    }
+
+    fn usable_part(&self, config: &Record, is_usable: &dyn Fn(Record) -> bool) -> Option<Record> {
+        targets::usable_part(config, is_usable)
     }
 }
 

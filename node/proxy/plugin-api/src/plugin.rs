@@ -166,6 +166,13 @@ pub trait Plugin: Send + Sync {
     ) -> Result<Arc<dyn Handler>, Misconfigured> {
         self.configure(setup)
     }
+
+    /// For an instance that cannot be configured, most often for a missing secret: a configuration that can safely serve
+    /// in its place, while the node warns of the problem. `is_usable` tries one. All have their vault references
+    /// unresolved. With `None`, the requests of the instance fail.
+    fn usable_part(&self, _config: &Record, _is_usable: &dyn Fn(Record) -> bool) -> Option<Record> {
+        None
+    }
 }
 
 /// Starts background tasks and gives them access to the store.

@@ -3,7 +3,7 @@
 use super::{stored_ids::StoredIds, targets::Target};
 use crate::{
     ai_proxy::endpoints::{ENDPOINTS, endpoint},
-    request::refusal,
+    request::{error, refusal},
 };
 use serde_json::Value;
 use troop_plugins_shared::{json_object::JsonObject, stop::Stop};
@@ -51,6 +51,10 @@ impl Candidates {
         let (alias, id) = (text(body, "model"), stored_id(path, body));
         if alias.is_some() || id.is_none() {
             keep_alias(targets, &mut all, alias.as_deref())?;
+        }
+        all.retain(|at| targets[*at].is_usable);
+        if all.is_empty() {
+            return Err(error(500, "the gateway lacks the credentials for this model").into());
         }
         let owner = id.as_deref().and_then(|id| stored.target(id));
         if let Some(owner) = owner.filter(|owner| all.contains(owner)) {

@@ -9,15 +9,19 @@ use crate::{
     options::ModelConfig,
 };
 use serde::Deserialize;
+use serde_json::Value;
 use troop_plugin_api::{Misconfigured, Setup};
 use troop_plugins_shared::config::{read_part, wrong};
-use troop_schema::Field;
+use troop_schema::{Field, Record};
 
 /// A request may be prepared for each of them.
 pub(super) const TARGETS_MAX: usize = 64;
 
 /// Kong's default of `max_request_body_size`, which it applies only to bodies that are not in memory.
 pub(super) const KONG_BODY_MAX_BYTES: usize = 1 << 20;
+
+/// Marks a target that this node cannot call. No stored one has it.
+const UNUSABLE_WEIGHT: u32 = 0;
 
 #[derive(Deserialize)]
 struct Options {
@@ -28,6 +32,7 @@ pub(super) struct Target {
     pub proxy: ModelProxy,
     pub alias: Option<String>,
     pub weight: u32,
+    pub is_usable: bool,
     /// The same on all nodes, and when other targets come and go.
     pub identity: String,
 }
@@ -79,8 +84,29 @@ pub(super) fn configure(setup: &Setup<'_>) -> Result<Vec<Target>, Misconfigured>
             proxy: ModelProxy::new(setup.id, options),
             alias: model.model_alias,
             weight: target.weight.unwrap_or(100).max(1),
+            is_usable: target.weight != Some(UNUSABLE_WEIGHT),
             identity,
         });
     }
     Ok(targets)
+}
+
+/// Targets with missing or invalid credentials stay, marked and without them. Left out, the requests for their aliases
+/// would go to targets that were not meant to see them.
+pub(super) fn usable_part(config: &Record, is_usable: &dyn Fn(Record) -> bool) -> Option<Record> {
+    let mut config = config.clone();
+    let (mut targets, mut has_usable) = (config.remove("targets")?, false);
+    for target in targets.as_array_mut()? {
+        let mut alone = config.clone();
+        alone.insert("targets".to_owned(), Value::Array(vec![target.clone()]));
+        if is_usable(alone) {
+            has_usable = true;
+        } else {
+            let target = target.as_object_mut()?;
+            target.insert("auth".to_owned(), Value::Null);
+            target.insert("weight".to_owned(), UNUSABLE_WEIGHT.into());
+        }
+    }
+    config.insert("targets".to_owned(), targets);
+    has_usable.then_some(config)
 }

@@ -233,10 +233,11 @@ impl PluginRegistry {
             .plugins
             .iter()
             .find(|(plugin, _)| plugin.name() == record.name);
+        let config = || record.config.clone().unwrap_or_default();
         let (position, configured) = match found {
             Some(found @ (plugin, _)) => (
                 Position::new(plugin.priority(), plugin.name()),
-                self.configure(found, record, scope, vaults),
+                self.configure(found, record, config(), scope, vaults),
             ),
             // Last, so that it comes after whatever identifies its consumer.
             None => (
@@ -248,8 +249,15 @@ impl PluginRegistry {
             Ok(handler) => (handler, None),
             Err(reason) => {
                 let only_observes = found.is_some_and(|(plugin, _)| plugin.only_observes());
-                let unusable = Arc::new(UnusableInstance::new(record, &reason, only_observes));
-                (Arc::clone(&unusable) as Arc<dyn Handler>, Some(unusable))
+                let part = found.and_then(|found| {
+                    let configure = |config: Record| self.configure(found, record, config, scope, vaults);
+                    let is_usable = |config: Record| configure(config).is_ok();
+                    configure(found.0.usable_part(&config(), &is_usable)?).ok()
+                });
+                let unusable = UnusableInstance::new(record, &reason, only_observes, part.is_some());
+                let unusable = Arc::new(unusable);
+                let handler = part.unwrap_or_else(|| Arc::clone(&unusable) as Arc<dyn Handler>);
+                (handler, Some(unusable))
             }
         };
         let tags = handler.offer().and_then(|_| record.tags.clone());
@@ -273,10 +281,10 @@ impl PluginRegistry {
         &self,
         (plugin, schema): &(Arc<dyn Plugin>, PluginSchema),
         record: &PluginRecord,
+        mut config: Record,
         scope: Scope,
         vaults: &Vaults,
     ) -> Result<Arc<dyn Handler>, String> {
-        let mut config: Record = record.config.clone().unwrap_or_default();
         let mut resolved = Vec::new();
         let dereferenced = schema.dereference(&mut config, &mut |field, reference| {
             let value = vaults.resolve(field, reference);

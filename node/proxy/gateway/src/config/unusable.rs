@@ -83,10 +83,12 @@ pub(crate) struct UnusableInstance {
 }
 
 impl UnusableInstance {
-    pub fn new(record: &PluginRecord, reason: &str, only_observes: bool) -> Self {
+    pub fn new(record: &PluginRecord, reason: &str, only_observes: bool, serves_in_part: bool) -> Self {
         let name = record.instance_name.as_ref();
         let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
-        let effect = if only_observes {
+        let effect = if serves_in_part {
+            "serves only in part"
+        } else if only_observes {
             "reports nothing"
         } else {
             "fails its requests with 500"
@@ -94,7 +96,7 @@ impl UnusableInstance {
         let problem = format!("plugin {} {}{name} {effect}: {reason}", record.name, record.id);
         UnusableInstance {
             problem: printable(&problem),
-            fails_requests: !only_observes,
+            fails_requests: !only_observes && !serves_in_part,
         }
     }
 }
