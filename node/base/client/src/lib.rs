@@ -7,6 +7,7 @@
 //! | `connect.rs` | connections over TCP, with or without TLS, UDP and unix sockets |
 //! | `http_proxy.rs` | HTTP proxies and their tunnels |
 //! | `http_client.rs` | HTTP requests with limits, over idle connections where that is safe |
+//! | `redirects.rs` | redirects, for callers that ask for them |
 //! | `tls.rs` | settings of TLS clients, and the handshake |
 //! | `verifier.rs` | the verifier of servers' certificates |
 //! | `chain.rs` | its usual check: name and chain |
@@ -21,6 +22,7 @@ mod http_client;
 mod http_connection;
 mod http_proxy;
 mod names;
+mod redirects;
 mod retry_after;
 mod tls;
 mod trust_generation;

@@ -14,7 +14,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
-use troop_client::{HttpClient, Trust};
+use troop_client::{HttpClient, Reuse, Trust};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -268,10 +268,12 @@ impl Hcv {
         let request = request
             .map_err(|_| Failure::unavailable("its address, token or namespace is not valid in HTTP"))?;
         // A login may use up a secret id, so it must not arrive twice.
-        let response = match *request.method() {
-            Method::GET => self.client.send_repeatable(request).await,
-            _ => self.client.send(request).await,
+        let reuse = match *request.method() {
+            Method::GET => Reuse::Repeatable,
+            _ => Reuse::Never,
         };
+        // A standby names the active node so. The 302 of some proxy must not take the token to its login page.
+        let response = self.client.send_following(&[307], request, reuse).await;
         let response = response.map_err(|error| Failure::Unavailable(format!("{}: {error}", self.origin)))?;
         Ok((
             response.status(),
@@ -281,7 +283,7 @@ impl Hcv {
 
     fn unexpected(&self, status: StatusCode) -> Failure {
         let hint = match status.as_u16() {
-            300..400 => "; redirects are not followed, so name the active node or a load balancer",
+            300..400 => "; only a 307 is followed, and not from https to http or in a loop; check api_addr",
             400 => "; check protocol",
             503 => "; it may be sealed",
             _ => "",

@@ -172,3 +172,25 @@ async fn a_secret_is_forgotten_with_its_last_user() {
     assert_eq!(setup.secrets.all().len(), 0);
     assert!(setup.secrets.look_up_for_script(REFERENCE).is_none());
 }
+
+#[tokio::test]
+async fn only_the_redirect_of_a_standby_is_followed() {
+    let setup = Setup::new(json!({"key": "sesame"}));
+    let active = format!("http://{}", setup.server.address());
+    for (status, origin, expected) in [
+        (307, active.clone(), Some("sesame")),
+        (302, active, None),
+        (307, String::new(), None),
+    ] {
+        let standby = HttpServer::start(move |request| {
+            (
+                status,
+                vec![("Location", format!("{origin}{}", request.target))],
+                String::new(),
+            )
+        });
+        let vault = setup.vault(json!({"port": standby.address().port()}));
+        assert_eq!(setup.read(&vault, REFERENCE).await.get().ok(), expected);
+    }
+    assert_eq!(setup.server.requests()[0].header("x-vault-token"), Some("first"));
+}

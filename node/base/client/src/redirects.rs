@@ -1,0 +1,65 @@
+//! Redirects, for callers that ask for them. The request is repeated as it is, with its body and its credentials, but
+//! never without TLS after it had TLS.
+
+use crate::http_client::{HttpClient, HttpError, Reuse};
+use bytes::Bytes;
+use http::{HeaderValue, Request, Response, Uri, header::LOCATION};
+use tokio::time::timeout;
+use url::Url;
+
+/// Enough for a new name, then TLS, then a mirror. More are most likely a loop.
+const REDIRECTS_MAX: usize = 4;
+
+impl HttpClient {
+    /// Follows redirects with these statuses, all within one time limit. One that it cannot follow is the response.
+    pub async fn send_following(
+        &self,
+        statuses: &[u16],
+        mut request: Request<Bytes>,
+        reuse: Reuse,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let following = async {
+            let mut left = REDIRECTS_MAX;
+            loop {
+                let received = self.exchange(request.clone(), reuse).await?;
+                let is_followed = left > 0 && statuses.contains(&received.head.status.as_u16());
+                let location = received.head.headers.get(LOCATION).filter(|_| is_followed);
+                let Some(url) = location.and_then(|location| destination(request.uri(), location)) else {
+                    return Ok::<_, HttpError>(Response::from_parts(received.head, received.body?));
+                };
+                *request.uri_mut() = url;
+                left -= 1;
+            }
+        };
+        let limit = self.timeout();
+        timeout(limit, following)
+            .await
+            .map_err(|_| HttpError::Timeout(limit))?
+    }
+}
+
+fn destination(from: &Uri, location: &HeaderValue) -> Option<Uri> {
+    let from = Url::parse(&from.to_string()).ok()?;
+    let to = from.join(location.to_str().ok()?).ok()?;
+    let is_safe = ["https", from.scheme()].contains(&to.scheme());
+    to.as_str().parse().ok().filter(|_| is_safe)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_may_be_relative_and_never_gives_up_tls() {
+        for (from, location, expected) in [
+            ("http://a.test/b/c", "../d?e", Some("http://a.test/d?e")),
+            ("http://a.test/", "https://b.test/", Some("https://b.test/")),
+            ("https://a.test/", "//b.test/", Some("https://b.test/")),
+            ("https://a.test/", "http://a.test/", None),
+            ("http://a.test/", "ldap://a.test/", None),
+        ] {
+            let found = destination(&Uri::from_static(from), &HeaderValue::from_static(location));
+            assert_eq!(found, expected.map(Uri::from_static), "{location}");
+        }
+    }
+}
