@@ -1,16 +1,25 @@
 //! The token for Vault: a configured one, or that of a login by AppRole or Kubernetes.
 //!
 //! All reads share one login. It is repeated before its token expires, and when Vault no longer knows the token.
+//! Credentials that Vault has refused are tried rarely, and new ones at once.
 
 use super::api::{Api, escaped};
 use crate::{failure::Failure, fields::Fields, files::Files};
 use http::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
+use troop_stdx::clock::now_s;
 
-/// Reads that wait for a login share its failure. Vault locks a role out after a few of them.
+/// Reads that wait for a login share its failure.
 const LOGIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// After a refusal that locks nobody out and may end by itself: the role is locked, or Vault cannot reach Kubernetes.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+
+/// By default Vault locks an AppRole for all its clients after 5 wrong secret ids, and counts anew after 15 minutes
+/// without one. This is that time, with a margin.
+const LOCKOUT_RESET_S: u64 = 20 * 60;
 
 const KUBERNETES_TOKEN_FILE: &str = "/run/secrets/kubernetes.io/serviceaccount/token";
 
@@ -41,10 +50,32 @@ struct AppRole {
 
 #[derive(Default)]
 struct Session {
-    /// The result of the last login, and until when it is used.
-    login: Option<(Result<String, Failure>, Option<Instant>)>,
+    /// With the time until which it is used.
+    token: Option<(String, Option<Instant>)>,
+    failed: Option<FailedLogin>,
     /// A wrapping token with the secret id that was in it. It can be unwrapped only once.
     unwrapped: Option<(String, String)>,
+}
+
+struct FailedLogin {
+    credential: String,
+    failure: Failure,
+    until: Instant,
+    /// How often Vault has called this secret id wrong.
+    strikes: u32,
+}
+
+enum LoginError {
+    /// It counts towards the lockout.
+    WrongSecretId,
+    Refused(String),
+    Other(Failure),
+}
+
+impl From<Failure> for LoginError {
+    fn from(failure: Failure) -> Self {
+        LoginError::Other(failure)
+    }
 }
 
 impl Login {
@@ -87,83 +118,136 @@ impl Login {
     /// Another one than `lost`.
     pub async fn token(&self, lost: Option<&str>) -> Result<String, Failure> {
         let mut session = self.session.lock().await;
-        if let Some((result, until)) = &session.login
+        session.token.take_if(|(token, _)| Some(token.as_str()) == lost);
+        if let Some((token, until)) = &session.token
             && until.is_none_or(|until| Instant::now() < until)
-            && lost.is_none_or(|lost| result.as_deref() != Ok(lost))
         {
-            return result.clone();
+            return Ok(token.clone());
         }
-        let (result, lasts) = match self.log_in(&mut session).await {
-            Ok((token, lease)) => (Ok(token), lease.map(|lease| lease / 4 * 3)),
-            Err(failure) => (Err(failure), Some(LOGIN_PAUSE)),
+        let credential = self.credential().await?;
+        session.failed.take_if(|failed| failed.credential != credential);
+        let strikes = match &session.failed {
+            Some(failed) if Instant::now() < failed.until => return Err(failed.failure.clone()),
+            Some(failed) => failed.strikes,
+            None => 0,
         };
-        session.login = Some((
-            result.clone(),
-            lasts.and_then(|lasts| Instant::now().checked_add(lasts)),
-        ));
-        result
+        let (failure, pause, strikes) = match self.log_in(&credential, &mut session).await {
+            Ok((token, lease)) => {
+                session.failed = None;
+                self.keep(&mut session, token.clone(), lease);
+                return Ok(token);
+            }
+            Err(LoginError::WrongSecretId) => {
+                let reason = "Vault refuses the role id or secret id; until they change they are tried rarely, \
+                              because Vault would lock the role";
+                (
+                    Failure::unavailable(reason),
+                    lockout_pause(strikes, now_s()),
+                    strikes + 1,
+                )
+            }
+            Err(LoginError::Refused(reason)) => (Failure::Unavailable(reason), REFUSAL_PAUSE, strikes),
+            Err(LoginError::Other(failure)) => (failure, LOGIN_PAUSE, strikes),
+        };
+        session.failed = Some(FailedLogin {
+            credential,
+            failure: failure.clone(),
+            until: Instant::now() + pause,
+            strikes,
+        });
+        Err(failure)
     }
 
-    /// The token, and its lifetime if it has one. Files are read each time, because other programs renew them.
-    async fn log_in(&self, session: &mut Session) -> Result<(String, Option<Duration>), Failure> {
+    fn keep(&self, session: &mut Session, token: String, lease: Option<Duration>) {
+        let after = |quarters: u32| Instant::now().checked_add(lease? / 4 * quarters);
+        session.token = Some((token, after(3)));
+    }
+
+    /// Empty for a role that needs none. Files are read each time, because other programs renew them.
+    async fn credential(&self) -> Result<String, Failure> {
+        let (field, file) = match &self.method {
+            AuthMethod::Token(token) => return Ok(token.clone()),
+            AuthMethod::Kubernetes { token_file, .. } => ("kube_api_token_file", token_file),
+            AuthMethod::AppRole(role) => match (&role.secret_id, &role.secret_id_file) {
+                (None, Some(file)) => ("approle_secret_id_file", file),
+                (id, _) => return Ok(id.clone().unwrap_or_default()),
+            },
+        };
+        self.files.read_credential(field, file).await
+    }
+
+    /// The token, and its lifetime if it has one.
+    async fn log_in(
+        &self,
+        credential: &str,
+        session: &mut Session,
+    ) -> Result<(String, Option<Duration>), LoginError> {
         let (path, body) = match &self.method {
             AuthMethod::Token(token) => return Ok((token.clone(), None)),
-            AuthMethod::Kubernetes {
-                path,
-                role,
-                token_file,
-            } => {
-                let jwt = self
-                    .files
-                    .read_credential("kube_api_token_file", token_file)
-                    .await?;
-                (path, json!({"role": role, "jwt": jwt}))
-            }
+            AuthMethod::Kubernetes { path, role, .. } => (path, json!({"role": role, "jwt": credential})),
             AuthMethod::AppRole(role) => {
-                let secret_id = self.secret_id(role, session).await?;
-                (
-                    &role.path,
-                    json!({"role_id": role.role_id, "secret_id": secret_id}),
-                )
+                let id = match role.is_wrapped && !credential.is_empty() {
+                    true => self.unwrapped(credential, session).await?,
+                    false => credential.to_owned(),
+                };
+                (&role.path, json!({"role_id": role.role_id, "secret_id": id}))
             }
         };
         let target = escaped(&format!("auth/{path}/login"));
         let (status, body) = self.api.call(&target, None, Some(body)).await?;
-        let lease_s = body["auth"]["lease_duration"]
-            .as_u64()
-            .filter(|seconds| *seconds > 0);
-        match body["auth"]["client_token"].as_str() {
-            Some(token) if status.is_success() => Ok((token.to_owned(), lease_s.map(Duration::from_secs))),
-            _ if status == StatusCode::SERVICE_UNAVAILABLE => Err(self.api.unexpected(status)),
-            _ => Err(Failure::Unavailable(format!(
-                "Vault refuses the login at auth/{path} with status {}; check the role and its credentials",
-                status.as_u16()
+        // Without `errors`, the response is that of a proxy or of a port with TLS.
+        let can_lock = matches!(self.method, AuthMethod::AppRole(_)) && body["errors"].is_array();
+        match (status.as_u16(), body["auth"]["client_token"].as_str()) {
+            (200..300, Some(token)) => Ok((token.to_owned(), lease(&body))),
+            (400, _) if can_lock => Err(LoginError::WrongSecretId),
+            (code @ 400..=404, _) => Err(LoginError::Refused(format!(
+                "Vault refuses the login at auth/{path} with status {code}; check the role and its credentials"
             ))),
+            _ => Err(self.api.unexpected(status).into()),
         }
     }
 
-    /// Empty for a role that needs none.
-    async fn secret_id(&self, role: &AppRole, session: &mut Session) -> Result<String, Failure> {
-        let written = match (&role.secret_id, &role.secret_id_file) {
-            (Some(id), _) => id.clone(),
-            (None, Some(file)) => self.files.read_credential("approle_secret_id_file", file).await?,
-            (None, None) => return Ok(String::new()),
-        };
-        match &session.unwrapped {
-            _ if !role.is_wrapped => return Ok(written),
-            Some((wrapper, id)) if *wrapper == written => return Ok(id.clone()),
-            _ => {}
+    async fn unwrapped(&self, wrapper: &str, session: &mut Session) -> Result<String, LoginError> {
+        if let Some((_, id)) = session.unwrapped.as_ref().filter(|(own, _)| own == wrapper) {
+            return Ok(id.clone());
         }
         let (status, body) = self
             .api
-            .call("sys/wrapping/unwrap", Some(&written), Some(json!({})))
+            .call("sys/wrapping/unwrap", Some(wrapper), Some(json!({})))
             .await?;
+        let reason =
+            "Vault does not unwrap the secret id; a wrapping token expires, and serves one node once";
         match body["data"]["secret_id"].as_str() {
-            Some(id) => Ok(session.unwrapped.insert((written, id.to_owned())).1.clone()),
-            None if status.is_server_error() => Err(self.api.unexpected(status)),
-            None => Err(Failure::unavailable(
-                "Vault does not unwrap the secret id; a wrapping token expires, and serves one node once",
-            )),
+            Some(id) => Ok(session
+                .unwrapped
+                .insert((wrapper.to_owned(), id.to_owned()))
+                .1
+                .clone()),
+            None if status.is_server_error() => Err(self.api.unexpected(status).into()),
+            None => Err(LoginError::Refused(reason.to_owned())),
+        }
+    }
+}
+
+fn lease(response: &Value) -> Option<Duration> {
+    let seconds = response["auth"]["lease_duration"].as_u64()?;
+    (seconds > 0).then(|| Duration::from_secs(seconds))
+}
+
+/// Until a multiple of 1, 2, 4 and then 8 hours on the clock. Nodes that took turns would never let Vault count anew.
+fn lockout_pause(strikes: u32, now_s: u64) -> Duration {
+    let period_s = 3_600_u64 << strikes.min(3);
+    Duration::from_secs((now_s + LOCKOUT_RESET_S).next_multiple_of(period_s) - now_s)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_try_a_wrong_secret_id_at_the_same_times() {
+        for (strikes, now_s, hour) in [(0, 1, 1), (0, 900, 1), (0, 3_000, 2), (1, 7_200, 4), (99, 1, 8)] {
+            assert_eq!(now_s + lockout_pause(strikes, now_s).as_secs(), hour * 3_600);
         }
     }
 }

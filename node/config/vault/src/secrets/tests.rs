@@ -194,3 +194,29 @@ async fn only_the_redirect_of_a_standby_is_followed() {
     }
     assert_eq!(setup.server.requests()[0].header("x-vault-token"), Some("first"));
 }
+
+#[tokio::test]
+async fn a_refused_secret_id_is_tried_rarely_and_a_new_one_at_once() {
+    let setup = Setup::new(json!({}));
+    locked(&setup.answer).0 = 400;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let vault = setup.vault(
+        json!({"auth_method": "approle", "approle_role_id": "r", "approle_secret_id_file": file.path()}),
+    );
+    let resource = Reference::parse(REFERENCE).unwrap().resource;
+    for (id, minutes, logins) in [
+        ("old", 0, 1),
+        ("old", 15, 1),
+        ("old", 70, 2),
+        ("old", 15, 2),
+        ("new", 0, 3),
+    ] {
+        std::fs::write(file.path(), id).unwrap();
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60 * minutes)).await;
+        tokio::time::resume();
+        let failure = vault.read(&resource).await.unwrap_err().to_string();
+        assert!(failure.contains("would lock the role"), "{failure}");
+        assert_eq!(setup.server.requests().len(), logins);
+    }
+}
