@@ -241,7 +241,7 @@ fn a_service_account_of_kubernetes_logs_in_with_the_token_that_its_file_has_now(
     );
     let role = json!({
         "bound_service_account_names": "troop", "bound_service_account_namespaces": "shop",
-        "audience": "vault", "token_policies": "shop", "token_ttl": 4,
+        "audience": "vault", "token_policies": "shop", "token_ttl": 4, "token_max_ttl": 4,
     });
     vault.post("auth/kubernetes/role/shop", role);
     write_token("old");

@@ -91,7 +91,7 @@ impl Secrets {
             let config = options.configs.get(kind).cloned().unwrap_or_default();
             (kind, Vault::new((kind, kind, &config), None, &options, &files))
         };
-        Arc::new(Secrets {
+        let secrets = Arc::new(Secrets {
             of_types: EXTERNAL_VAULTS.map(of_type).into(),
             options,
             files,
@@ -103,7 +103,9 @@ impl Secrets {
             failed_reads: AtomicU64::new(0),
             tasks: TaskSet::new(),
             runtime,
-        })
+        });
+        secrets.start_renewals(secrets.of_types.values());
+        secrets
     }
 
     /// The vault of an entity; the same as before if its configuration is. Calls no server.
@@ -140,8 +142,9 @@ impl Secrets {
         }))
     }
 
-    /// Sets the vault entities that scripts use, by prefix; `None` for one of the type `env`.
+    /// Sets the vault entities that scripts use and whose tokens are renewed, by prefix; `None` for one of the type `env`.
     pub fn serve(&self, vaults: HashMap<String, Option<Arc<Vault>>>) {
+        self.start_renewals(vaults.values().flatten());
         self.served.send_replace(vaults);
         for secret in self.all() {
             match self.served_vault(&secret.key.prefix) {
@@ -199,6 +202,13 @@ impl Secrets {
     /// Ends all reads.
     pub async fn close(&self) {
         self.tasks.finish(Duration::ZERO).await;
+    }
+
+    /// Also while no secret is read: the token must still be valid when one is.
+    fn start_renewals<'a>(&self, vaults: impl Iterator<Item = &'a Arc<Vault>>) {
+        for task in vaults.filter_map(|vault| vault.renewals()) {
+            self.tasks.spawn_on("renew a token of Vault", &self.runtime, task);
+        }
     }
 
     /// An entity comes before a type: earlier releases allowed these prefixes.

@@ -112,6 +112,14 @@ impl Vault {
         result
     }
 
+    /// The task that keeps its token valid, if it needs one and has none yet.
+    pub(crate) fn renewals(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        match self.backend.as_deref() {
+            Ok(Backend::Hcv(hcv)) => hcv.login.renewals(),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_unavailable(&self) -> bool {
         self.is_unavailable.load(Relaxed)
     }

@@ -1,15 +1,24 @@
 //! The token for Vault: a configured one, or that of a login by AppRole or Kubernetes.
 //!
-//! All reads share one login. It is repeated before its token expires, and when Vault no longer knows the token.
+//! All reads share one token, which is renewed in the background. A login is repeated when that no longer helps.
 //! Credentials that Vault has refused are tried rarely, and new ones at once.
 
 use super::api::{Api, escaped};
 use crate::{failure::Failure, fields::Fields, files::Files};
 use http::StatusCode;
 use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::Mutex, time::Instant};
-use troop_stdx::clock::now_s;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{Mutex, watch},
+    time::{Instant, sleep_until},
+};
+use troop_stdx::{Backoff, clock::now_s};
 
 /// Reads that wait for a login share its failure.
 const LOGIN_PAUSE: Duration = Duration::from_secs(1);
@@ -21,6 +30,12 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 /// without one. This is that time, with a margin.
 const LOCKOUT_RESET_S: u64 = 20 * 60;
 
+/// Between renewals while Vault fails; as for reads.
+const RENEWAL_RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// After Vault has denied a renewal. Only an admin can change that, and each attempt is in the audit log.
+const DENIED_RENEWAL_PAUSE: Duration = Duration::from_secs(600);
+
 const KUBERNETES_TOKEN_FILE: &str = "/run/secrets/kubernetes.io/serviceaccount/token";
 
 pub(crate) struct Login {
@@ -28,6 +43,8 @@ pub(crate) struct Login {
     method: AuthMethod,
     files: Files,
     session: Mutex<Session>,
+    next_renewal: watch::Sender<Option<Instant>>,
+    has_renewals: AtomicBool,
 }
 
 enum AuthMethod {
@@ -98,12 +115,39 @@ impl Login {
             }),
             _ => AuthMethod::Token(fields.credential("token")?.ok_or("its token is not set")?),
         };
+        let mut session = Session::default();
+        if let AuthMethod::Token(token) = &method {
+            session.token = Some((token.clone(), None));
+        }
         Ok(Login {
             api,
             method,
             files,
-            session: Mutex::default(),
+            // Nobody knows how long a configured token has left.
+            next_renewal: watch::Sender::new(session.token.is_some().then(Instant::now)),
+            has_renewals: AtomicBool::new(false),
+            session: Mutex::new(session),
         })
+    }
+
+    /// The task that renews tokens until this is dropped. Only the first caller gets it.
+    pub fn renewals(self: &Arc<Self>) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let (login, mut next) = (Arc::downgrade(self), self.next_renewal.subscribe());
+        let task = async move {
+            let mut backoff = Backoff::new(LOGIN_PAUSE, RENEWAL_RETRY_MAX);
+            loop {
+                let at = *next.borrow_and_update();
+                let is_due = tokio::select! {
+                    () = sleep_until(at.unwrap_or_else(Instant::now)), if at.is_some() => true,
+                    _ = next.changed() => false,
+                };
+                let Some(login) = login.upgrade() else { return };
+                if is_due {
+                    login.renew(&mut backoff).await;
+                }
+            }
+        };
+        (!self.has_renewals.swap(true, Relaxed)).then_some(task)
     }
 
     /// Whether a new login could help. Vault answers 403 both for an unknown token and for a path that its policies lack.
@@ -158,9 +202,45 @@ impl Login {
         Err(failure)
     }
 
+    /// Reads do not wait for it.
+    async fn renew(&self, backoff: &mut Backoff) {
+        self.next_renewal.send_replace(None);
+        let current = self.session.lock().await.token.clone();
+        let Some((token, _)) = current else { return };
+        let response = self
+            .api
+            .call("auth/token/renew-self", Some(&token), Some(json!({})))
+            .await;
+        let mut session = self.session.lock().await;
+        if session.token.as_ref().is_none_or(|(own, _)| *own != token) {
+            return;
+        }
+        let pause = match response.map(|(status, body)| (status.as_u16(), lease(&body))) {
+            Ok((200, lease @ Some(_))) => {
+                backoff.reset();
+                self.keep(&mut session, token, lease);
+                return;
+            }
+            Ok((403, _)) if matches!(self.method, AuthMethod::Token(_)) => {
+                let server = &*self.api.origin;
+                tracing::warn!(
+                    server,
+                    "Vault denies auth/token/renew-self; check the token and its policies"
+                );
+                DENIED_RENEWAL_PAUSE
+            }
+            // It is not renewable, or no longer.
+            Ok((200 | 400 | 403, _)) => return,
+            _ => backoff.next_delay(rand::random()),
+        };
+        self.next_renewal.send_replace(Some(Instant::now() + pause));
+    }
+
     fn keep(&self, session: &mut Session, token: String, lease: Option<Duration>) {
         let after = |quarters: u32| Instant::now().checked_add(lease? / 4 * quarters);
-        session.token = Some((token, after(3)));
+        let can_log_in = !matches!(self.method, AuthMethod::Token(_));
+        session.token = Some((token, after(3).filter(|_| can_log_in)));
+        self.next_renewal.send_replace(after(2));
     }
 
     /// Empty for a role that needs none. Files are read each time, because other programs renew them.

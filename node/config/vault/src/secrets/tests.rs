@@ -220,3 +220,27 @@ async fn a_refused_secret_id_is_tried_rarely_and_a_new_one_at_once() {
         assert_eq!(setup.server.requests().len(), logins);
     }
 }
+
+#[tokio::test]
+async fn tokens_are_renewed_between_reads_also_after_a_failure() {
+    for method in ["token", "approle"] {
+        let (setup, renewals) = (Setup::new(json!({})), Arc::new(AtomicU64::new(0)));
+        let counted = Arc::clone(&renewals);
+        let server = HttpServer::start(move |request| {
+            let is_renewal = request.target == "/v1/auth/token/renew-self"
+                && request.header("x-vault-token") == Some("first");
+            if is_renewal && counted.fetch_add(1, Relaxed) == 0 {
+                return response(503, "");
+            }
+            let auth = json!({"client_token": "first", "lease_duration": 1});
+            response(200, json!({"auth": auth, "data": {}}).to_string())
+        });
+        let vault = setup
+            .vault(json!({"port": server.address().port(), "auth_method": method, "approle_role_id": "r"}));
+        setup
+            .secrets
+            .serve([("v".to_owned(), Some(Arc::clone(&vault)))].into());
+        let _held = setup.read(&vault, REFERENCE).await;
+        until("three renewals", async || renewals.load(Relaxed) >= 3).await;
+    }
+}

@@ -45,7 +45,7 @@ pub(super) fn hashicorp() -> Shape {
         ),
         (
             "token",
-            credential("Token for the method `token`. It is not renewed."),
+            credential("Token for the method `token`. It is renewed if Vault allows that."),
         ),
         ("kube_role", text("Role for the method `kubernetes`.")),
         (
