@@ -240,9 +240,10 @@ impl Revocation {
         issuer: &[u8],
     ) -> Result<Status, String> {
         let issuer = der::certificate(issuer).ok_or("the CA is malformed")?;
-        let question = Question::about(own, &issuer);
+        let question = Question::about(own, &issuer).ok_or("its serial number is malformed")?;
+        let body = question.to_request().ok_or("the request cannot be encoded")?;
         let request = Request::post(url).header(CONTENT_TYPE, "application/ocsp-request");
-        let response = fetch(&self.ocsp_client, request, question.to_request().into()).await?;
+        let response = fetch(&self.ocsp_client, request, body.into()).await?;
         Ok(question.read_response(&response, &issuer, now())?)
     }
 
