@@ -84,6 +84,15 @@ impl Pki {
         String::from_utf8(list).expect("PEM")
     }
 
+    /// Writes the index as a list of `root`, with these fields in its issuing distribution point.
+    pub fn partial_list(&self, file: &str, scope: &str) {
+        let extension = format!("[list]\nissuingDistributionPoint=critical,@scope\n[scope]\n{scope}\n");
+        self.write("part.cnf", self.read("ca.cnf") + &extension);
+        self.openssl(&format!(
+            "ca -config part.cnf -cert root.pem -keyfile root.key -gencrl -crlexts list -out {file}"
+        ));
+    }
+
     /// The response to a request about a certificate of `root`.
     pub fn ocsp(&self, request: &[u8], signer: &str) -> Vec<u8> {
         self.write("request.der", request);

@@ -172,3 +172,46 @@ fn servers_are_asked_through_the_configured_proxy() {
     assert_eq!(gateway.status("r", "ann"), 200);
     assert_eq!(proxy.requests()[0].target, url);
 }
+
+/// Serves the files of the PKI. `/old/FILE` redirects to `/FILE`.
+fn list_server(gateway: &Gateway) -> HttpServer {
+    let pki = gateway.pki.clone();
+    HttpServer::start(move |request| match request.target.strip_prefix("/old") {
+        Some(path) => (301, vec![("Location", path.to_owned())], String::new()),
+        None if request.target == "/down" => (503, Vec::new(), String::new()),
+        None => (200, Vec::new(), pki.read(&request.target[1..])),
+    })
+}
+
+#[test]
+fn lists_are_tried_until_they_cover_the_certificate() {
+    let gateway = with_modes();
+    let (pki, server) = (&gateway.pki, list_server(&gateway));
+    let uri = |file: &str| format!("URI:http://{}/{file}", server.address());
+    let others = "CACompromise,affiliationChanged,superseded,cessationOfOperation,certificateHold,privilegeWithdrawn,AACompromise";
+    pki.partial_list("keys", "onlysomereasons=keyCompromise");
+    pki.partial_list("others", &format!("onlysomereasons={others}"));
+    pki.partial_list("authorities", "onlyCA=TRUE");
+    pki.partial_list("own", &format!("fullname={}", uri("own")));
+    pki.partial_list("foreign", &format!("fullname={}", uri("own")));
+    for (files, expected) in [
+        ("old/all", REVOKED),
+        ("down all", REVOKED),
+        ("keys all", REVOKED),
+        ("keys others", GOOD),
+        ("down own", GOOD),
+        ("keys authorities foreign", UNKNOWN),
+    ] {
+        let points: Vec<_> = files.split(' ').map(uri).collect();
+        pki.issue(
+            "ann",
+            "root",
+            &format!("crlDistributionPoints={}", points.join(",")),
+        );
+        if expected == REVOKED {
+            pki.index("revoke", "ann");
+            pki.write("all", pki.list("root"));
+        }
+        assert_eq!(by_mode(&gateway, "ann"), expected, "{files}");
+    }
+}

@@ -1,49 +1,84 @@
-//! Certificate revocation lists (RFC 5280 §5). What a list names is revoked. That a certificate is missing proves
-//! something only while the list is current, and if it is the complete one for that certificate.
+//! Certificate revocation lists (RFC 5280 §6.3). What a list names is revoked. That a certificate is missing proves
+//! something only once current lists with it in their scope cover all reasons for a revocation.
+//! webpki's check does not fit: it refuses lists and certificates of version 1, which OpenSSL makes unless told otherwise.
 
 use super::{
     der::is_signed_by,
-    ocsp::{Status, http_url},
+    ocsp::{CLOCKS_DIFFER_MAX_S, Status, http_url},
 };
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject as _};
 use std::collections::HashSet;
 use x509_parser::{
+    asn1_rs::FromDer as _,
     certificate::X509Certificate,
-    extensions::{DistributionPointName, ParsedExtension},
+    extensions::{CRLDistributionPoint, DistributionPointName, GeneralName, ParsedExtension, ReasonFlags},
     oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR,
     revocation_list::CertificateRevocationList,
+    x509::ReasonCode,
 };
+
+/// A bit for each. The lowest is unused.
+const ALL_REASONS: u16 = 0x1fe;
 
 pub(super) struct RevocationList {
     /// The name, in DER.
     issuer: Vec<u8>,
     serials: HashSet<Box<[u8]>>,
-    /// When the next list is due, in seconds since 1970.
+    /// When it was made and when the next one is due, in seconds since 1970.
+    from_s: i64,
     until_s: i64,
-    /// `None` if it has all revoked certificates of the CA. Else only those that name one of these URLs.
-    part: Option<Vec<String>>,
+    /// The error says why it clears no certificate.
+    scope: Result<Scope, &'static str>,
 }
 
-/// The first list with HTTP that a certificate names.
-pub(super) fn distribution_point(certificate: &X509Certificate<'_>) -> Option<String> {
-    let points = certificate
-        .extensions()
-        .iter()
-        .filter_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::CRLDistributionPoints(points) => Some(&points.points),
-            _ => None,
-        });
-    let names = points
-        .flatten()
-        .filter_map(|point| point.distribution_point.as_ref());
-    names.flat_map(urls).next()
+/// For what a list is complete.
+#[derive(Default)]
+struct Scope {
+    lacks_clients: bool,
+    lacks_authorities: bool,
+    /// Only for certificates with a distribution point of one of these names.
+    names: Option<Vec<String>>,
+    reasons: Option<ReasonFlags>,
 }
 
-fn urls(name: &DistributionPointName<'_>) -> Vec<String> {
-    match name {
-        DistributionPointName::FullName(names) => names.iter().filter_map(http_url).collect(),
-        DistributionPointName::NameRelativeToCRLIssuer(_) => Vec::new(),
+/// What the lists so far have ruled out for one certificate.
+#[derive(Default)]
+pub(super) struct Coverage {
+    reasons: u16,
+    until_s: Option<i64>,
+}
+
+/// The lists with HTTP that a certificate names.
+pub(super) fn list_urls(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let points = distribution_points(certificate).iter();
+    let names = points.filter_map(|point| point.distribution_point.as_ref());
+    names.flat_map(full_names).filter_map(http_url).collect()
+}
+
+pub(super) fn distribution_points<'a>(
+    certificate: &'a X509Certificate<'_>,
+) -> &'a [CRLDistributionPoint<'a>] {
+    for extension in certificate.extensions() {
+        if let ParsedExtension::CRLDistributionPoints(points) = extension.parsed_extension() {
+            return &points.points;
+        }
     }
+    &[]
+}
+
+fn full_names<'a>(name: &'a DistributionPointName<'_>) -> &'a [GeneralName<'a>] {
+    match name {
+        DistributionPointName::FullName(names) => names,
+        DistributionPointName::NameRelativeToCRLIssuer(_) => &[],
+    }
+}
+
+/// The names in a form that can be kept and compared.
+fn texts(name: &DistributionPointName<'_>) -> Vec<String> {
+    let names = full_names(name)
+        .iter()
+        .filter(|name| matches!(name, GeneralName::URI(_) | GeneralName::DirectoryName(_)));
+    names.map(ToString::to_string).collect()
 }
 
 impl RevocationList {
@@ -51,7 +86,12 @@ impl RevocationList {
     pub fn all_of_pem(text: &str) -> Result<Vec<Self>, &'static str> {
         let text = troop_text::pem(text);
         let blocks = CertificateRevocationListDer::pem_slice_iter(text.as_bytes());
-        let lists: Option<Vec<_>> = blocks.map(|block| RevocationList::parse(&block.ok()?)).collect();
+        let parse = |der: &[u8]| {
+            Some(RevocationList::of(
+                &CertificateRevocationList::from_der(der).ok()?.1,
+            ))
+        };
+        let lists: Option<Vec<_>> = blocks.map(|block| parse(&block.ok()?)).collect();
         lists
             .filter(|lists| !lists.is_empty())
             .ok_or("not revocation lists in PEM")
@@ -59,68 +99,128 @@ impl RevocationList {
 
     /// In DER or PEM.
     pub fn downloaded(bytes: &[u8], issuer: &X509Certificate<'_>) -> Result<Self, &'static str> {
-        let decoded = bytes.trim_ascii_start().starts_with(b"-----");
-        let decoded = decoded
-            .then(|| CertificateRevocationListDer::from_pem_slice(bytes).ok())
-            .flatten();
+        let decoded = CertificateRevocationListDer::from_pem_slice(bytes).ok();
         let der = decoded.as_deref().unwrap_or(bytes);
-        if !is_signed_by(der, issuer) {
+        let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|_| "the list is malformed")?;
+        if !is_signed_by(parsed.as_raw(), issuer) {
             return Err("it is not a list that the CA has signed");
         }
-        RevocationList::parse(der).ok_or("the list is malformed")
+        let mut list = RevocationList::of(&parsed);
+        if !issuer
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()))
+        {
+            list.scope = Err("the key usage of the CA lacks cRLSign");
+        }
+        Ok(list)
     }
 
-    fn parse(der: &[u8]) -> Option<Self> {
-        let (_, list) = x509_parser::parse_x509_crl(der).ok()?;
-        let serials = list
-            .iter_revoked_certificates()
-            .map(|entry| entry.raw_serial().into());
-        Some(RevocationList {
+    fn of(list: &CertificateRevocationList<'_>) -> Self {
+        let revoked = list.iter_revoked_certificates().filter(|entry| {
+            entry
+                .reason_code()
+                .is_none_or(|(_, code)| code != ReasonCode::RemoveFromCRL)
+        });
+        RevocationList {
             issuer: list.issuer().as_raw().to_vec(),
-            serials: serials.collect(),
+            serials: revoked.map(|entry| entry.raw_serial().into()).collect(),
+            from_s: list.last_update().timestamp(),
             until_s: list.next_update().map_or(i64::MAX, |time| time.timestamp()),
-            part: part(&list),
-        })
+            scope: Scope::of(list),
+        }
     }
 
     pub fn is_current(&self, now_s: i64) -> bool {
-        now_s <= self.until_s
+        (self.from_s - CLOCKS_DIFFER_MAX_S..=self.until_s).contains(&now_s)
     }
 
-    /// The error says why the status stays unknown.
-    pub fn status(&self, certificate: &X509Certificate<'_>, now_s: i64) -> Result<Status, &'static str> {
-        let is_own_part =
-            |urls: &Vec<String>| distribution_point(certificate).is_some_and(|own| urls.contains(&own));
-        if self.issuer != certificate.issuer().as_raw() {
-            Err("the list is of another CA")
-        } else if self.serials.contains(certificate.raw_serial()) {
-            Ok(Status::Revoked)
-        } else if !self.is_current(now_s) {
-            Err("the list has expired")
-        } else if !self.part.as_ref().is_none_or(is_own_part) {
-            Err("the list is not the complete one for the certificate")
-        } else {
-            Ok(Status::Good(self.until_s))
+    pub fn has_issuer_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        self.issuer == certificate.issuer().as_raw()
+    }
+
+    /// `url` is where it was downloaded. The error says why the status stays unknown.
+    pub fn status(
+        &self,
+        certificate: &X509Certificate<'_>,
+        url: Option<&str>,
+        coverage: &mut Coverage,
+        now_s: i64,
+    ) -> Result<Status, &'static str> {
+        if !self.has_issuer_of(certificate) {
+            return Err("the list is of another CA");
+        }
+        if self.serials.contains(certificate.raw_serial()) {
+            return Ok(Status::Revoked);
+        }
+        if !self.is_current(now_s) {
+            return Err("the list has expired, or is not valid yet");
+        }
+        let scope = self.scope.as_ref().map_err(|reason| *reason)?;
+        let until_s = self.until_s.min(coverage.until_s.unwrap_or(i64::MAX));
+        coverage.reasons |= scope.reasons_for(certificate, url);
+        coverage.until_s = Some(until_s);
+        match coverage.reasons {
+            ALL_REASONS => Ok(Status::Good(until_s)),
+            _ => Err("the list is not the complete one for the certificate"),
         }
     }
 }
 
-fn part(list: &CertificateRevocationList<'_>) -> Option<Vec<String>> {
-    let mut part = None;
-    for extension in list.extensions() {
-        match extension.parsed_extension() {
-            ParsedExtension::IssuingDistributionPoint(point) => {
-                let is_of_others = point.only_contains_ca_certs || point.only_contains_attribute_certs;
-                if is_of_others || point.indirect_crl || point.only_some_reasons.is_some() {
-                    return Some(Vec::new());
-                }
-                part = point.distribution_point.as_ref().map(urls);
-            }
-            _ if extension.critical || extension.oid == OID_X509_EXT_DELTA_CRL_INDICATOR => {
-                return Some(Vec::new());
-            }
-            _ => {}
+impl Scope {
+    fn of(list: &CertificateRevocationList<'_>) -> Result<Self, &'static str> {
+        let mut scope = Scope::default();
+        let mut of_entries = list
+            .iter_revoked_certificates()
+            .flat_map(|entry| entry.extensions());
+        if of_entries.any(|extension| extension.critical) {
+            return Err("an entry of the list has a critical extension");
         }
+        for extension in list.extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::IssuingDistributionPoint(point) => {
+                    scope = Scope {
+                        lacks_clients: point.only_contains_ca_certs || point.only_contains_attribute_certs,
+                        lacks_authorities: point.only_contains_user_certs
+                            || point.only_contains_attribute_certs,
+                        names: point.distribution_point.as_ref().map(texts),
+                        reasons: point.only_some_reasons.clone(),
+                    };
+                }
+                _ if extension.oid == OID_X509_EXT_DELTA_CRL_INDICATOR => return Err("it is a delta list"),
+                _ if extension.critical => return Err("the list has an unknown critical extension"),
+                _ => {}
+            }
+        }
+        Ok(scope)
     }
-    part
+
+    /// Those for which the list would name the certificate.
+    fn reasons_for(&self, certificate: &X509Certificate<'_>, url: Option<&str>) -> u16 {
+        let is_lacking = if certificate.is_ca() {
+            self.lacks_authorities
+        } else {
+            self.lacks_clients
+        };
+        if is_lacking {
+            return 0;
+        }
+        let bits = |reasons: &Option<ReasonFlags>| {
+            reasons
+                .as_ref()
+                .map_or(ALL_REASONS, |own| own.flags & ALL_REASONS)
+        };
+        let names = match (&self.names, url) {
+            (Some(names), _) => names.clone(),
+            (None, Some(url)) => vec![GeneralName::URI(url).to_string()],
+            (None, None) => return bits(&self.reasons),
+        };
+        let points = distribution_points(certificate).iter().filter(|point| {
+            point
+                .distribution_point
+                .iter()
+                .flat_map(texts)
+                .any(|name| names.contains(&name))
+        });
+        bits(&self.reasons) & points.fold(0_u16, |all, point| all | bits(&point.reasons))
+    }
 }

@@ -24,8 +24,8 @@ use x509_parser::{
 /// For the issuer's name and key: the only hash that all responders know.
 const SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 
-/// How much the clocks of node and responder may differ. OpenSSL allows the same.
-const CLOCKS_DIFFER_MAX_S: i64 = 300;
+/// How much the clocks of node and CA may differ. OpenSSL allows the same.
+pub(super) const CLOCKS_DIFFER_MAX_S: i64 = 300;
 
 /// For a response that names no end. Without one, a recorded "good" would hold for ever.
 const AGE_MAX_S: i64 = 3_600;
@@ -42,8 +42,8 @@ pub(super) enum Status {
 /// Which certificate is meant.
 pub(super) struct Question(CertId);
 
-/// The first responder with HTTP that a certificate names.
-pub(super) fn responder(certificate: &X509Certificate<'_>) -> Option<String> {
+/// The responders with HTTP that a certificate names.
+pub(super) fn responders(certificate: &X509Certificate<'_>) -> Vec<String> {
     let accesses =
         certificate
             .extensions()
@@ -55,16 +55,15 @@ pub(super) fn responder(certificate: &X509Certificate<'_>) -> Option<String> {
     let own = accesses
         .flatten()
         .filter(|access| access.access_method == OID_PKIX_ACCESS_DESCRIPTOR_OCSP);
-    own.map(|access| &access.access_location).find_map(http_url)
+    own.map(|access| &access.access_location)
+        .filter_map(http_url)
+        .collect()
 }
 
 pub(super) fn http_url(name: &GeneralName<'_>) -> Option<String> {
-    match name {
-        GeneralName::URI(url) if url.starts_with("http://") || url.starts_with("https://") => {
-            Some((*url).to_owned())
-        }
-        _ => None,
-    }
+    let GeneralName::URI(url) = name else { return None };
+    let scheme = url.split_once("://")?.0.to_ascii_lowercase();
+    matches!(&*scheme, "http" | "https").then(|| (*url).to_owned())
 }
 
 impl Question {

@@ -1,18 +1,18 @@
-//! Whether a verified certificate is revoked: by the configured lists, then by its OCSP responder, then by the list
+//! Whether a verified certificate is revoked: by the configured lists, then by its OCSP responders, then by the lists
 //! that it names. The calls run in the background, and all requests with one certificate wait for the same ones.
 //! A certificate that was revoked stays so until a server says otherwise.
 
 use super::{
-    crl::{RevocationList, distribution_point},
+    crl::{Coverage, RevocationList, list_urls},
     der,
-    ocsp::{Question, Status, responder},
+    ocsp::{Question, Status, responders},
 };
 use bytes::Bytes;
 use http::{Request, StatusCode, header::CONTENT_TYPE, request::Builder};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
-use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
+use troop_client::{HttpClient, HttpProxy, Proxies, Reuse, Trust};
 use troop_plugin_api::{BackgroundTasks, Misconfigured};
 use troop_plugins_shared::{
     config::wrong,
@@ -30,6 +30,9 @@ const OCSP_MAX_BYTES: usize = 64 * 1024;
 
 /// With `STRICT` an unknown status refuses the client, so the servers are asked again soon.
 const STRICT_RETRY_S: u64 = 5;
+
+/// Responders, and lists, that are tried for one certificate. Each may take `http_timeout`.
+const SERVERS_MAX: usize = 4;
 
 const REVOKED: &str = "it is revoked";
 const STOPPING: &str = "the node is stopping";
@@ -198,29 +201,33 @@ impl Revocation {
     }
 
     async fn status(self: &Arc<Self>, own: &X509Certificate<'_>, issuer: &[u8]) -> Result<Status, String> {
-        let mut configured = None;
-        for list in &self.own_lists {
-            match list.status(own, now()) {
+        let mut configured = Err("it names no OCSP responder and no list with HTTP");
+        let mut coverage = Coverage::default();
+        for list in self.own_lists.iter().filter(|list| list.has_issuer_of(own)) {
+            match list.status(own, None, &mut coverage, now()) {
                 Ok(Status::Revoked) => return Ok(Status::Revoked),
-                status => configured = configured.or(status.ok()),
+                status => configured = configured.or(status),
             }
         }
-        let (mut reasons, asks) = (Vec::new(), self.mode != Mode::Skip);
-        if let Some(url) = responder(own).filter(|_| asks) {
+        let servers_max = if self.mode == Mode::Skip { 0 } else { SERVERS_MAX };
+        let mut reasons = Vec::new();
+        for url in responders(own).into_iter().take(servers_max) {
             match self.ask_responder(&url, own, issuer).await {
                 Ok(status) => return Ok(status),
                 Err(reason) => reasons.push(format!("OCSP: {reason}")),
             }
         }
-        if let Some(url) = distribution_point(own).filter(|_| asks) {
-            let list = self.list(url, issuer).await;
-            match list.and_then(|list| Ok(list.status(own, now())?)) {
+        // Anew, because the configured lists may be older than any of these.
+        let mut coverage = Coverage::default();
+        for url in list_urls(own).into_iter().take(servers_max) {
+            let list = self.list(url.clone(), issuer).await;
+            match list.and_then(|list| Ok(list.status(own, Some(&url), &mut coverage, now())?)) {
                 Ok(status) => return Ok(status),
                 Err(reason) => reasons.push(format!("CRL: {reason}")),
             }
         }
         if reasons.is_empty() {
-            return configured.ok_or_else(|| "it names no OCSP responder and no list".to_owned());
+            return configured.map_err(str::to_owned);
         }
         let (reason, serial) = (reasons.join("; "), own.raw_serial_as_string());
         tracing::warn!(
@@ -230,7 +237,7 @@ impl Revocation {
             "revocation of a client certificate cannot be checked"
         );
         troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
-        configured.ok_or(reason)
+        configured.map_err(|_| reason)
     }
 
     async fn ask_responder(
@@ -293,7 +300,7 @@ fn now() -> i64 {
 async fn fetch(client: &HttpClient, request: Builder, body: Bytes) -> Result<Bytes, String> {
     let request = request.body(body).map_err(|_| "the URL is malformed")?;
     let response = client
-        .send_repeatable(request)
+        .send_following(&[301, 302, 303, 307, 308], request, Reuse::Repeatable)
         .await
         .map_err(|error| error.to_string())?;
     match response.status() {
