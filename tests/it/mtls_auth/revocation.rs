@@ -1,6 +1,6 @@
 //! Revoked certificates: OCSP, downloaded and configured lists, and servers that fail.
 
-use super::Gateway;
+use super::{Gateway, pki::OF_CA};
 use crate::one_route::wait_logged;
 use serde_json::json;
 use std::{
@@ -213,5 +213,49 @@ fn lists_are_tried_until_they_cover_the_certificate() {
             pki.write("all", pki.list("root"));
         }
         assert_eq!(by_mode(&gateway, "ann"), expected, "{files}");
+    }
+}
+
+#[test]
+fn a_revoked_intermediate_authority_refuses_its_clients() {
+    let gateway = with_modes();
+    let (pki, server) = (&gateway.pki, list_server(&gateway));
+    let point = |file: &str| format!("crlDistributionPoints=URI:http://{}/{file}", server.address());
+    let clients = [
+        ("ann", point("all")),
+        ("bob", point("all")),
+        ("cy", point("down")),
+        ("dan", String::new()),
+    ];
+    for (name, extension) in &clients {
+        let (authority, file) = (format!("{name}-ca"), format!("{name}.pem"));
+        pki.issue(&authority, "root", &format!("{OF_CA}\n{extension}"));
+        pki.issue(name, &authority, &point(&authority));
+        pki.write(&authority, pki.list(&authority));
+        pki.write(&file, pki.read(&file) + &pki.read(&format!("{authority}.pem")));
+    }
+    pki.index("revoke", "bob-ca");
+    pki.write("all", pki.list("root"));
+    assert_eq!(
+        clients.map(|(name, _)| by_mode(&gateway, name)),
+        [GOOD, REVOKED, UNKNOWN, GOOD]
+    );
+
+    pki.index("revoke", "dan-ca");
+    let (list, authorities) = (
+        pki.list("root"),
+        ["ann-ca", "dan-ca"].map(|name| gateway.upload(name)),
+    );
+    gateway.protect("whole", json!({"revocation_check_mode": "STRICT", "crl": list}));
+    gateway.protect(
+        "partial",
+        json!({"ca_certificates": authorities, "allow_partial_chain": true, "crl": list}),
+    );
+    for route in ["whole", "partial"] {
+        assert_eq!(
+            ["ann", "dan"].map(|client| gateway.status(route, client)),
+            [200, 401],
+            "{route}"
+        );
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct Rules {
 pub(super) struct Chain {
     /// The configured CAs in it, the nearest first.
     pub authorities: Vec<Uuid>,
-    /// The certificate of the CA that signed the client's.
-    pub issuer: Vec<u8>,
+    /// The certificates of the CAs, from the one that signed the client's to the trusted one.
+    pub issuers: Vec<Vec<u8>>,
     /// When its first certificate expires, in seconds since 1970.
     pub ends_s: i64,
 }
@@ -119,7 +119,7 @@ pub(super) fn verify(
     Ok(Chain {
         authorities: path.iter().filter_map(configured_id).collect(),
         ends_s: ends.min().unwrap_or_default(),
-        issuer: path.first().cloned().unwrap_or_default(),
+        issuers: path,
     })
 }
 

@@ -142,7 +142,7 @@ impl CertificateCheck {
             Err(invalid) => return self.not_verified(exchange, own, &invalid),
         };
         let Verified { chain, subject, user } = &*verified;
-        if let Err(reason) = self.revocation.check(own, &chain.issuer).await {
+        if let Err(reason) = self.revocation.check(own, &chain.issuers).await {
             return self.not_verified(exchange, own, &Invalid::new(&reason));
         }
         self.check_subject(&subject.name)?;

@@ -1,9 +1,9 @@
-//! Whether a verified certificate is revoked: by the configured lists, then by its OCSP responders, then by the lists
+//! Whether a certificate of a verified chain is revoked: by the configured lists, then by the OCSP responders and lists
 //! that it names. The calls run in the background, and all requests with one certificate wait for the same ones.
 //! A certificate that was revoked stays so until a server says otherwise.
 
 use super::{
-    crl::{Coverage, RevocationList, list_urls},
+    crl::{Coverage, RevocationList, distribution_points, list_urls},
     der,
     ocsp::{Question, Status, responders},
 };
@@ -56,6 +56,15 @@ enum Mode {
     Skip,
     IgnoreCaError,
     Strict,
+}
+
+/// Where a certificate is in its chain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Client,
+    Intermediate,
+    /// The last. Its issuer's key is not known, so only configured lists can revoke it.
+    Trusted,
 }
 
 /// Of all instances.
@@ -131,24 +140,51 @@ impl Revocation {
     }
 
     /// The error says why the certificate is refused.
-    pub async fn check(self: &Arc<Self>, certificate: &[u8], issuer: &[u8]) -> Result<(), String> {
+    pub async fn check(self: &Arc<Self>, certificate: &[u8], issuers: &[Vec<u8>]) -> Result<(), String> {
         if self.mode == Mode::Skip && self.own_lists.is_empty() {
             return Ok(());
         }
+        // From the top, so that no server is called which a revoked CA has named.
+        for (at, authority) in issuers.iter().enumerate().rev() {
+            let (place, issuer) = match issuers.get(at + 1) {
+                Some(issuer) => (Place::Intermediate, issuer),
+                None if self.own_lists.is_empty() => continue,
+                None => (Place::Trusted, authority),
+            };
+            let checked = self.check_one(place, authority, issuer).await;
+            checked.map_err(|reason| format!("a CA of its chain is refused: {reason}"))?;
+        }
+        let issuer = issuers.first().ok_or("it has no issuer")?;
+        self.check_one(Place::Client, certificate, issuer).await
+    }
+
+    async fn check_one(
+        self: &Arc<Self>,
+        place: Place,
+        certificate: &[u8],
+        issuer: &[u8],
+    ) -> Result<(), String> {
         let key = self
             .caches
             .statuses
-            .hash_bytes("status", [&self.salt[..], certificate]);
+            .hash_bytes("status", [&self.salt[..], &[place as u8][..], certificate]);
         let cached = self.caches.statuses.get(key).map(|entry| entry.value.clone());
         let known = match cached {
             Some(known) if now_s() < known.until_s => known,
             before => {
+                let was_unknown = before
+                    .as_ref()
+                    .is_some_and(|known| matches!(known.finding, Finding::Unknown(_)));
                 let begin =
-                    || Some(Arc::clone(self).find(key, certificate.to_vec(), issuer.to_vec(), before));
+                    || Some(Arc::clone(self).find(key, place, certificate.to_vec(), issuer.to_vec(), before));
                 let call = self
                     .checks
                     .join("certificate revocation", key, begin)
                     .ok_or(STOPPING)?;
+                // All clients of a CA would wait again and again for a server that stays silent.
+                if was_unknown && place == Place::Intermediate && self.mode != Mode::Strict {
+                    return Ok(());
+                }
                 call.result().await.ok_or(STOPPING)?
             }
         };
@@ -164,13 +200,14 @@ impl Revocation {
     async fn find(
         self: Arc<Self>,
         key: SecretHash,
+        place: Place,
         own: Vec<u8>,
         issuer: Vec<u8>,
         before: Option<Known>,
     ) -> Known {
         let (status, expires_s) = match der::certificate(&own) {
             Some(own) => (
-                self.status(&own, &issuer).await,
+                self.status(place, &own, &issuer).await,
                 own.validity().not_after.timestamp(),
             ),
             None => (Err("it is malformed".to_owned()), 0),
@@ -193,6 +230,7 @@ impl Revocation {
         };
         let kept_until_s = match finding {
             Finding::Revoked => expires_s.unsigned_abs(),
+            Finding::Unknown(_) if place == Place::Intermediate => expires_s.unsigned_abs(),
             Finding::Good | Finding::Unknown(_) => until_s,
         };
         let known = Known { finding, until_s };
@@ -200,7 +238,15 @@ impl Revocation {
         known
     }
 
-    async fn status(self: &Arc<Self>, own: &X509Certificate<'_>, issuer: &[u8]) -> Result<Status, String> {
+    async fn status(
+        self: &Arc<Self>,
+        place: Place,
+        own: &X509Certificate<'_>,
+        issuer: &[u8],
+    ) -> Result<Status, String> {
+        if !self.is_revocable(place, own) {
+            return Ok(Status::Good(i64::MAX));
+        }
         let mut configured = Err("it names no OCSP responder and no list with HTTP");
         let mut coverage = Coverage::default();
         for list in self.own_lists.iter().filter(|list| list.has_issuer_of(own)) {
@@ -208,6 +254,9 @@ impl Revocation {
                 Ok(Status::Revoked) => return Ok(Status::Revoked),
                 status => configured = configured.or(status),
             }
+        }
+        if place == Place::Trusted {
+            return Ok(Status::Good(i64::MAX));
         }
         let servers_max = if self.mode == Mode::Skip { 0 } else { SERVERS_MAX };
         let mut reasons = Vec::new();
@@ -238,6 +287,19 @@ impl Revocation {
         );
         troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
         configured.map_err(|_| reason)
+    }
+
+    /// Many private roots publish nothing about their intermediate CAs.
+    fn is_revocable(&self, place: Place, own: &X509Certificate<'_>) -> bool {
+        match place {
+            Place::Client => true,
+            Place::Intermediate => {
+                self.own_lists.iter().any(|list| list.has_issuer_of(own))
+                    || !responders(own).is_empty()
+                    || !distribution_points(own).is_empty()
+            }
+            Place::Trusted => own.subject().as_raw() != own.issuer().as_raw(),
+        }
     }
 
     async fn ask_responder(
