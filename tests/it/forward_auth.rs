@@ -65,7 +65,7 @@ fn get(target: &str, authorization: &str) -> Request {
 fn the_authorizer_gets_the_request_as_it_is_served_and_no_claims_of_the_client() {
     let (origin, authorizer, node) = (Origin::start("origin"), authorizer(), Node::single(&[]));
     let url = format!("http://{}/auth?u=$request_uri&g=1", authorizer.address());
-    let config = json!({"url": url, "extra_headers": {"X-Key": "k"}});
+    let config = json!({"url": url, "extra_headers": {"X-Key": "k"}, "trust_forward_header": true});
     protect(&node, "r", &origin, authorizer.address(), config);
     let mut request = Request::new("POST", "/public/../r/%61%20b?x=1&g=2").body("data");
     for (name, value) in [
@@ -116,6 +116,38 @@ fn the_authorizer_gets_the_request_as_it_is_served_and_no_claims_of_the_client()
     node.proxy(&put.clone().body("larger")).expecting(413);
     node.proxy(&put.header("Transfer-Encoding", "chunked").body("larger"))
         .expecting(413);
+}
+
+#[test]
+fn a_trusted_proxy_decides_scheme_and_port_and_the_rest_only_if_configured() {
+    let (origin, authorizer) = (Origin::start("origin"), authorizer());
+    let node = Node::single(&[("trusted_ips", "127.0.0.1")]);
+    let names = ["proto", "port", "host", "uri", "prefix", "for"].map(|name| format!("x-forwarded-{name}"));
+    let sent = ["https", "444", "shop.test", "/p/x", "/p", "192.0.2.1"];
+    for (route, expected, url) in [
+        (
+            "own",
+            "https|444|inner.test|/own||127.0.0.1",
+            "https://inner.test/own",
+        ),
+        (
+            "all",
+            "https|444|shop.test|/p/x|/p|192.0.2.1, 127.0.0.1",
+            "https://shop.test/all",
+        ),
+    ] {
+        let config = json!({"trust_forward_header": route == "all"});
+        protect(&node, route, &origin, authorizer.address(), config);
+        let mut request = get(&format!("/{route}"), "ann").header("Host", "inner.test");
+        for (name, value) in names.iter().zip(sent) {
+            request = request.header(name, value);
+        }
+        node.proxy(&request).expecting(200);
+        let call = authorizer.requests().pop().expect("a call");
+        let told = names.each_ref().map(|name| call.header(name).unwrap_or_default());
+        assert_eq!(told.join("|"), expected);
+        assert_eq!(call.header("x-original-url"), Some(url));
+    }
 }
 
 #[test]

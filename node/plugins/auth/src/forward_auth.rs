@@ -17,7 +17,10 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .summary("Another server decides who may pass.")
     .level(4)
     .properties(&[Property::ProtectsByBody])
-    .fields(&[("response_headers_regex", Meaning::Pattern)]);
+    .fields(&[
+        ("response_headers_regex", Meaning::Pattern),
+        ("trust_forward_header", Meaning::Level5),
+    ]);
 
 pub struct ForwardAuth;
 
@@ -71,6 +74,13 @@ fn call_fields() -> Vec<(&'static str, Field)> {
         (
             "preserve_method",
             flag(false).describe("Whether the call has the method of the request instead."),
+        ),
+        (
+            "trust_forward_header",
+            Field::boolean()
+                .default(false)
+                .unlisted()
+                .describe("Whether the authorizer gets the `X-Forwarded-*` of a proxy in `trusted_ips`."),
         ),
         (
             "request_headers",

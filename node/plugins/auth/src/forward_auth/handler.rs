@@ -28,6 +28,7 @@ pub(super) struct Config {
     url: String,
     method: String,
     preserve_method: bool,
+    trust_forward_header: Option<bool>,
     request_headers: Vec<String>,
     extra_headers: Option<BTreeMap<String, String>>,
     forward_body: bool,
@@ -54,6 +55,7 @@ pub(super) struct Authorizer {
     url: UrlTemplate,
     /// `None` for that of the request.
     method: Option<Method>,
+    trusts_forwarded: bool,
     /// Empty for all.
     request_headers: Vec<HeaderName>,
     extra_headers: HeaderMap,
@@ -103,6 +105,7 @@ impl Authorizer {
             client,
             url: UrlTemplate::of_authorizer(&config.url).map_err(|reason| wrong("url", &reason))?,
             method: (!config.preserve_method).then_some(method),
+            trusts_forwarded: config.trust_forward_header == Some(true),
             response_headers: AuthorizerHeaders::new(response_headers, &request_headers),
             request_headers,
             extra_headers,
@@ -118,7 +121,7 @@ impl Authorizer {
 
     async fn authorize(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         let body = self.body(exchange).await?;
-        let original = OriginalRequest::of(exchange);
+        let original = OriginalRequest::of(exchange, self.trusts_forwarded);
         let call = self.call(exchange, &original, body)?;
         let response = self.client.exchange(call, Reuse::Repeatable).await;
         let Received { head, body, .. } = response.map_err(failed)?;
@@ -192,6 +195,7 @@ impl Authorizer {
                     headers.insert(name, value);
                 }
             }
+            headers.extend(original.forwarded.clone());
             headers.extend(self.extra_headers.clone());
         }
         call.body(body)

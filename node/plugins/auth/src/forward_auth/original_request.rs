@@ -1,7 +1,8 @@
 //! What the authorizer is told about a request, in the headers of Traefik and of ingress-nginx. All of it is what the
-//! gateway knows: a client cannot claim another address, host, path or method.
+//! gateway knows or a trusted proxy says: a client cannot claim another address, host, path or method.
 
 use crate::openid::request_facts::is_https;
+use http::{HeaderMap, HeaderName, HeaderValue, uri::Authority};
 use percent_encoding::utf8_percent_encode;
 use troop_plugin_api::{Exchange, is_same_field};
 use troop_plugins_shared::forwarded_request;
@@ -19,7 +20,7 @@ const CLAIMS: [&str; 5] = [
 pub(super) struct OriginalRequest {
     pub method: String,
     pub scheme: &'static str,
-    /// By which the route was found.
+    /// By which the route was found, unless a proxy is believed.
     pub host: String,
     /// With the port, if the client named one.
     pub authority: String,
@@ -27,6 +28,8 @@ pub(super) struct OriginalRequest {
     pub uri: String,
     pub address: String,
     pub id: String,
+    /// Those headers of a proxy that are believed. They replace our own.
+    pub forwarded: HeaderMap,
 }
 
 /// Whether a header of the client would pass for the gateway's word.
@@ -39,11 +42,20 @@ pub(super) fn is_claim(name: &str) -> bool {
 }
 
 impl OriginalRequest {
-    pub fn of(exchange: &Exchange<'_>) -> Self {
+    pub fn of(exchange: &Exchange<'_>, trusts_forwarded: bool) -> Self {
         let (info, request) = (&exchange.info, &exchange.request);
         let port = match request.arrived().first("host").map(String::from_utf8_lossy) {
             Some(host) => host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()),
             None => Some(info.published_port).filter(|port| ![0, 80, 443].contains(port)),
+        };
+        let forwarded = of_trusted_proxy(exchange, trusts_forwarded);
+        let public = forwarded.get("x-forwarded-host").and_then(|hosts| {
+            let first = hosts.to_str().ok()?.split(',').next()?;
+            first.trim().parse::<Authority>().ok()
+        });
+        let (host, port) = match &public {
+            Some(public) => (public.host(), public.port_u16()),
+            None => (info.host, port),
         };
         let mut uri = forwarded_request::path(exchange);
         if !request.query().is_empty() {
@@ -53,14 +65,12 @@ impl OriginalRequest {
         OriginalRequest {
             method: request.method().to_owned(),
             scheme: if is_https(exchange) { "https" } else { "http" },
-            host: info.host.to_owned(),
-            authority: port.map_or_else(
-                || info.host.to_owned(),
-                |port: u16| format!("{}:{port}", info.host),
-            ),
+            host: host.to_owned(),
+            authority: port.map_or_else(|| host.to_owned(), |port: u16| format!("{host}:{port}")),
             uri,
             address: info.client.address.to_string(),
             id: info.request_id.to_owned(),
+            forwarded,
         }
     }
 
@@ -86,4 +96,30 @@ impl OriginalRequest {
             ("x-kong-request-id", self.id.clone()),
         ]
     }
+}
+
+/// Only the port unless `trusts_all`: many load balancers pass on a host, path or method that their client claims.
+fn of_trusted_proxy(exchange: &Exchange<'_>, trusts_all: bool) -> HeaderMap {
+    let (mut headers, mut addresses) = (HeaderMap::new(), String::new());
+    if !exchange.info.peer.is_trusted {
+        return headers;
+    }
+    forwarded_request::each_header(exchange, &mut |name, value| {
+        let is_believed = name == "x-forwarded-port" || (trusts_all && name.starts_with("x-forwarded-"));
+        if !is_believed || value.is_empty() {
+            return;
+        }
+        if name == "x-forwarded-for" {
+            addresses.push_str(&String::from_utf8_lossy(value));
+            addresses.push_str(", ");
+        } else if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value)) {
+            headers.append(name, value);
+        }
+    });
+    if !addresses.is_empty()
+        && let Ok(all) = HeaderValue::try_from(format!("{addresses}{}", exchange.info.peer.address))
+    {
+        headers.insert("x-forwarded-for", all);
+    }
+    headers
 }
