@@ -214,6 +214,14 @@ fn lists_are_tried_until_they_cover_the_certificate() {
         }
         assert_eq!(by_mode(&gateway, "ann"), expected, "{files}");
     }
+
+    // An older list in the configuration does not undo a revocation.
+    gateway.protect("older", json!({"crl": pki.list("root"), "cert_cache_ttl": 0}));
+    pki.index("revoke", "ann");
+    for list in [pki.list("root"), String::new()] {
+        pki.write("keys", list);
+        assert_eq!(gateway.status("older", "ann"), 401);
+    }
 }
 
 #[test]

@@ -205,14 +205,14 @@ impl Revocation {
         issuer: Vec<u8>,
         before: Option<Known>,
     ) -> Known {
+        let was_revoked = before.is_some_and(|before| matches!(before.finding, Finding::Revoked));
         let (status, expires_s) = match der::certificate(&own) {
             Some(own) => (
-                self.status(place, &own, &issuer).await,
+                self.status(place, &own, &issuer, was_revoked).await,
                 own.validity().not_after.timestamp(),
             ),
             None => (Err("it is malformed".to_owned()), 0),
         };
-        let was_revoked = before.is_some_and(|before| matches!(before.finding, Finding::Revoked));
         let mut until_s = now_s() + self.ttl_s;
         let finding = match status {
             Ok(Status::Good(end_s)) => {
@@ -243,6 +243,7 @@ impl Revocation {
         place: Place,
         own: &X509Certificate<'_>,
         issuer: &[u8],
+        was_revoked: bool,
     ) -> Result<Status, String> {
         if !self.is_revocable(place, own) {
             return Ok(Status::Good(i64::MAX));
@@ -286,7 +287,7 @@ impl Revocation {
             "revocation of a client certificate cannot be checked"
         );
         troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
-        configured.map_err(|_| reason)
+        configured.ok().filter(|_| !was_revoked).ok_or(reason)
     }
 
     /// Many private roots publish nothing about their intermediate CAs.
