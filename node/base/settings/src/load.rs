@@ -317,6 +317,7 @@ impl Layers {
             };
             written_at.push(origin);
         }
+        self.documents_as_in_kong(&mut settings, &mut written_at);
         if !settings.vaults.unsupported.is_empty() {
             let names = settings.vaults.unsupported.join(", ");
             self.warnings.push(format!(

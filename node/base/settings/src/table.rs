@@ -230,6 +230,7 @@ settings! {
         /// validated before anything starts and applied before the proxy listens. Without `database = off` it
         /// is applied only while the cluster has no configuration. A relative path starts in the working
         /// directory. See [Starting from a file](../guides/declarative.md#starting-from-a-file).
+        /// Beside Postgres, Kong's variable and `kong.conf` do not set it.
         declarative_config: Option<PathBuf> = "", kong "declarative_config";
         /// The text of such a file, if `declarative_config` is not set.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;

@@ -1,11 +1,37 @@
 //! Values that were written for Kong are read as leniently as there, with a warning.
 
 use super::Layers;
+use crate::choice::Database;
 use crate::error::SettingOrigin;
-use crate::table::Setting;
+use crate::table::{Setting, Settings, table};
 use crate::tls::without_old_versions;
 
 impl Layers {
+    /// Kong: with Postgres, which is its default, no document is read. A leftover one has routes and credentials that
+    /// were not in use.
+    pub(super) fn documents_as_in_kong(&mut self, settings: &mut Settings, origins: &mut [SettingOrigin]) {
+        let has_postgres = match &settings.database {
+            Some(database) => *database == Database::Postgres,
+            None => settings.pg_host.is_some() || settings.pg_password.is_some(),
+        };
+        for (setting, origin) in table().iter().zip(origins) {
+            let is_dropped = match setting.name {
+                _ if !has_postgres || !origin.is_kongs() => false,
+                "declarative_config" => settings.declarative_config.take().is_some(),
+                "declarative_config_string" => settings.declarative_config_string.take().is_some(),
+                _ => false,
+            };
+            if is_dropped {
+                self.warnings.push(format!(
+                    "{} ({origin}) is ignored without database = off, as in Kong; {} applies it at the first start",
+                    setting.name,
+                    setting.variable()
+                ));
+                *origin = SettingOrigin::Default;
+            }
+        }
+    }
+
     /// Kong: old versions in the list have no effect, unless `ssl_cipher_suite` asks for them, too.
     pub(super) fn versions_as_in_kong(&mut self, value: String, origin: &SettingOrigin) -> String {
         let Some((offered, old)) = without_old_versions(&value) else {

@@ -36,7 +36,7 @@ pub(crate) enum KongError {
     Exists(PathBuf),
     #[error(
         "{source}. The command needs a running node: set TROOP_ADMIN to its Admin API (HOST:PORT), or name the file in \
-         KONG_DECLARATIVE_CONFIG of the gateway, which reads it at its first start"
+         TROOP_DECLARATIVE_CONFIG of the gateway, which reads it at its first start"
     )]
     NoNode { source: CommandError },
     #[error(

@@ -46,6 +46,27 @@ const ROWS: &[Row<'_>] = &[
         &[("declarative_config_string", "******")],
         &[],
     ),
+    (
+        &[
+            ("KONG_DATABASE", "postgres"),
+            ("KONG_DECLARATIVE_CONFIG", "/kong.yml"),
+        ],
+        &[("database", "postgres"), ("declarative_config", "")],
+        &["is ignored without database = off"],
+    ),
+    (
+        &[("KONG_PG_HOST", "db"), ("KONG_DECLARATIVE_CONFIG_STRING", "{}")],
+        &[("pg_host", "db")],
+        &["is ignored without database = off"],
+    ),
+    (
+        &[
+            ("KONG_DATABASE", "postgres"),
+            ("TROOP_DECLARATIVE_CONFIG", "/kong.yml"),
+        ],
+        &[("database", "postgres"), ("declarative_config", "/kong.yml")],
+        &[],
+    ),
     // The start names the plugins that do not exist.
     (
         &[("KONG_PLUGINS", "bundled,oidc")],
