@@ -18,9 +18,12 @@ use crate::{
     page::PageLink,
 };
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 use tokio::time::sleep;
-use troop_balancer::HealthOverride;
+use troop_balancer::{HealthOverride, Target};
 use troop_catalog::{Found, Page, PageQuery, PreparedWrite, page_size};
 use troop_schema::WriteContext;
 use troop_store::{Op, ReadView};
@@ -161,25 +164,58 @@ async fn set_health(api: &ApiContext, request: &ApiRequest, healthy: bool) -> Ap
             return refused("no healthchecker found for {}");
         }
     }
-    let health_override = HealthOverride {
-        upstream: upstream.id,
-        target: name.to_owned(),
-        address: (request.params.len() > 2).then(|| request.param(2).to_owned()),
-        healthy,
+    let addresses = if request.params.len() > 2 {
+        let seen = resolved_health(api, upstream.id).await;
+        let hosts = seen.iter().flat_map(|seen| &seen.hosts);
+        let own = Target::parse(name).ok();
+        let known: Vec<_> = hosts
+            .filter(|host| own == Some(Target::new(&host.host, host.port)))
+            .flat_map(|host| &host.addresses)
+            .map(|address| SocketAddr::new(address.ip, address.port))
+            .collect();
+        meant_addresses(request.param(2), &known).map_err(ApiError::bad)?
+    } else {
+        vec![None]
     };
-    let prepare = |_: &dyn ReadView, _: &mut WriteContext<'_>| Ok(Some(broadcast(&health_override, &target)));
+    let overrides: Vec<_> = addresses
+        .into_iter()
+        .map(|address| HealthOverride {
+            upstream: upstream.id,
+            target: name.to_owned(),
+            address: address.map(|address| address.to_string()),
+            healthy,
+        })
+        .collect();
+    let prepare = |_: &dyn ReadView, _: &mut WriteContext<'_>| Ok(Some(broadcast(&overrides, &target)));
     api.write(request, prepare, deleted).await
 }
 
+/// Kong: a name stands for all addresses of the target that have its port. `None` is every address, also those that
+/// only other nodes know. For their sake, too, an IP address need not be among the `known` ones.
+fn meant_addresses(written: &str, known: &[SocketAddr]) -> Result<Vec<Option<SocketAddr>>, String> {
+    let meant = Target::parse(written).map_err(|error| error.to_string())?;
+    if let Some(ip) = meant.ip() {
+        return Ok(vec![Some(SocketAddr::new(ip, meant.port()))]);
+    }
+    let with_port = known.iter().filter(|address| address.port() == meant.port());
+    let found: Vec<_> = with_port.copied().map(Some).collect();
+    match found.len() {
+        0 => Err(format!("the target has no address with port {}", meant.port())),
+        count if count == known.len() => Ok(vec![None]),
+        _ => Ok(found),
+    }
+}
+
 /// A write that changes no record.
-fn broadcast(health_override: &HealthOverride, target: &Found) -> PreparedWrite {
+fn broadcast(overrides: &[HealthOverride], target: &Found) -> PreparedWrite {
+    let emit = |health_override: &HealthOverride| Op::Emit {
+        channel: HealthOverride::CHANNEL.to_owned(),
+        data: health_override.to_bytes().into(),
+        not_before_ms: None,
+    };
     PreparedWrite {
         guards: Vec::new(),
-        ops: vec![Op::Emit {
-            channel: HealthOverride::CHANNEL.to_owned(),
-            data: health_override.to_bytes().into(),
-            not_before_ms: None,
-        }],
+        ops: overrides.iter().map(emit).collect(),
         ensures: Vec::new(),
         id: target.id,
         record: target.record.clone(),
@@ -201,4 +237,26 @@ fn upstream_name(upstream: &Found) -> &str {
         .get("name")
         .and_then(Value::as_str)
         .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_understood_in_every_spelling() {
+        let known =
+            ["127.0.0.1:80", "[::1]:80", "127.0.0.1:8000"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let [first, second, third] = known.map(Some);
+        for (written, expected) in [
+            ("localhost:80", Some(vec![first, second])),
+            ("[0:0:0:0:0:0:0:0001]:80", Some(vec![second])),
+            ("127.0.0.1", Some(vec![third])),
+            ("localhost:81", None),
+            ("localhost:x", None),
+        ] {
+            assert_eq!(meant_addresses(written, &known).ok(), expected, "{written}");
+        }
+        assert_eq!(meant_addresses("localhost:80", &known[..2]), Ok(vec![None]));
+    }
 }
