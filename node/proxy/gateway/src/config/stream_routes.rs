@@ -23,6 +23,8 @@ pub(crate) struct StreamRoute {
     pub id: Uuid,
     pub name: Option<Arc<str>>,
     pub service: Option<Arc<Service>>,
+    /// Whether the service gets the client's server name.
+    pub preserves_host: bool,
     /// Instead of `service`.
     backends: Option<Weighted<Option<Arc<Service>>>>,
 }
@@ -34,6 +36,7 @@ pub(crate) struct StreamEntry {
     id: Uuid,
     name: Option<Arc<str>>,
     service: Option<Uuid>,
+    preserves_host: bool,
     /// Their names; `None` for the ports of the settings.
     listeners: Option<Vec<Arc<str>>>,
     backends: Vec<Backend>,
@@ -57,6 +60,7 @@ impl StreamRoute {
         StreamRoute {
             id: self.id,
             name: self.name.clone(),
+            preserves_host: self.preserves_host,
             service: backends
                 .map_or(&self.service, |own| own.pick(rand::random()))
                 .clone(),
@@ -116,6 +120,7 @@ impl StreamEntry {
             spec,
             id: record.id,
             name: record.name.clone(),
+            preserves_host: record.preserve_host == Some(true),
             service: record.service.map(|service| service.id),
             listeners: record.listeners.clone(),
             backends: record.backends.clone().unwrap_or_default(),
@@ -172,6 +177,7 @@ impl StreamRoutes {
             let route = StreamRoute {
                 id: entry.id,
                 name: entry.name.clone(),
+                preserves_host: entry.preserves_host,
                 service,
                 backends: Weighted::new(shares),
             };

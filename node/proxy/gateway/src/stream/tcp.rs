@@ -194,10 +194,19 @@ async fn relay(
         }
     };
     let mut share = session.admit(service).await?;
+    let preserved_name = session
+        .hello
+        .sni
+        .as_deref()
+        .filter(|_| routed.route.preserves_host);
     let connect_to = async |picked: &PickedBackend<'_>| -> Result<UpstreamIo, UpstreamError> {
         let key = ConnectionKey {
             address: picked.address,
-            tls: tls_key(service, &picked.host, picked.certified_keys.as_ref()),
+            tls: tls_key(
+                service,
+                preserved_name.unwrap_or(&picked.host),
+                picked.certified_keys.as_ref(),
+            ),
         };
         let connection = connect(&key, &session.timer, service.timeouts).await?;
         Ok(connection.into_parts().0)

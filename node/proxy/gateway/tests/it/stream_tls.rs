@@ -4,9 +4,49 @@ use crate::{
     harness::any_port,
     raw_client::until,
     stream_proxying::{route, service, stream_gateway},
+    tls_client::{TlsClientOptions, connect},
 };
-use serde_json::json;
+use rustls::{NamedGroup, server::Acceptor};
+use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::LazyConfigAcceptor;
+
+/// The server name and the groups that a service with these fields is offered for a client of `client.test`.
+async fn offered(preserve_host: bool, of_service: Value) -> (Option<String>, Vec<NamedGroup>) {
+    let harness = stream_gateway(Vec::new()).await;
+    let backend = TcpListener::bind(any_port()).await.expect("a port");
+    let service = service(
+        &harness,
+        "tls",
+        backend.local_addr().expect("an address"),
+        of_service,
+    )
+    .await;
+    let listener = harness.gateway.addresses()[1].address.ip().expect("a port");
+    let fields = json!({"destinations": [{"port": listener.port()}], "preserve_host": preserve_host});
+    route(&harness, &["tls"], service, fields).await;
+    let client = connect(listener, "client.test", TlsClientOptions::default()).await;
+    let (stream, _) = backend.accept().await.expect("a connection");
+    let started = LazyConfigAcceptor::new(Acceptor::default(), stream)
+        .await
+        .expect("a ClientHello");
+    let name = started.client_hello().server_name().map(str::to_owned);
+    let groups = started.client_hello().named_groups().expect("groups").to_vec();
+    drop((client, started));
+    harness.close().await;
+    (name, groups)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn preserve_host_sends_the_server_name_of_the_client() {
+    for (preserve_host, of_service, expected) in [
+        (false, json!({}), None),
+        (true, json!({}), Some("client.test")),
+        (true, json!({"tls_server_name": "own.test"}), Some("own.test")),
+    ] {
+        assert_eq!(offered(preserve_host, of_service).await.0.as_deref(), expected);
+    }
+}
 
 /// A port scan, for example, or the health check of a load balancer.
 #[tokio::test(flavor = "multi_thread")]
