@@ -22,6 +22,7 @@ mod http_client;
 mod http_connection;
 mod http_proxy;
 mod names;
+mod provider;
 mod redirects;
 mod retry_after;
 mod tls;
@@ -38,6 +39,7 @@ pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Re
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies};
 pub use names::{resolve, set_resolver};
+pub use provider::tls_provider;
 pub use retry_after::retry_after;
 pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};

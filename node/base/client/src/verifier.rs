@@ -1,10 +1,11 @@
 //! The verifier of servers' certificates. What makes a certificate acceptable is a [`ServerCheck`]; the proof that the
 //! server holds its key is the same for all of them.
 
+use crate::provider::tls_provider;
 use rustls::{
     DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
@@ -12,8 +13,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(tls_provider()));
 
 /// Signature schemes that are no longer secure. Old servers may support no others.
 const WEAK: [SignatureScheme; 2] = [

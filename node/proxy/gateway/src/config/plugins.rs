@@ -148,7 +148,7 @@ impl PluginRegistry {
             fixed: plugins.len(),
             plugins: plugins.into_iter().map(with_schema).collect(),
             background_tasks,
-            provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
+            provider: Arc::new(troop_client::tls_provider()),
             client_keys: None,
             verification: UpstreamVerification::default(),
             vault_settings: VaultSettings::default(),

@@ -11,7 +11,7 @@ use crate::{
 use rustls::{
     ClientConfig, RootCertStore, SignatureScheme,
     client::{ResolvesClientCert, Resumption, danger::ServerCertVerifier},
-    crypto::{CryptoProvider, aws_lc_rs},
+    crypto::CryptoProvider,
     sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
@@ -20,7 +20,9 @@ use std::{
     net::IpAddr,
     sync::{Arc, OnceLock},
 };
-use troop_client::{Chain, OtherNames, ResumingConfig, no_verification, system_roots, verifier};
+use troop_client::{
+    Chain, OtherNames, ResumingConfig, no_verification, system_roots, tls_provider, verifier,
+};
 
 pub(crate) enum Verification {
     None,
@@ -257,7 +259,7 @@ pub(crate) struct DefaultTls {
 impl DefaultTls {
     /// Kong: verified by the authorities of `trusted_certificates`. Without any, verification always fails.
     pub fn load(certified_keys: Option<CurrentKeys>) -> Result<Self, rustls::Error> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
+        let provider = Arc::new(tls_provider());
         let verification = Verification::Chain {
             authorities: Authorities::Trusted,
             depth: ANY_DEPTH,
@@ -291,7 +293,7 @@ impl DefaultTls {
                 depth: defaults.depth,
                 other_names: OtherNames::default(),
             };
-            let provider = Arc::new(aws_lc_rs::default_provider());
+            let provider = Arc::new(tls_provider());
             self.of_services = Some(Arc::new(UpstreamTls::new(
                 verification,
                 None,

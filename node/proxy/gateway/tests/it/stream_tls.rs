@@ -67,3 +67,9 @@ async fn a_connection_without_a_tls_handshake_reaches_no_backend() {
     assert_eq!(counters().upstream_connects_total, 0);
     harness.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_is_offered_p521_last() {
+    let (_, groups) = offered(false, json!({})).await;
+    assert_eq!(groups.last(), Some(&NamedGroup::secp521r1));
+}
