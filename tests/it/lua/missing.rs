@@ -105,3 +105,18 @@ fn a_node_names_it_when_it_loads_the_plugin_and_runs_the_rest() {
     assert_names_all(&target.run_command(&["plugin", "list"]).expecting(0).stdout);
     assert_names_all(&target.run_command(&import).expecting(0).stdout);
 }
+
+#[test]
+fn the_error_of_init_worker_is_logged_although_configure_fails_too() {
+    let root = TempDir::new().expect("a directory");
+    let failing = "return { PRIORITY = 1, VERSION = '1.0.0',
+        init_worker = function() error('the cause') end, configure = function() error('its effect') end }";
+    write_files(
+        &root.path().join("kong/plugins/p"),
+        &[("handler.lua", failing), ("schema.lua", EMPTY_SCHEMA)],
+    );
+    let path = root.path().to_string_lossy();
+    let node = Node::single(&[("plugins", "bundled,p"), ("lua_package_path", &path)]);
+    wait_logged(&node, "the cause");
+    wait_logged(&node, "its effect");
+}

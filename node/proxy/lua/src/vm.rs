@@ -325,8 +325,7 @@ impl Vm {
         let (vm, origin) = (Rc::clone(self), Arc::clone(origin));
         let mut task = async move {
             if let Err(error) = vm.wait_alone(&origin, call).await {
-                let error = vm.failed(&error);
-                tracing::error!(plugin = origin.plugin, error, "plugin failed without a request");
+                vm.log_failure(&origin, &error);
             }
         }
         .boxed_local();
@@ -334,6 +333,11 @@ impl Vm {
         if is_done.is_pending() {
             tokio::task::spawn_local(task);
         }
+    }
+
+    pub fn log_failure(&self, origin: &Origin, error: &Error) {
+        let error = self.failed(error);
+        tracing::error!(plugin = origin.plugin, error, "plugin failed without a request");
     }
 
     /// A coroutine that runs the function with which it is resumed, and yields [`done`] after it.

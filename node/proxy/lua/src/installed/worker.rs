@@ -134,17 +134,21 @@ pub(super) fn start(vm: &Rc<Vm>, installation: &Arc<Installation>) -> Result<Rc<
         Value::Function(init) => Some(init),
         _ => None,
     };
-    let (own, handler) = (lua.clone(), loaded.handler.clone());
+    let (own, handler) = (Rc::clone(vm), loaded.handler.clone());
     let (installation, of_task) = (Arc::clone(installation), Rc::clone(&loaded));
     vm.start(&Arc::clone(&installation.origin), async move {
         let result = match init {
             Some(init) => init.call_async::<()>(handler).await,
             None => Ok(()),
         };
-        if has_configure {
-            configure(own, installation, of_task).await?;
+        if !has_configure {
+            return result;
         }
-        result
+        // At once: `configure` may fail because of it, or never end.
+        if let Err(error) = result {
+            own.log_failure(&installation.origin, &error);
+        }
+        configure(own.lua.clone(), installation, of_task).await
     });
     Ok(loaded)
 }
