@@ -27,7 +27,7 @@ pub(super) enum Root<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum When {
     Loaded,
-    /// When the file is loaded, on a condition such as the version of Kong.
+    /// When the file is loaded, on a condition such as the version of Kong; or after a test whether it exists.
     Perhaps,
     /// In a function.
     Called,
@@ -38,6 +38,7 @@ pub(super) fn uses(source: &str) -> Vec<Use<'_>> {
     let names = Names::of(&tokens);
     // For each open block its keyword, and for each open parenthesis whether it is that of `pcall`.
     let (mut uses, mut blocks, mut calls) = (Vec::new(), Vec::new(), Vec::new());
+    let mut tested: Vec<(Root<'_>, Vec<&str>)> = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let (before, rest) = tokens.split_at(at);
         match *token {
@@ -54,13 +55,17 @@ pub(super) fn uses(source: &str) -> Vec<Use<'_>> {
         let Some((root, rest)) = names.root(rest) else {
             continue;
         };
+        let (mut members, rest) = members(rest);
+        if !members.is_empty() && matches!(token, Token::Name(name) if names.c_functions == Some(*name)) {
+            members.insert(0, "C");
+        }
         let when = match before {
             _ if blocks.contains(&"function") => When::Called,
             [.., Token::Name("and" | "or")] => When::Perhaps,
             _ if blocks.contains(&"if") => When::Perhaps,
             _ => When::Loaded,
         };
-        let new = |members, argument| Use {
+        let new = |when, members, argument| Use {
             line: lines[at],
             when,
             root,
@@ -68,24 +73,37 @@ pub(super) fn uses(source: &str) -> Vec<Use<'_>> {
             argument,
         };
         if *token == Token::Name("require") {
-            uses.push(new(Vec::new(), None));
-        }
-        let (mut members, rest) = members(rest);
-        if !members.is_empty() && matches!(token, Token::Name(name) if names.c_functions == Some(*name)) {
-            members.insert(0, "C");
+            uses.push(new(when, Vec::new(), None));
         }
         let argument = match (before, rest) {
             _ if members.is_empty() => continue,
             (_, [Token::Text(text), ..] | [Token::Symbol("("), Token::Text(text), ..]) => Some(*text),
             (_, [Token::Symbol("(" | "{"), ..]) => None,
-            (_, [Token::Name("and" | "or") | Token::Symbol("==" | "~="), ..]) => continue,
+            (
+                _,
+                [
+                    Token::Name("and" | "or" | "then") | Token::Symbol("==" | "~="),
+                    ..,
+                ],
+            )
+            | ([.., Token::Name("type"), Token::Symbol("(")], _) => {
+                tested.push((root, members));
+                continue;
+            }
             // Functions are often given a local name first.
             ([.., Token::Name("local"), Token::Name(name), Token::Symbol("=")], _) if names.is_used(name) => {
                 None
             }
             _ => continue,
         };
-        uses.push(new(members, argument));
+        let is_tested = tested
+            .iter()
+            .any(|(own, path)| *own == root && members.starts_with(path));
+        uses.push(new(
+            if is_tested { When::Perhaps } else { when },
+            members,
+            argument,
+        ));
     }
     uses
 }
@@ -220,6 +238,20 @@ mod tests {
             "-- require 'a'\n--[=[\n]] require 'b' ]=] x = 'é\\' require \"c\"' require 'd'",
             &["3 Loaded d"],
         );
+    }
+
+    #[test]
+    fn a_function_that_is_tested_first_is_only_perhaps_needed() {
+        for guarded in [
+            "x = ngx.a and ngx.a()",
+            "if not ngx.a then return end ngx.a()",
+            "if type(ngx.a) == 'function' then ngx.a() end",
+        ] {
+            check(
+                &format!("function f() {guarded} ngx.b() end"),
+                &["1 Perhaps ngx/a", "1 Called ngx/b"],
+            );
+        }
     }
 
     #[test]
