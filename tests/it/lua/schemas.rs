@@ -25,6 +25,12 @@ return {
       { list = { type = 'array', elements = { type = 'string' }, default = {} } },
       { pair = { type = 'string', match_all = { { pattern = '^%b()$', err = 'no brackets' } } } },
       { link = { type = 'string', custom_validator = typedefs.url.custom_validator } },
+      { users = { type = 'array', elements = { type = 'record',
+        fields = { { password = { type = 'string' } }, { again = { type = 'string' } } },
+        custom_validator = function(user)
+          user.password, user.again, user.no_field = '#' .. user.password:reverse(), nil, true
+          return true
+        end } } },
     } } },
   },
   transformations = { { input = { 'config.word' }, on_write = turn, on_read = turn } },
@@ -81,6 +87,33 @@ fn a_configuration_is_converted_when_it_is_written_and_read() {
         .expecting(200);
     assert_eq!(node.fetch("/x").json()["word"], "secret");
     assert!(export(&node).contains("terces"));
+}
+
+#[test]
+fn what_a_validator_writes_is_stored() {
+    let (node, files) = node();
+    add_plugin(
+        &node,
+        "x",
+        "p",
+        json!({"users": [{"password": "sesame", "again": "sesame"}]}),
+    );
+    let shown = || node.admin().get("/plugins").json()["data"][0].take();
+    // Neither a change beside the configuration nor an applied export converts it again.
+    let path = format!("/plugins/{}", shown()["id"].as_str().unwrap());
+    node.admin()
+        .patch(&path, &json!({"enabled": false}))
+        .expecting(200);
+    let file = files.path().join("config.yaml");
+    let by_hand = "_format_version: '3.0'\nplugins: [{name: p, config: {users: [{password: abc}]}}]";
+    for (text, expected) in [(export(&node), "#emases"), (by_hand.to_owned(), "#cba")] {
+        fs::write(&file, text).unwrap();
+        node.run_command(&["config", "apply", "--yes", file.to_str().unwrap()])
+            .expecting(0);
+        let config = shown()["config"].take();
+        assert_eq!(config["users"], json!([{"password": expected, "again": null}]));
+        assert_eq!(config["list"], json!([]));
+    }
 }
 
 #[test]

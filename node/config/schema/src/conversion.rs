@@ -21,11 +21,21 @@ pub struct Conversion {
     pub input: Vec<&'static str>,
     /// Paths of other values that must be set.
     pub needs: Vec<&'static str>,
+    /// If `on_write` stands for validators, the fields that they may change. It then runs only if one of these is new,
+    /// and returns those that it changed, whole.
+    pub validated: Vec<&'static str>,
     pub on_write: Option<Convert>,
     pub on_read: Option<Convert>,
 }
 
 impl Conversion {
+    /// Most validators change nothing, and must not make an export one that decK cannot read.
+    pub(crate) fn changes(&self, record: &Record) -> bool {
+        self.on_write.as_ref().is_some_and(|convert| {
+            self.validated.is_empty() || !convert.call(record).is_ok_and(|changed| changed.is_empty())
+        })
+    }
+
     /// `sent` has the fields of `record` that come from the client; the others come from `stored`.
     pub(crate) fn write(
         &self,
@@ -46,7 +56,15 @@ impl Conversion {
         if (is_sent || is_outdated) && !is_complete {
             return Err(text::mutually_required(&[&self.input[..], &self.needs].concat()));
         }
+        let is_new = stored.is_none() || self.validated.iter().any(is_moved);
         match &self.on_write {
+            Some(convert) if !self.validated.is_empty() => {
+                if is_new {
+                    let changed = convert.call(record)?;
+                    record.extend(changed);
+                }
+                Ok(())
+            }
             Some(convert) if is_complete => apply(convert, record),
             _ => Ok(()),
         }

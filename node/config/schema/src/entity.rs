@@ -327,7 +327,7 @@ impl Entity {
     /// Whether the record is stored in another form than it is sent, by a [`crate::Conversion`].
     pub fn converts(&self, record: &Record) -> bool {
         let mut conversions = self.layers(record).conversions();
-        conversions.any(|conversion| conversion.on_write.is_some())
+        conversions.any(|conversion| conversion.changes(record))
     }
 
     /// Only the entity `plugins` has any.

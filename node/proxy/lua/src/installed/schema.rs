@@ -7,6 +7,7 @@ pub(super) mod entities;
 mod fields;
 mod functions;
 mod rules;
+mod validators;
 
 use super::{
     definitions::Definitions,
@@ -18,7 +19,7 @@ use fields::Fields;
 use functions::Functions;
 use mlua::{Error, Lua, Result, Table, Value};
 use std::sync::Arc;
-use troop_schema::{Check, PluginSchema, Shape, typedef::PROTOCOLS};
+use troop_schema::{Check, Field, PluginSchema, Shape, typedef::PROTOCOLS};
 
 /// Fields of the entity `plugins` that the schema of a plugin may define anew.
 const REDEFINABLE: [&str; 3] = ["enabled", "instance_name", "tags"];
@@ -64,6 +65,7 @@ pub(super) fn translate(
     }
     let shape = config.as_ref().map(|config| fields.shape("config", config));
     let shape = shape.transpose()?.unwrap_or_default();
+    let changeable = Shape::new(vec![("config", Field::record_of(shape.clone()))]);
     let mut plugin = PluginSchema::with_config(origin.plugin, shape)
         .scripted()
         .protocols(PROTOCOLS);
@@ -101,7 +103,7 @@ pub(super) fn translate(
             check.check(record.clone())
         }));
     }
-    for conversion in conversions::all(&functions, "", schema)? {
+    for conversion in conversions::all(&functions, "", schema, changeable)? {
         plugin = plugin.conversion(conversion);
     }
     Ok(plugin.beside_config(fields.with_shorthands(Shape::new(others), "", schema)?))

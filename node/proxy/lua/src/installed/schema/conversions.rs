@@ -1,10 +1,10 @@
-//! What a schema changes of records when they are written and read: `transformations`, and fields that are `transient`.
+//! What a schema changes of records when they are written and read: validators, `transformations`, `transient` fields.
 
-use super::{fields::entries, functions::Functions};
+use super::{fields::entries, functions::Functions, validators};
 use crate::installed::texts::{kept, optional};
 use mlua::{Error, Function, Result, Table};
 use serde_json::Value as Json;
-use troop_schema::{Conversion, Convert, Record};
+use troop_schema::{Conversion, Convert, Record, Shape};
 
 /// Kong: a function gets the values of `input` and `needs`, or the record if there are none, and fails by returning an
 /// error as its second value.
@@ -26,14 +26,20 @@ return function(record)
   return members
 end";
 
-/// Those of an entity, or of the schema of a plugin.
-pub(super) fn all(functions: &Functions<'_>, path: &str, schema: &Table) -> Result<Vec<Conversion>> {
+/// Those of an entity, or of the schema of a plugin. `shape` has the fields that validators may change.
+pub(super) fn all(
+    functions: &Functions<'_>,
+    path: &str,
+    schema: &Table,
+    shape: Shape,
+) -> Result<Vec<Conversion>> {
     let list: Option<Vec<Table>> = optional(path, schema, "transformations")?;
     let list = list.unwrap_or_default();
     let each = list
         .iter()
         .map(|about| one(functions, &format!("{path}.transformations"), about));
-    let mut all = each.collect::<Result<Vec<_>>>()?;
+    let mut all = Vec::from_iter(validators::conversion(functions, schema, shape)?);
+    all.extend(each.collect::<Result<Vec<_>>>()?);
     for (name, field) in entries(path, "fields", schema)? {
         if optional(path, &field, "transient")? == Some(true) {
             let forget = move |_: &Record| Ok(Record::from_iter([(name.clone(), Json::Null)]));
@@ -71,5 +77,6 @@ fn one(functions: &Functions<'_>, path: &str, about: &Table) -> Result<Conversio
         needs,
         on_write,
         on_read,
+        ..Conversion::default()
     })
 }

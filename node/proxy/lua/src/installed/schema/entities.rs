@@ -87,7 +87,7 @@ fn translate(functions: &Functions<'_>, definition: &Table) -> Result<OwnEntity>
             check.check(record.clone())
         }));
     }
-    for conversion in conversions::all(functions, name, definition)? {
+    for conversion in conversions::all(functions, name, definition, shape.clone())? {
         shape = shape.conversion(conversion);
     }
     let (shape, natural_key) = with_id(name, definition, shape)?;

@@ -76,6 +76,12 @@ impl<'a> Functions<'a> {
     pub fn made(&self, source: &str, arguments: impl IntoLuaMulti) -> Result<SchemaFunction> {
         self.keep(&self.lua.load(source).set_name("=schema").call(arguments)?)
     }
+
+    /// As [`Functions::made`], for a `source` that may return nothing.
+    pub fn made_if_needed(&self, source: &str, argument: &Table) -> Result<Option<SchemaFunction>> {
+        let made: Option<Function> = self.lua.load(source).set_name("=schema").call(argument)?;
+        made.map(|function| self.keep(&function)).transpose()
+    }
 }
 
 /// A function of a schema.
