@@ -2,6 +2,7 @@
 
 pub(crate) mod frames;
 pub(crate) mod json_response;
+mod kong_json;
 pub(crate) mod messages;
 mod sources;
 pub(crate) mod status;

@@ -3,6 +3,7 @@
 mod handler;
 mod rule;
 
+use crate::grpc::messages::JsonFormat;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
@@ -10,7 +11,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, t
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("JSON requests reach a gRPC service.")
-    .fields(&[("proto", Meaning::File)]);
+    .fields(&[("proto", Meaning::File), ("json_format", Meaning::Level5)]);
 
 pub struct GrpcGateway;
 
@@ -27,9 +28,12 @@ impl Plugin for GrpcGateway {
         let proto = Field::string().describe(
             "Path of the `.proto` file of the service on each node. Its methods need the option `google.api.http`.",
         );
-        PluginSchema::new("grpc-gateway", vec![("proto", proto)])
-            .protocols(typedef::PROTOCOLS)
-            .described(DESCRIPTOR)
+        PluginSchema::new(
+            "grpc-gateway",
+            vec![("proto", proto), ("json_format", JsonFormat::field())],
+        )
+        .protocols(typedef::PROTOCOLS)
+        .described(DESCRIPTOR)
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

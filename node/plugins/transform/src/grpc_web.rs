@@ -3,13 +3,14 @@
 mod encoding;
 mod handler;
 
+use crate::grpc::messages::JsonFormat;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .summary("Browsers reach a gRPC service.")
-    .fields(&[("proto", Meaning::File)]);
+    .fields(&[("proto", Meaning::File), ("json_format", Meaning::Level5)]);
 
 pub struct GrpcWeb;
 
@@ -22,7 +23,6 @@ impl Plugin for GrpcWeb {
         3
     }
 
-    /// Kong's fields and defaults.
     fn schema(&self) -> PluginSchema {
         PluginSchema::new(
             "grpc-web",
@@ -44,6 +44,7 @@ impl Plugin for GrpcWeb {
                         .default("*")
                         .describe("Value of `Access-Control-Allow-Origin` in responses."),
                 ),
+                ("json_format", JsonFormat::field()),
             ],
         )
         .protocols(typedef::PROTOCOLS).described(DESCRIPTOR)

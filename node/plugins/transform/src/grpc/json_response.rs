@@ -5,7 +5,7 @@
 
 use super::{
     frames::FrameReader,
-    messages::to_json,
+    messages::{JsonFormat, to_json},
     status::{MESSAGE, STATUS, Status},
 };
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use troop_plugin_api::{Chunk, PluginError, Request, Response, Shared};
 #[derive(Clone)]
 pub(crate) struct JsonResponse {
     method: MethodDescriptor,
+    format: JsonFormat,
     reader: FrameReader,
     in_head: Option<Status>,
     /// The body for the client, if the call had ended before the head was sent.
@@ -24,12 +25,13 @@ pub(crate) struct JsonResponse {
 }
 
 impl JsonResponse {
-    pub fn new(method: MethodDescriptor, request: &mut Request<'_>) -> Self {
+    pub fn new(method: MethodDescriptor, format: JsonFormat, request: &mut Request<'_>) -> Self {
         let upstream = request.edits_mut().upstream_mut();
         upstream.await_body = true;
         upstream.buffer_response |= !method.is_server_streaming();
         JsonResponse {
             method,
+            format,
             reader: FrameReader::default(),
             in_head: None,
             whole: None,
@@ -93,7 +95,7 @@ impl JsonResponse {
         self.reader.push(data);
         let mut messages = Vec::new();
         while let Some(message) = self.reader.next()? {
-            messages.extend(to_json(&self.method.output(), message)?);
+            messages.extend(to_json(&self.method.output(), message, self.format)?);
         }
         if last {
             self.reader.finish()?;

@@ -1,10 +1,32 @@
 //! Messages from and to JSON.
 
+use super::kong_json;
 use bytes::Bytes;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, SerializeOptions, prost::Message as _,
 };
+use serde::Deserialize;
 use serde_json::{Map, Value};
+use troop_schema::Field;
+
+/// The form of responses.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum JsonFormat {
+    #[default]
+    Protobuf,
+    Kong,
+}
+
+impl JsonFormat {
+    pub fn field() -> Field {
+        Field::string()
+            .one_of(["protobuf", "kong"])
+            .default("protobuf")
+            .unlisted()
+            .describe("How responses in JSON show timestamps, durations, field masks and wrappers.")
+    }
+}
 
 /// # Errors
 /// The document does not fit the message.
@@ -20,13 +42,23 @@ pub(crate) fn from_json(descriptor: &MessageDescriptor, document: &Value) -> Res
 ///
 /// # Errors
 /// The bytes are not such a message.
-pub(crate) fn to_json(descriptor: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, String> {
+pub(crate) fn to_json(
+    descriptor: &MessageDescriptor,
+    message: Bytes,
+    format: JsonFormat,
+) -> Result<Vec<u8>, String> {
     let message = DynamicMessage::decode(descriptor.clone(), message);
     let message = message.map_err(|error| error.to_string())?;
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .skip_default_fields(false)
         .stringify_64_bit_integers(false);
+    if format == JsonFormat::Kong {
+        let json = message.serialize_with_options(serde_json::value::Serializer, &options);
+        let mut json = json.map_err(|error| error.to_string())?;
+        kong_json::from_standard(&message, &mut json);
+        return Ok(json.to_string().into_bytes());
+    }
     let mut json = serde_json::Serializer::new(Vec::new());
     let written = message.serialize_with_options(&mut json, &options);
     written.map_err(|error| error.to_string())?;
@@ -43,7 +75,12 @@ pub(crate) fn field_named(descriptor: &MessageDescriptor, name: &str) -> Option<
 pub(crate) fn with_known_fields(descriptor: &MessageDescriptor, document: Value) -> Value {
     match document {
         // Google's types, such as `Struct`, have a JSON of their own.
-        Value::Object(members) if descriptor.package_name() != "google.protobuf" => {
+        own if descriptor.package_name() == "google.protobuf" => {
+            kong_json::to_standard(descriptor.name(), &own).unwrap_or(own)
+        }
+        // Kong: `[]` and `{}` are the same table.
+        Value::Array(values) if values.is_empty() => Map::new().into(),
+        Value::Object(members) => {
             let known =
                 members
                     .into_iter()
@@ -68,6 +105,7 @@ fn of_field(field: &FieldDescriptor, value: Value) -> Value {
                 .map(|(key, value)| (key, of_kind(&kind, value)));
             members.collect::<Map<_, _>>().into()
         }
+        (_, Value::Object(members)) if field.is_list() && members.is_empty() => Value::Array(Vec::new()),
         (kind, Value::Array(values)) if field.is_list() => {
             values.into_iter().map(|value| of_kind(&kind, value)).collect()
         }

@@ -2,7 +2,11 @@
 
 use super::rule::{HttpRule, rules};
 use crate::grpc::{
-    GrpcSchema, frames::frame, is_error_page, json_response::JsonResponse, messages::from_json,
+    GrpcSchema,
+    frames::frame,
+    is_error_page,
+    json_response::JsonResponse,
+    messages::{JsonFormat, from_json},
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
@@ -22,16 +26,19 @@ const STATE: &str = "grpc-gateway";
 #[derive(Deserialize)]
 pub(super) struct Config {
     proto: Option<String>,
+    json_format: Option<JsonFormat>,
 }
 
 pub(super) struct Transcoder {
     rules: Option<Result<Vec<HttpRule>, String>>,
+    format: JsonFormat,
 }
 
 impl Transcoder {
     pub fn configure(config: Config) -> Self {
         let schema = GrpcSchema::load(config.proto.as_deref());
         Transcoder {
+            format: config.json_format.unwrap_or_default(),
             rules: schema.map(|schema| Ok(rules(&*schema?))),
         }
     }
@@ -62,8 +69,18 @@ impl Transcoder {
         })?;
         let body = body::whole(exchange).await?;
         let message = rule.message(values, exchange.request.query(), &body);
-        let message = message.and_then(|message| from_json(&rule.method.input(), &message));
         let message = message.map_err(|reason| refusal(&reason))?;
+        let message = from_json(&rule.method.input(), &message).map_err(|reason| match self.format {
+            JsonFormat::Protobuf => refusal(&reason),
+            JsonFormat::Kong => {
+                tracing::debug!(
+                    reason,
+                    plugin = "grpc-gateway",
+                    "a request does not fit its message"
+                );
+                refusal("failed to encode payload")
+            }
+        })?;
         let request = &mut exchange.request;
         request.body().replace(frame(0, &message));
         request.set_header(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -71,7 +88,7 @@ impl Transcoder {
         request.set_path(rule.path.clone());
         request.set_query(String::new());
         request.set_method(Method::POST);
-        let state = JsonResponse::new(rule.method.clone(), request);
+        let state = JsonResponse::new(rule.method.clone(), self.format, request);
         exchange.shared.put(STATE, state);
         Ok(Action::Continue)
     }

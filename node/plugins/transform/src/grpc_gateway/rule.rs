@@ -128,7 +128,8 @@ impl HttpRule {
             }
         }
         if !self.body.is_empty() && !body.is_empty() {
-            let document: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+            let document: Value =
+                serde_json::from_slice(body).map_err(|error| format!("decode json err: {error}"))?;
             match (&*self.body, document) {
                 ("*", object @ Value::Object(_)) => message = with_known_fields(&self.method.input(), object),
                 ("*", _) => return Err("body must be a table".to_owned()),

@@ -2,7 +2,7 @@
 
 use crate::grpc::{
     frames::{FrameReader, frame},
-    messages::{from_json, to_json},
+    messages::from_json,
 };
 use base64::Engine as _;
 use bytes::Bytes;
@@ -68,11 +68,6 @@ impl Encoding {
         };
         let document: Value = serde_json::from_slice(&message).map_err(|error| error.to_string())?;
         Ok(frame(0, &from_json(&method.input(), &document)?))
-    }
-
-    /// A message of the service as a frame with JSON.
-    pub fn response(self, message: Bytes, method: &MethodDescriptor) -> Result<Bytes, String> {
-        Ok(frame(0, &to_json(&method.output(), message)?))
     }
 
     /// Parts in base64 may follow each other, so each chunk can be encoded by itself.

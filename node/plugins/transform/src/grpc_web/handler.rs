@@ -6,6 +6,7 @@ use crate::grpc::{
     frames::{FrameReader, TRAILERS, frame},
     is_error_page,
     json_response::JsonResponse,
+    messages::{JsonFormat, to_json},
     status::{MESSAGE, STATUS, Status},
 };
 use bytes::{Bytes, BytesMut};
@@ -29,12 +30,14 @@ const STATE: &str = "grpc-web";
 #[derive(Deserialize)]
 pub(super) struct Config {
     proto: Option<String>,
+    json_format: Option<JsonFormat>,
     pass_stripped_path: bool,
     allow_origin_header: Option<String>,
 }
 
 pub(super) struct Translator {
     schema: Option<Result<Arc<GrpcSchema>, String>>,
+    format: JsonFormat,
     uses_stripped_path: bool,
     origin: HeaderValue,
 }
@@ -44,6 +47,7 @@ struct State {
     encoding: Encoding,
     /// For messages in JSON.
     method: Option<MethodDescriptor>,
+    format: JsonFormat,
     reader: FrameReader,
     /// If the service sent it in the head.
     status: Option<Status>,
@@ -56,6 +60,7 @@ impl Translator {
         let origin = config.allow_origin_header.as_deref().unwrap_or("*");
         Ok(Translator {
             schema: GrpcSchema::load(config.proto.as_deref()),
+            format: config.json_format.unwrap_or_default(),
             uses_stripped_path: config.pass_stripped_path,
             origin: HeaderValue::from_str(origin)
                 .map_err(|_| wrong("allow_origin_header", "not a header value"))?,
@@ -85,7 +90,8 @@ impl Translator {
         request.set_header(header::TE, HeaderValue::from_static("trailers"));
         let plain = method.clone().filter(|_| !encoding.has_frames);
         let state = State {
-            plain: plain.map(|method| JsonResponse::new(method, request)),
+            plain: plain.map(|method| JsonResponse::new(method, self.format, request)),
+            format: self.format,
             encoding,
             method,
             reader: FrameReader::default(),
@@ -158,7 +164,7 @@ impl State {
         self.reader.push(&chunk);
         let mut messages = BytesMut::new();
         while let Some(message) = self.reader.next()? {
-            messages.extend_from_slice(&self.encoding.response(message, method)?);
+            messages.extend_from_slice(&frame(0, &to_json(&method.output(), message, self.format)?));
         }
         if last {
             self.reader.finish()?;
