@@ -209,6 +209,14 @@ impl DnsClient {
     }
 
     async fn find_host(&self, name: &Name) -> Result<Answer, ResolveError> {
+        // Kong: an `SRV` record may name an address. The record's own TTL then applies.
+        if let Ok(ip) = name.to_utf8().trim_end_matches('.').parse::<IpAddr>() {
+            return Ok(Answer {
+                addresses: vec![ResolvedAddress::of(ip)],
+                ttl: Duration::MAX,
+                is_incomplete: false,
+            });
+        }
         let mut failures = Failures::default();
         for address_type in ADDRESS_TYPES {
             if let Some(answer) = failures.check(self.query(name, address_type).await)? {

@@ -123,6 +123,12 @@ async fn a_name_in_consul_has_the_port_of_its_service() {
 }
 
 #[tokio::test]
+async fn an_srv_record_may_name_an_address() {
+    let server = NameServer::start(&[("_http._tcp.shop.test", Reply::Hosts(&["10.0.0.7."]))]).await;
+    assert_eq!(last(&server.resolver.resolve("_http._tcp.shop.test").await), [7]);
+}
+
+#[tokio::test]
 async fn an_srv_host_without_an_answer_does_not_delay_the_others() {
     let server = NameServer::start(&[
         (
