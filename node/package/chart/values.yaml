@@ -126,8 +126,9 @@ controller:
   # Whether Ingresses of several namespaces may have paths of one host.
   sharedHosts: true
   # Refuses invalid KongPlugins when they are applied. troop gets the right to change its own
-  # ValidatingWebhookConfiguration, which reaches beyond `namespaces`.
-  webhook: true
+  # ValidatingWebhookConfiguration, which reaches beyond `namespaces`. So `auto` is off with `namespaces`, and without
+  # `rbac.create`.
+  webhook: auto
   # Classes of other controllers to serve too, such as nginx or kong.
   extraIngressClasses: []
   # For the status of Ingresses, instead of the address of the Service.

@@ -70,3 +70,17 @@ fn the_nodes_listen_on_ipv6_and_the_values_for_networks_reach_their_objects() {
     let own = render("extraEnv[0].name=TROOP_PROXY_LISTEN,extraEnv[0].value=0.0.0.0:9000");
     assert_eq!(variable(&own, "TROOP_PROXY_LISTEN"), Some("0.0.0.0:9000"));
 }
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn an_installation_with_limited_rights_has_no_webhook_unless_it_asks() {
+    for (values, expected) in [
+        ("controller.webhook=null", true),
+        ("controller.namespaces={shop}", false),
+        ("rbac.create=false", false),
+        ("controller.namespaces={shop},controller.webhook=true", true),
+    ] {
+        let all = Value::Array(render(values)).to_string().to_lowercase();
+        assert_eq!(all.contains("webhook"), expected, "{values}");
+    }
+}

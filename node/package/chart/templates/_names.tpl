@@ -56,3 +56,10 @@ labels:
 http: {{ (.Values.containerPorts).http | default 8000 }}
 https: {{ (.Values.containerPorts).https | default 8443 }}
 {{- end -}}
+
+{{/* Not empty with the admission webhook. Whoever has limited troop's rights must ask for it. */}}
+{{- define "troop.hasWebhook" -}}
+{{- $value := dig "webhook" "auto" .Values.controller | toString -}}
+{{- $isUnlimited := and .Values.rbac.create (empty .Values.controller.namespaces) -}}
+{{ if and .Values.controller.enabled (or (eq $value "true") (and (eq $value "auto") $isUnlimited)) }}true{{ end }}
+{{- end -}}

@@ -86,7 +86,7 @@ spec:
         {{- end }}
         - { name: status, containerPort: 8007 }
         - { name: peer, containerPort: 7443 }
-        {{- if and $isMember $values.controller.enabled (dig "webhook" true $values.controller) }}
+        {{- if and $isMember (include "troop.hasWebhook" .root) }}
         - { name: webhook, containerPort: 8446 }
         {{- end }}
         {{- if $hasAdmin }}

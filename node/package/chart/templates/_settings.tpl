@@ -49,7 +49,7 @@ kubernetes_gateway_service_type: {{ $values.controller.gatewayServiceType }}
 {{- with $values.controller.namespaces }}
 kubernetes_namespaces: {{ toJson . }}
 {{- end }}
-{{- if dig "webhook" true $values.controller }}
+{{- if include "troop.hasWebhook" .root }}
 kubernetes_webhook: {{ include "troop.roleName" .root }}
 {{- end }}
 kubernetes_gateway_aliases: {{ $values.controller.gatewayAliases }}

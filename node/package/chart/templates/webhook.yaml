@@ -1,5 +1,4 @@
-{{- /* An upgrade with --reuse-values may lack the value. */}}
-{{- if and .Values.controller.enabled (dig "webhook" true .Values.controller) }}
+{{- if include "troop.hasWebhook" . }}
 {{- $name := include "troop.roleName" . }}
 apiVersion: v1
 kind: Service
