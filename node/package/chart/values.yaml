@@ -38,7 +38,8 @@ members:
   # Lowering `replicas` can cost the quorum, so an upgrade does it only if this is set.
   allowScaleDown: false
   persistence:
-    # Off: no volume claims. What was made through the Admin API is lost with a majority of the pods.
+    # Off: no volume claims. Lost with a majority of the pods: what was made through the Admin API, and who first
+    # claimed a host, path or name.
     enabled: true
     size: 4Gi
     # Empty: the default class.
