@@ -40,7 +40,7 @@ fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
         nginx::apply(view, &classes, ingress, class, &mut rules, out);
     }
     rules::apply_kong_annotations(ingress, &mut rules, out);
-    conflicts::resolve(view, &classes, ingress, &mut rules, out);
+    conflicts::resolve(view, ingress, &mut rules, out);
     routes::add(view, ingress, rules, out);
 }
 

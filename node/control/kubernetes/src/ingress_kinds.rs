@@ -349,16 +349,6 @@ impl<'a> Classes<'a> {
     pub fn names(&self) -> Vec<String> {
         self.0.iter().map(|class| class.name.to_owned()).collect()
     }
-
-    /// The object of our classes with the oldest claim to the key: [`View::holder`].
-    pub fn oldest<T: Resource>(&self, view: &View<'a>, index: &str, key: &str) -> Option<&'a Object<T>> {
-        view.holder(index, key)
-    }
-
-    /// All that claim it: [`View::claimants`].
-    pub fn indexed<T: Resource>(&self, view: &View<'a>, index: &str, key: &str) -> Vec<&'a Object<T>> {
-        view.claimants(index, key)
-    }
 }
 
 /// The class of one of Kong's resources; empty for the default class.

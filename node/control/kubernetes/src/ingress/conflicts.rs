@@ -3,24 +3,18 @@
 //! `kubernetes_shared_hosts`, a host belongs to the namespace that named it first.
 
 use crate::{
-    ingress_kinds::{BY_HOST, BY_LOCATION, Classes, Ingress, location_key},
+    ingress_kinds::{BY_HOST, BY_LOCATION, Ingress, location_key},
     ingress_rule::{PathMatch, Rule},
     kong::route_annotations::{self, Matching},
     model::{Object, Output, View},
 };
 
-pub fn resolve<'a>(
-    view: &View<'a>,
-    classes: &Classes<'a>,
-    ingress: &Object<Ingress>,
-    rules: &mut Vec<Rule>,
-    out: &mut Output,
-) {
+pub fn resolve(view: &View<'_>, ingress: &Object<Ingress>, rules: &mut Vec<Rule>, out: &mut Output) {
     rules.retain_mut(|rule| {
         let (host, mut aliases) = (rule.host.clone(), std::mem::take(&mut rule.aliases));
         let mut stays = |host: &str| {
-            (host.is_empty() || may_use_host(view, classes, ingress, host, out))
-                && may_use_path(view, classes, ingress, host, rule, out)
+            (host.is_empty() || may_use_host(view, ingress, host, out))
+                && may_use_path(view, ingress, host, rule, out)
         };
         aliases.retain(|alias| stays(alias));
         let is_kept = stays(host.as_deref().unwrap_or_default());
@@ -30,14 +24,8 @@ pub fn resolve<'a>(
 }
 
 /// If not, the Ingress gets an Event.
-pub fn may_use_host<'a>(
-    view: &View<'a>,
-    classes: &Classes<'a>,
-    ingress: &Object<Ingress>,
-    host: &str,
-    out: &mut Output,
-) -> bool {
-    let Some(owner) = foreign_owner(view, classes, ingress, host) else {
+pub fn may_use_host(view: &View<'_>, ingress: &Object<Ingress>, host: &str, out: &mut Output) -> bool {
+    let Some(owner) = foreign_owner(view, ingress, host) else {
         return true;
     };
     let message = format!(
@@ -51,7 +39,6 @@ pub fn may_use_host<'a>(
 /// The Ingress by which another namespace has the host, or a wildcard for it.
 pub fn foreign_owner<'a>(
     view: &View<'a>,
-    classes: &Classes<'a>,
     ingress: &Object<Ingress>,
     host: &str,
 ) -> Option<&'a Object<Ingress>> {
@@ -60,15 +47,14 @@ pub fn foreign_owner<'a>(
     }
     let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
     let names = [Some(host), wildcard.as_deref()].into_iter().flatten();
-    let owners = names.filter_map(|name| Some((classes.oldest::<Ingress>(view, BY_HOST, name)?, name)));
+    let owners = names.filter_map(|name| Some((view.holder::<Ingress>(BY_HOST, name)?, name)));
     let (owner, _) = owners.min_by_key(|&(owner, name)| view.turn(owner, BY_HOST, name))?;
     (owner.meta.namespace != ingress.meta.namespace).then_some(owner)
 }
 
 /// Puts the rule behind those of earlier claims, and tells the Ingress of its rivals.
-fn may_use_path<'a>(
-    view: &View<'a>,
-    classes: &Classes<'a>,
+fn may_use_path(
+    view: &View<'_>,
     ingress: &Object<Ingress>,
     host: &str,
     rule: &mut Rule,
@@ -83,7 +69,7 @@ fn may_use_path<'a>(
             view.holder(BY_LOCATION, &key).into_iter().collect(),
         ),
     };
-    claimants.retain(|other| host.is_empty() || foreign_owner(view, classes, other, host).is_none());
+    claimants.retain(|other| host.is_empty() || foreign_owner(view, other, host).is_none());
     let is_neighbour = |other: &Object<Ingress>| other.meta.namespace != ingress.meta.namespace;
     let mut sides = claimants.split(|other| !is_neighbour(other) && other.meta.name == ingress.meta.name);
     let (earlier, later) = (sides.next().unwrap_or_default(), sides.next().unwrap_or_default());

@@ -28,7 +28,7 @@ pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
     }
     for host in hosts {
         let secret = match secret_for(view, &classes, ingress, host) {
-            Ok(Some(secret)) if may_use_host(view, &classes, ingress, host, out) => secret,
+            Ok(Some(secret)) if may_use_host(view, ingress, host, out) => secret,
             Ok(_) => continue,
             Err(error) => {
                 out.warning(
@@ -73,15 +73,14 @@ fn provider<'a>(
         let provides = |other: &'a Object<Ingress>| {
             let lacks_rule =
                 needs_rule && is_nginx(classes, other) && !served_hosts(other).any(|own| own == host);
-            if lacks_rule || foreign_owner(view, classes, other, host).is_some() {
+            if lacks_rule || foreign_owner(view, other, host).is_some() {
                 return None;
             }
             Some((other, secret_for(view, classes, other, host).ok()??))
         };
         // Nearly always the oldest has one, and the caller depends on none of the others.
-        provides(classes.oldest::<Ingress>(view, index, host)?).or_else(|| {
-            classes
-                .indexed::<Ingress>(view, index, host)
+        provides(view.holder::<Ingress>(index, host)?).or_else(|| {
+            view.claimants::<Ingress>(index, host)
                 .into_iter()
                 .find_map(provides)
         })

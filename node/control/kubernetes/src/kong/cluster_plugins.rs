@@ -29,7 +29,7 @@ pub fn translate(view: &View<'_>, object: &Object<KongClusterPlugin>, out: &mut 
         return report_disabled(&source.owner, out);
     }
     let name = source.spec.plugin.as_str();
-    let oldest = classes.oldest::<KongClusterPlugin>(view, BY_NAME, name);
+    let oldest = view.holder::<KongClusterPlugin>(BY_NAME, name);
     let result = match oldest.filter(|oldest| oldest.meta.name != object.meta.name) {
         Some(older) => Err(format!("{} is the global {name} already", older.reference())),
         None => add_global(view, &source, out),

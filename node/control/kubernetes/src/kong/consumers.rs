@@ -21,7 +21,7 @@ pub fn translate(view: &View<'_>, consumer: &Object<KongConsumer>, out: &mut Out
     if is_for_konnect(consumer.spec.control_plane_ref.as_ref()) || !is_ours(&classes, &owner, meta, out) {
         return;
     }
-    let id = match consumer_id(view, &classes, consumer) {
+    let id = match consumer_id(view, consumer) {
         Ok(id) => id,
         Err(error) => return report_programmed(&owner, Err(error), out),
     };

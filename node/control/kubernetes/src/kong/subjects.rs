@@ -23,17 +23,13 @@ pub fn key(meta: &Meta) -> String {
 
 /// # Errors
 /// Why the consumer has no entity.
-pub fn consumer_id<'a>(
-    view: &View<'a>,
-    classes: &Classes<'a>,
-    consumer: &Object<KongConsumer>,
-) -> Result<Uuid, String> {
+pub fn consumer_id(view: &View<'_>, consumer: &Object<KongConsumer>) -> Result<Uuid, String> {
     let names = consumer.unique_names();
     if names.is_empty() {
         return Err("it needs username or custom_id".to_owned());
     }
     for (index, name) in names {
-        let oldest = classes.oldest::<KongConsumer>(view, index, name);
+        let oldest = view.holder::<KongConsumer>(index, name);
         if let Some(older) = oldest.filter(|oldest| oldest.meta.key() != consumer.meta.key()) {
             let field = if index == BY_NAME { "username" } else { "custom_id" };
             return Err(format!("{} had the same {field} first", older.reference()));
@@ -49,7 +45,7 @@ pub fn group_id<'a>(
     classes: &Classes<'a>,
     group: &Object<KongConsumerGroup>,
 ) -> Result<Uuid, String> {
-    let oldest = classes.oldest::<KongConsumerGroup>(view, BY_NAME, &group.meta.name);
+    let oldest = view.holder::<KongConsumerGroup>(BY_NAME, &group.meta.name);
     match oldest {
         Some(oldest) if oldest.meta.key() == group.meta.key() => {
             Ok(entity_id("consumer_groups", &key(&group.meta)))
@@ -69,7 +65,7 @@ pub fn naming(view: &View<'_>, plugin: &str) -> Vec<Subject> {
     let consumers = consumers.into_iter().map(|consumer| Subject {
         owner: consumer.reference(),
         field: "consumer",
-        id: consumer_id(view, &classes, consumer).ok(),
+        id: consumer_id(view, consumer).ok(),
     });
     let mut groups = view.indexed::<KongConsumerGroup>(BY_PLUGIN, plugin);
     groups.retain(|object| classes.include(&object.meta));

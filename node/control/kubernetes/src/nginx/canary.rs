@@ -57,9 +57,7 @@ pub fn report(cx: &mut Context<'_, '_>, rules: &[Rule]) {
     for rule in rules {
         let host = rule.host.as_deref().unwrap_or_default();
         let path = rule.as_written();
-        let main = cx
-            .classes
-            .oldest::<Ingress>(cx.view, BY_PATH, &path_key(meta, host, path));
+        let main = cx.view.holder::<Ingress>(BY_PATH, &path_key(meta, host, path));
         let reason = if path.is_none() || main.is_none_or(|main| main.meta.namespace != meta.namespace) {
             "no other Ingress of the namespace has this host, path and type of path"
         } else if of(cx, rule).is_some_and(|oldest| oldest.meta.key() != meta.key()) {
@@ -124,7 +122,7 @@ fn of<'a>(cx: &Context<'_, 'a>, rule: &Rule) -> Option<&'a Object<Ingress>> {
         *path_type,
         path,
     );
-    cx.classes.oldest::<Ingress>(cx.view, BY_HOST_ANNOTATION, &key)
+    cx.view.holder::<Ingress>(BY_HOST_ANNOTATION, &key)
 }
 
 /// `None` if it does not exist: the main Ingress then keeps all requests.

@@ -15,7 +15,6 @@ use serde_json::Value;
 
 pub struct Context<'v, 'a> {
     pub view: &'v View<'a>,
-    pub classes: &'v Classes<'a>,
     pub ingress: &'v Object<Ingress>,
     pub annotations: Annotations<'v>,
     /// By its class or an annotation, the Ingress expects the defaults of ingress-nginx.
@@ -27,7 +26,7 @@ pub struct Context<'v, 'a> {
 impl<'v, 'a> Context<'v, 'a> {
     pub fn new(
         view: &'v View<'a>,
-        classes: &'v Classes<'a>,
+        classes: &Classes<'_>,
         ingress: &'v Object<Ingress>,
         class: Class<'_>,
         out: &'v mut Output,
@@ -46,7 +45,6 @@ impl<'v, 'a> Context<'v, 'a> {
         };
         Context {
             view,
-            classes,
             ingress,
             annotations,
             is_of_nginx_class: class.is_nginx,
@@ -138,8 +136,8 @@ impl<'v, 'a> Context<'v, 'a> {
                 return true;
             }
             // Thousands may list it, so all are read only if the oldest does not count.
-            let oldest = self.classes.oldest::<Ingress>(self.view, BY_TLS_HOST, name);
-            let all = || self.classes.indexed::<Ingress>(self.view, BY_TLS_HOST, name);
+            let oldest = self.view.holder::<Ingress>(BY_TLS_HOST, name);
+            let all = || self.view.claimants::<Ingress>(BY_TLS_HOST, name);
             oldest.is_some_and(|oldest| counts(oldest) || all().into_iter().any(counts))
         })
     }
@@ -161,13 +159,9 @@ pub struct Host<'a> {
 
 impl<'a> Host<'a> {
     pub fn of(cx: &mut Context<'_, 'a>, host: &str) -> Self {
-        let (view, classes, ingress) = (cx.view, cx.classes, cx.ingress);
+        let (view, ingress) = (cx.view, cx.ingress);
         let oldest = |namespace: &str, name: &str| {
-            classes.oldest::<Ingress>(
-                view,
-                BY_HOST_ANNOTATION,
-                &host_annotation_key(namespace, host, name),
-            )
+            view.holder::<Ingress>(BY_HOST_ANNOTATION, &host_annotation_key(namespace, host, name))
         };
         if oldest("", ANY_HOST_WIDE).is_none() {
             return Host::default();

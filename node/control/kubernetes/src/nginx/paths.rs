@@ -52,7 +52,7 @@ fn regex_priority(cx: &Context<'_, '_>, rule: &Rule, path: &str) -> i64 {
     let meta = &cx.ingress.meta;
     let as_written = rule.as_written();
     let key = path_key(meta, rule.host.as_deref().unwrap_or_default(), as_written);
-    match cx.classes.oldest::<Ingress>(cx.view, BY_PATH, &key) {
+    match cx.view.holder::<Ingress>(BY_PATH, &key) {
         Some(oldest) if oldest.meta.namespace != meta.namespace => length(path.trim_end_matches('/')) - 1,
         _ => length(path),
     }
@@ -103,7 +103,7 @@ pub fn add_aliases(cx: &mut Context<'_, '_>, host: &Host<'_>, rule: &mut Rule) {
             );
             continue;
         }
-        let users = cx.classes.indexed::<Ingress>(cx.view, BY_HOST, &alias);
+        let users = cx.view.claimants::<Ingress>(BY_HOST, &alias);
         let is_host = users
             .iter()
             .any(|other| other.spec.rules.iter().any(|rule| rule.host == alias));

@@ -172,7 +172,7 @@ fn from_www(cx: &mut Context<'_, '_>, first: &Rule) -> Option<Rule> {
     let other = host
         .strip_prefix("www.")
         .map_or_else(|| format!("www.{host}"), str::to_owned);
-    if cx.classes.oldest::<Ingress>(cx.view, BY_HOST, &other).is_some() {
+    if cx.view.holder::<Ingress>(BY_HOST, &other).is_some() {
         cx.warn(
             "from-to-www-redirect",
             &format!("is ignored, because an Ingress has the host {other}"),
@@ -200,7 +200,7 @@ pub fn to_trailing_slash(cx: &Context<'_, '_>, host: &Host<'_>, rule: &Rule) -> 
     let name = rule.host.as_deref().unwrap_or_default();
     let is_taken = |path_type: PathType| {
         let key = path_key(&cx.ingress.meta, name, Some((path_type, short)));
-        let owner = cx.classes.oldest::<Ingress>(cx.view, BY_PATH, &key);
+        let owner = cx.view.holder::<Ingress>(BY_PATH, &key);
         // As prefixes, `/a` and `/a/` have the same key.
         owner.is_some_and(|owner| {
             let rules = owner.spec.rules.iter().filter(|rule| rule.host == name);

@@ -55,7 +55,7 @@ impl Server {
         let snippet = Snippet::of(annotations, Place::Server).map_err(of_owner)?;
         let name = first.host.as_deref().unwrap_or_default();
         if !snippet.locations.is_empty() || !snippet.rewrites.is_empty() {
-            let oldest = cx.classes.oldest::<Ingress>(cx.view, BY_HOST, name);
+            let oldest = cx.view.holder::<Ingress>(BY_HOST, name);
             if host.snippet.is_some()
                 && oldest.is_some_and(|oldest| oldest.meta.namespace != owner.meta.namespace)
             {
@@ -143,7 +143,7 @@ impl Server {
 /// nginx chooses the server first, so a request for this host never gets to the rules of a wildcard or of any host.
 pub fn not_found(cx: &Context<'_, '_>, first: &Rule) -> Option<Rule> {
     let name = first.host.as_deref().filter(|_| cx.is_of_nginx_class)?;
-    let oldest = |index: &str, key: &str| cx.classes.oldest::<Ingress>(cx.view, index, key);
+    let oldest = |index: &str, key: &str| cx.view.holder::<Ingress>(index, key);
     let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
     let has_wider = oldest(BY_HOST, "").or(oldest(BY_PATH, "")).is_some()
         || wildcard.is_some_and(|wildcard| wildcard != name && oldest(BY_HOST, &wildcard).is_some());
@@ -225,7 +225,7 @@ fn leads_to_root(
         PathMatch::Fallback => false,
     };
     let name = first.host.as_deref().unwrap_or_default();
-    let ingresses = cx.classes.indexed::<Ingress>(cx.view, BY_HOST, name);
+    let ingresses = cx.view.claimants::<Ingress>(BY_HOST, name);
     let rules = ingresses.into_iter().flat_map(|other| &other.spec.rules);
     let written = rules
         .filter(|rule| rule.host == name)
