@@ -23,6 +23,8 @@ pub const BY_LOCATION: &str = "location";
 const CLAIMING_ALIASES_MAX: usize = 8;
 /// Index by [`Ingress::tls_hosts`].
 pub const BY_TLS_HOST: &str = "tls";
+/// Index by the other [`served_hosts`] of an Ingress with `tls`.
+pub const BY_UNLISTED_HOST: &str = "tls-unlisted";
 /// Index by [`host_annotation_key`], for the annotations of ingress-nginx that affect other Ingresses with the same
 /// host, and by [`canary_key`].
 pub const BY_HOST_ANNOTATION: &str = "host-annotation";
@@ -170,8 +172,14 @@ impl Resource for Ingress {
         for alias in aliases.into_iter().flatten().flat_map(|list| list.split(',')) {
             add(BY_HOST, &alias.trim().to_ascii_lowercase());
         }
-        for (host, _) in ingress.tls_hosts() {
+        let listed = ingress.tls_hosts();
+        for (host, _) in &listed {
             add(BY_TLS_HOST, host);
+        }
+        for host in served_hosts(ingress) {
+            if !ingress.spec.tls.is_empty() && listed.iter().all(|(own, _)| *own != host) {
+                add(BY_UNLISTED_HOST, host);
+            }
         }
     }
 }
@@ -262,6 +270,20 @@ fn host_wide(meta: &Meta, rule: &IngressRule) -> Vec<&'static str> {
         names.push("use-regex");
     }
     names
+}
+
+/// Those of its rules, and its aliases.
+pub fn served_hosts(ingress: &Object<Ingress>) -> impl Iterator<Item = &str> {
+    let aliases = ingress.meta.annotation(&format!("{NGINX_PREFIX}server-alias"));
+    let aliases = aliases
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim);
+    let hosts = ingress.spec.rules.iter().map(|rule| rule.host.as_str());
+    // The index has aliases in lower case.
+    hosts
+        .chain(aliases)
+        .filter(|host| !host.is_empty() && !host.contains(char::is_uppercase))
 }
 
 /// Empty for the default class. The annotation wins, as in other controllers.

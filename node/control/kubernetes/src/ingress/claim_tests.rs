@@ -171,3 +171,25 @@ fn an_edit_of_an_older_consumer_takes_no_name() {
         );
     }
 }
+
+#[test]
+fn a_certificate_of_an_unlisted_host_neither_yields_to_a_later_claim_nor_takes_an_earlier_one() {
+    let with_tls = |name: &str, listed: &str| {
+        let mut ingress = in_class("nginx", at(name, "a.test", "/"));
+        ingress["spec"]["tls"] = json!([{ "hosts": [listed], "secretName": "tls" }]);
+        ingress
+    };
+    let files = TlsFiles::make();
+    for (first, second) in [("x.test", "a.test"), ("a.test", "x.test"), ("x.test", "x.test")] {
+        let mut cluster = Cluster::new(|options| options.ingress_classes = vec!["nginx".into()]);
+        let old = in_class("nginx", at("b/old", "a.test", "/"));
+        apply(
+            &mut cluster,
+            &[tls_secret("a/tls", &files), tls_secret("b/tls", &files), old],
+        );
+        apply(&mut cluster, &[with_tls("a/shop", first)]);
+        let held = only(&cluster, "snis");
+        apply(&mut cluster, &[with_tls("b/old", second)]);
+        assert_eq!(only(&cluster, "snis"), held, "{first} {second}");
+    }
+}

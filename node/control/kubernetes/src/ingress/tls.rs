@@ -4,7 +4,7 @@
 
 use super::conflicts::{foreign_owner, may_use_host};
 use crate::{
-    ingress_kinds::{BY_HOST, BY_TLS_HOST, Classes, Ingress, NGINX_PREFIX, class_name},
+    ingress_kinds::{BY_TLS_HOST, BY_UNLISTED_HOST, Classes, Ingress, class_name, served_hosts},
     kong::certificates,
     model::{Object, Output, Secret, View},
 };
@@ -62,7 +62,8 @@ pub fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
     }
 }
 
-/// The Ingress whose certificate the host has, and the name of its Secret. Those that list the host come first.
+/// The Ingress whose certificate the host has, and the name of its Secret. Within a namespace, those that list
+/// the host come first.
 /// ingress-nginx reads only Ingresses with a rule for the host, so in its class one without comes last.
 fn provider<'a>(
     view: &View<'a>,
@@ -85,9 +86,15 @@ fn provider<'a>(
                 .find_map(provides)
         })
     };
-    first(BY_TLS_HOST, true)
-        .or_else(|| first(BY_HOST, true))
-        .or_else(|| first(BY_TLS_HOST, false))
+    match (first(BY_TLS_HOST, true), first(BY_UNLISTED_HOST, true)) {
+        (Some((listing, _)), Some((other, secret)))
+            if other.meta.namespace != listing.meta.namespace
+                && view.turn(other, BY_UNLISTED_HOST, host) < view.turn(listing, BY_TLS_HOST, host) =>
+        {
+            Some((other, secret))
+        }
+        (listed, unlisted) => listed.or(unlisted).or_else(|| first(BY_TLS_HOST, false)),
+    }
 }
 
 /// The name of a valid Secret. An error says why the one that is listed for the host cannot be used.
@@ -122,20 +129,6 @@ fn secret_for<'i>(
     }
     let secret = ingress.tls_secret(host).filter(|secret| !secret.is_empty());
     secret.map(|secret| check(secret).map(|()| secret)).transpose()
-}
-
-/// Those of its rules, and its aliases.
-fn served_hosts(ingress: &Object<Ingress>) -> impl Iterator<Item = &str> {
-    let aliases = ingress.meta.annotation(&format!("{NGINX_PREFIX}server-alias"));
-    let aliases = aliases
-        .into_iter()
-        .flat_map(|list| list.split(','))
-        .map(str::trim);
-    let hosts = ingress.spec.rules.iter().map(|rule| rule.host.as_str());
-    // The index has aliases in lower case.
-    hosts
-        .chain(aliases)
-        .filter(|host| !host.is_empty() && !host.contains(char::is_uppercase))
 }
 
 fn is_nginx(classes: &Classes<'_>, ingress: &Object<Ingress>) -> bool {
