@@ -128,6 +128,7 @@ impl Resource for Ingress {
             if ingress.spec.default_backend.is_some() && !is_canary {
                 let key = host_annotation_key("", &rule.host, HAS_DEFAULT_BACKEND);
                 add(BY_HOST_ANNOTATION, &key);
+                add(BY_LOCATION, &location_key(&rule.host, None));
             }
             let names = if is_canary {
                 vec!["canary"]

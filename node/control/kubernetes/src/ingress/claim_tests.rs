@@ -193,3 +193,19 @@ fn a_certificate_of_an_unlisted_host_neither_yields_to_a_later_claim_nor_takes_a
         assert_eq!(only(&cluster, "snis"), held, "{first} {second}");
     }
 }
+
+#[test]
+fn an_edit_of_an_older_ingress_takes_no_default_backend_of_a_host() {
+    let with_default = |name: &str, host: &str| {
+        let mut ingress = in_class("nginx", at(name, host, "/"));
+        ingress["spec"]["rules"] = json!([{ "host": host }]);
+        ingress["spec"]["defaultBackend"] = backend("web");
+        ingress
+    };
+    let mut cluster = Cluster::new(|options| options.ingress_classes = vec!["nginx".into()]);
+    for (name, host) in [("b/old", "b.test"), ("a/shop", "a.test"), ("b/old", "a.test")] {
+        apply(&mut cluster, &[with_default(name, host)]);
+    }
+    assert_eq!(serving(&cluster), ["a.shop", "b.old"]);
+    assert_event(&cluster, "Ingress b/old", "loses its requests to Ingress a/shop");
+}

@@ -3,7 +3,7 @@
 //! `kubernetes_shared_hosts`, a host belongs to the namespace that named it first.
 
 use crate::{
-    ingress_kinds::{BY_HOST, BY_LOCATION, Ingress, location_key},
+    ingress_kinds::{BY_HOST, BY_LOCATION, Classes, Ingress, class_name, location_key},
     ingress_rule::{PathMatch, Rule},
     kong::route_annotations::{self, Matching},
     model::{Object, Output, View},
@@ -63,11 +63,12 @@ fn may_use_path(
     let key = location_key(host, rule.as_written());
     let (what, mut claimants): (String, Vec<&Object<Ingress>>) = match rule.as_written() {
         Some((_, path)) => (format!("{host}{path}"), view.claimants(BY_LOCATION, &key)),
-        // Thousands may have one, and must not all depend on each other.
-        None => (
+        None if rule.path == PathMatch::Fallback => (
             "the default backend".to_owned(),
-            view.holder(BY_LOCATION, &key).into_iter().collect(),
+            default_backend_holder(view, host).into_iter().collect(),
         ),
+        // Of a snippet, which only the namespace of the host may have.
+        None => return true,
     };
     claimants.retain(|other| host.is_empty() || foreign_owner(view, other, host).is_none());
     let is_neighbour = |other: &Object<Ingress>| other.meta.namespace != ingress.meta.namespace;
@@ -118,6 +119,28 @@ fn may_use_path(
         out.warning(ingress, "Conflict", message);
     }
     true
+}
+
+/// An Ingress claims it both for its hosts and for any host. Its class decides which of these it serves.
+fn default_backend_holder<'a>(view: &View<'a>, host: &str) -> Option<&'a Object<Ingress>> {
+    let (classes, key) = (Classes::of(view), location_key(host, None));
+    let serves = |other: &&Object<Ingress>| {
+        let is_nginx = classes
+            .find(class_name(other))
+            .is_some_and(|class| class.is_nginx);
+        if is_nginx && !other.spec.rules.is_empty() {
+            other.spec.rules.iter().any(|rule| rule.host == host)
+        } else {
+            host.is_empty()
+        }
+    };
+    // Thousands may have one, and must not all depend on each other.
+    let first = view.holder::<Ingress>(BY_LOCATION, &key).filter(serves);
+    first.or_else(|| {
+        view.claimants::<Ingress>(BY_LOCATION, &key)
+            .into_iter()
+            .find(serves)
+    })
 }
 
 /// What the annotations of an Ingress add to the path of this rule. With an invalid one, the whole path is closed.
