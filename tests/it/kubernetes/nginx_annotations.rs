@@ -103,6 +103,8 @@ fn ingresses_for_ingress_nginx_behave_as_they_did_there() {
     let listen = format!("{plain}, {tls} ssl http2");
     let settings = [
         ("kubernetes_ingress_classes", "nginx"),
+        // The authorizer is on loopback.
+        ("kubernetes_trusted_namespaces", "shop"),
         ("proxy_listen", listen.as_str()),
     ];
     with_troop(1, &settings, |kubernetes, _| {

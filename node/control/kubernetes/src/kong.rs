@@ -15,7 +15,7 @@ mod kinds;
 pub mod last_valid;
 mod openapi;
 pub mod plugins;
-mod privileges;
+pub mod privileges;
 pub mod route_annotations;
 mod subjects;
 #[cfg(test)]

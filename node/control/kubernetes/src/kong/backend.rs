@@ -6,12 +6,12 @@ use super::{
     annotations::Annotations,
     certificates,
     plugins::{Scope, collect},
-    privileges::is_trusted,
+    privileges::{is_of_node, is_trusted},
     upstream_policy, validation,
 };
 use crate::model::{ConfigMap, Object, Output, Secret, Service, ServicePort, TargetPort, View, digest};
 use serde_json::{Value, json};
-use std::{fmt, net::IpAddr};
+use std::fmt;
 use troop_schema::{Record, managed::EXTERNAL_ONLY_TAG};
 use uuid::Uuid;
 
@@ -271,20 +271,6 @@ impl Target<'_> {
         }
         Ok(service)
     }
-}
-
-/// Whether a name leads to the node, whose Admin API may be there, or to one of its built-in hosts. What a name
-/// resolves to is checked by each node, for targets with [`EXTERNAL_ONLY_TAG`].
-fn is_of_node(name: &str) -> bool {
-    let is_local = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unspecified(),
-    };
-    name == "localhost"
-        || [".localhost", ".troop.internal"]
-            .iter()
-            .any(|end| name.ends_with(end))
-        || name.parse().is_ok_and(is_local)
 }
 
 fn add_tls(

@@ -4,8 +4,12 @@
 
 use crate::model::View;
 use serde_json::Value;
+use std::net::IpAddr;
 use troop_schema::{Descriptors, Meaning, Privilege};
 use troop_writer::roles::privileges::{scripts, texts};
+
+/// How the names of fields end whose URL a plugin calls. Origins and targets of redirects are for browsers.
+const CALLED_URLS: [&str; 5] = ["url", "endpoint", "issuer", "discovery", "jwks_uris"];
 
 /// Objects without a namespace are written by administrators of the cluster.
 pub fn is_trusted(view: &View<'_>, namespace: &str) -> bool {
@@ -39,6 +43,8 @@ pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Re
         format!("config.{path} names a file of the nodes")
     } else if let Some(path) = field(Meaning::Upstream) {
         format!("config.{path} can name the upstreams of other namespaces")
+    } else if let Some(name) = field_calling_node(config) {
+        format!("config.{name} leads to the node itself")
     } else if field(Meaning::Budget).is_some() {
         "budgets are shared among all namespaces".to_owned()
     } else if let Some(path) = field(Meaning::GlobalTokens).filter(|path| config[*path] == true) {
@@ -62,6 +68,44 @@ pub fn has_vault_reference(value: &Value) -> bool {
     let mut found = false;
     texts(value, &mut |text| found |= text.contains("{vault://"));
     found
+}
+
+/// The field of a plugin's configuration with a URL whose host [`is_of_node`].
+pub fn field_calling_node(config: &Value) -> Option<&str> {
+    config.as_object()?.iter().find_map(|(name, value)| {
+        let mut found = field_calling_node(value).is_some();
+        if name != "signin_url" && CALLED_URLS.iter().any(|end| name.ends_with(end)) {
+            texts(value, &mut |url| {
+                found |= host_of(url).is_some_and(|host| is_of_node(&host))
+            });
+        }
+        found.then_some(name.as_str())
+    })
+}
+
+/// What follows it may have variables.
+fn host_of(url: &str) -> Option<String> {
+    let authority = url.split_once("://")?.1.split(['/', '?', '#']).next()?;
+    let authority: http::uri::Authority = authority.rsplit('@').next()?.parse().ok()?;
+    Some(
+        authority
+            .host()
+            .trim_matches(['[', ']', '.'])
+            .to_ascii_lowercase(),
+    )
+}
+
+/// Whether a name is that of the node, whose Admin API may be there, or of one of its built-in hosts. It is not resolved.
+pub fn is_of_node(name: &str) -> bool {
+    let is_local = |ip: IpAddr| match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_unicast_link_local(),
+    };
+    name == "localhost"
+        || [".localhost", ".troop.internal"]
+            .iter()
+            .any(|end| name.ends_with(end))
+        || name.parse().is_ok_and(is_local)
 }
 
 #[cfg(test)]

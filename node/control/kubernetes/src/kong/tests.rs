@@ -332,6 +332,10 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
         (plugin("p", "oauth2", tokens), "valid in other namespaces"),
         (ordered, "ordering"),
         (
+            plugin("p", "http-log", json!({ "http_endpoint": "http://127.0.0.1:1/" })),
+            "config.http_endpoint leads to the node",
+        ),
+        (
             plugin("p", "ai-mcp-proxy", json!({ "mode": "conversion-only" })),
             "shares tools among all namespaces",
         ),

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     ingress_rule::{Plugin, Rule},
-    kong::certificates,
+    kong::{certificates, privileges},
     model::{ConfigMap, Secret},
 };
 use serde_json::{Value, json};
@@ -92,6 +92,15 @@ pub fn by_authorizer(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), St
         // As ingress-nginx, which has no annotation that names a CA.
         "ssl_verify": false,
     });
+    if has_own
+        && privileges::field_calling_node(&config).is_some()
+        && !privileges::is_trusted(cx.view, &meta.namespace)
+    {
+        return Err(problem(
+            "auth-url",
+            "leads to the node itself, which needs kubernetes_trusted_namespaces",
+        ));
+    }
     rule.plugins.push(Plugin::new("forward-auth", config));
     Ok(())
 }

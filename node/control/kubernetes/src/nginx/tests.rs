@@ -258,6 +258,14 @@ fn what_may_protect_and_cannot_be_applied_closes_the_route() {
         (json!({"limit-rps": "many"}), "limit-rps must be"),
         (json!({"auth-url": ""}), "auth-url is empty"),
         (
+            json!({"auth-url": "http://LocalHost.:1?a=$host"}),
+            "the node itself",
+        ),
+        (
+            json!({"auth-url": "http://[::ffff:127.0.0.1]:1/"}),
+            "the node itself",
+        ),
+        (
             json!({"auth-type": "digest", "auth-secret": "users"}),
             "must be basic",
         ),
