@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{cmp::Ordering, collections::BTreeMap};
 use troop_router::{Endpoint, MatchFields, RouteFields, RoutePart, split_host};
-use troop_schema::{Flavor, handshake_protocol};
+use troop_schema::{Flavor, handshake_protocol, managed};
 
 const FIELDS: &str = "hosts paths methods headers snis sources destinations listeners regex_priority match expression priority";
 /// Hosts times paths. Comparing two routes takes up to the product of their numbers.
@@ -37,6 +37,12 @@ impl Matching {
             headers.retain(|name, _| !name.eq_ignore_ascii_case("upgrade"));
             headers.insert("upgrade".to_owned(), json!(["websocket"]));
             fields["headers"] = Value::Object(headers);
+        }
+        let is_managed = route
+            .as_object()
+            .is_some_and(|route| managed::is_managed("routes", route));
+        if is_managed && route["listeners"].is_null() && route["match"].is_object() {
+            fields["match"]["is_ingress"] = json!(true);
         }
         // Kong: only in this flavor does the protocol decide what matches.
         if flavor == Flavor::Expressions && route["match"].is_null() && !has_tls {

@@ -182,12 +182,7 @@ fn a_route_is_hidden_only_if_another_takes_all_its_requests() {
         &["[duplicate-route]"],
     );
     pair(
-        "paths: [/]",
-        "hosts: [x.a.test], match: {rules: [{path: {exact: /a}}]}",
-        &[],
-    );
-    pair(
-        "hosts: ['*.a.test'], paths: [/]",
+        "hosts: ['*.a.test']",
         "hosts: [x.a.test], match: {rules: [{path: {exact: /a}}]}",
         &["routes[1]: gets no request"],
     );

@@ -93,6 +93,11 @@ pub(crate) struct RouteRecord {
 }
 
 impl RouteRecord {
+    /// The controller's other routes are those of Gateways, which have listeners.
+    pub fn is_ingress(&self) -> bool {
+        troop_schema::managed::is_id(self.id) && self.listeners.is_none()
+    }
+
     pub fn is_ingress_nginx(&self) -> bool {
         let mut tags = self.tags.iter().flatten();
         tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)

@@ -67,7 +67,7 @@ impl<T> Candidate<T> {
         candidate.port = host.port;
         if let (CandidatePaths::Rule(_, label), Some(rules)) = (&mut candidate.paths, &spec.rules) {
             *label = OneLabel::of(&host.pattern).filter(|_| rules.has_one_label);
-            candidate.rank.add_host(&host.pattern, spec.rank_inputs.ranking);
+            candidate.rank.add_host(&host.pattern, rules.is_ingress);
         }
         candidate
     }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::fields::{RouteError, RouteFields};
 use crate::host::{HostPattern, HostRule, OneLabel, PortRule};
 use crate::literal::literal_prefix;
-use crate::rank::{PathRank, Rank, Ranking};
+use crate::rank::{PathRank, Rank};
 use crate::rule::{MatchFields, Rule, RulePath, ValueRule, WantedValue};
 use crate::spec::RouteSpec;
 
@@ -68,7 +68,7 @@ impl RoutePart {
                 path,
                 rule,
             }
-            .for_hosts(&spec.hosts, spec.rank_inputs.ranking)
+            .for_hosts(&spec.hosts, matching.is_some_and(|own| own.is_ingress))
         };
         if let Some(rules) = &spec.rules {
             let of_rule = |rule: &Arc<Rule>| {
@@ -100,7 +100,7 @@ impl RoutePart {
 
     /// `Greater` if it takes all requests of `other`, `Equal` if id or age decides that.
     pub fn takes(&self, other: &Self) -> Option<Ordering> {
-        let order = self.rank.cmp(&other.rank);
+        let order = self.order(other);
         let covers = order.is_ge()
             && self.path.covers(&other.path)
             && self.covers_host(other)
@@ -117,7 +117,8 @@ impl RoutePart {
 
     /// `Greater` if it is tried before `other`.
     pub fn order(&self, other: &Self) -> Ordering {
-        self.rank.cmp(&other.rank)
+        let exception = self.rank.passes(&other.rank).cmp(&other.rank.passes(&self.rank));
+        exception.then_with(|| self.rank.cmp(&other.rank))
     }
 
     /// Whether it matches all paths of `other`, and more.
@@ -125,7 +126,7 @@ impl RoutePart {
         self.path.covers(&other.path) && !other.path.covers(&self.path)
     }
 
-    fn for_hosts(self, hosts: &[HostRule], ranking: Ranking) -> Vec<Self> {
+    fn for_hosts(self, hosts: &[HostRule], is_ingress: bool) -> Vec<Self> {
         if hosts.is_empty() {
             return vec![self];
         }
@@ -133,7 +134,7 @@ impl RoutePart {
             let mut part = self.clone();
             part.host = Some(host.clone());
             if part.rule.is_some() {
-                part.rank.add_host(&host.pattern, ranking);
+                part.rank.add_host(&host.pattern, is_ingress);
             }
             part
         };

@@ -69,6 +69,16 @@ impl<T> Router<T> {
         let mut evaluated: Vec<_> = self.installed().map(with_nearness).collect();
         evaluated
             .sort_by_key(|(nearness, _, one)| (*nearness, Reverse(one.rank.clone()), Reverse(one.route)));
+        let rank = |at: usize| evaluated.get(at).and_then(|(_, _, one)| one.rank.as_ref());
+        let next = (0..evaluated.len())
+            .take_while(|at| rank(*at).is_some_and(Rank::is_catch_all))
+            .count();
+        if rank(next)
+            .zip(rank(0))
+            .is_some_and(|(own, first)| own.passes(first))
+        {
+            evaluated[..=next].rotate_right(1);
+        }
         let best = evaluated.into_iter().take(max);
         best.map(|(nearness, spec, one)| EvaluatedRoute {
             hints: hints(spec, head, &one.misses),

@@ -79,7 +79,9 @@ impl<T> Router<T> {
             for (length, bucket) in table.prefixes_of(Forward(request.head.path.as_bytes())) {
                 for list in request.lists(bucket) {
                     for candidate in list.candidates() {
-                        if floor.is_some_and(|floor| candidate.rank <= *floor) {
+                        if floor
+                            .is_some_and(|floor| candidate.rank <= *floor || floor.passes(&candidate.rank))
+                        {
                             break;
                         }
                         let fits = ports.fit(candidate.port);
@@ -95,9 +97,11 @@ impl<T> Router<T> {
                 }
             }
         }
-        found.retain(|(rank, _)| floor.is_none_or(|floor| *rank >= floor));
+        found.retain(|(rank, possible)| {
+            floor.is_none_or(|floor| *rank >= floor || (!possible.is_certain && rank.passes(floor)))
+        });
         if found.len() > 1 {
-            found.sort_by_key(|(rank, _)| Reverse(*rank));
+            found.sort_by_key(|(rank, possible)| (possible.is_certain, Reverse(*rank)));
             let mut seen = HashSet::new();
             // A route may be possible by one of its rules, and certain by a later one.
             found.retain(|(_, possible)| seen.insert(possible.route) || possible.is_certain);

@@ -49,7 +49,7 @@ const LENGTH_MASK: u32 = (1 << REGEX_PRIORITY) - 1;
 /// Kong: an expression brings its own number, and is tried before all other routes. So the topmost bit is an
 /// expression's: of the others' top three, which are always alike, it is cleared.
 ///
-/// The rules of `match` come after all others, with a `priority` of 0, but see [`Rank::add_host`].
+/// The rules of `match` come after all others, with a `priority` of 0.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     priority: u64,
@@ -59,22 +59,36 @@ pub(crate) struct Rank {
     /// `match.order`
     order: Reverse<Option<Arc<str>>>,
     id: Uuid,
+    role: Role,
+}
+
+/// For [`Rank::passes`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    Other,
+    /// The path `/` of a route that has only `paths`.
+    CatchAll,
+    HostOfIngress,
 }
 
 impl Rank {
     pub(crate) fn new(rank_inputs: RankInputs, path: PathRank, id: Uuid) -> Self {
+        let is_catch_all = rank_inputs.fields_set == FieldSet::PATHS && path == PathRank::Plain(1);
+        let role = if is_catch_all { Role::CatchAll } else { Role::Other };
         match rank_inputs.ranking {
             Ranking::Compatible => Rank {
                 priority: compatible(rank_inputs, path),
                 age: u64::MAX,
                 order: Reverse(None),
                 id,
+                role,
             },
             Ranking::Traditional { created_at } => Rank {
                 priority: traditional::priority(rank_inputs, path),
                 age: u64::MAX - created_at,
                 order: Reverse(None),
                 id,
+                role,
             },
         }
     }
@@ -85,6 +99,7 @@ impl Rank {
             age: u64::MAX,
             order: Reverse(None),
             id,
+            role: Role::Other,
         }
     }
 
@@ -95,21 +110,26 @@ impl Rank {
             age: specific::of_rule(rule),
             order: Reverse(order),
             id: Uuid::from_u128(id.as_u128().saturating_sub(index as u128)),
+            role: Role::Other,
         }
     }
 
     /// Makes the rank of a rule that for one host of its route.
-    ///
-    /// It moves before a route that has only the path `/`, which would hide every Ingress, and so before what Kong
-    /// tries after that. A path of two bytes has the same `priority`, and stays ahead by its `age`.
-    pub(crate) fn add_host(&mut self, pattern: &HostPattern, ranking: Ranking) {
-        let only_paths = RankInputs {
-            fields_set: FieldSet::PATHS,
-            ranking,
-            ..RankInputs::default()
-        };
-        self.priority = Rank::new(only_paths, PathRank::Plain(2), self.id).priority;
+    pub(crate) fn add_host(&mut self, pattern: &HostPattern, is_ingress: bool) {
         self.age |= specific::of_host(pattern);
+        if is_ingress {
+            self.role = Role::HostOfIngress;
+        }
+    }
+
+    pub(crate) fn is_catch_all(&self) -> bool {
+        self.role == Role::CatchAll
+    }
+
+    /// The one exception to the order: a catch-all leaves a request to an Ingress with a host, if that is the next to
+    /// match. With a higher rank, the Ingress would also pass all routes between the two.
+    pub(crate) fn passes(&self, other: &Rank) -> bool {
+        self.role == Role::HostOfIngress && other.is_catch_all()
     }
 }
 

@@ -22,6 +22,8 @@ const HOST: &str = "host";
 pub struct MatchFields {
     /// The last tie-breaker but the id; the smaller text is tried first.
     pub order: Option<String>,
+    /// Not stored. The route is that of a Kubernetes Ingress: with `hosts`, one that has only the path `/` does not hide it.
+    pub is_ingress: bool,
     pub(crate) wildcard: Option<Wildcard>,
     pub(crate) rules: Option<Vec<RuleFields>>,
 }

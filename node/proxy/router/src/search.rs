@@ -63,7 +63,7 @@ impl<'r, 'q, T, H: Headers + ?Sized> Search<'r, 'q, T, H> {
     fn scan(&mut self, candidates: &'r [Candidate<T>], length: usize) {
         let floor = self.best.as_ref().map(|&(best, _)| &best.rank);
         for candidate in candidates {
-            if floor.is_some_and(|floor| candidate.rank <= *floor) {
+            if floor.is_some_and(|floor| candidate.rank <= *floor || floor.passes(&candidate.rank)) {
                 return;
             }
             if let Some(path) = self.evaluate(candidate, length) {

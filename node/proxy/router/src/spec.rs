@@ -41,6 +41,7 @@ pub(crate) struct Rules {
     pub(crate) order: Option<Arc<str>>,
     /// The wildcard of a host stands for one label.
     pub(crate) has_one_label: bool,
+    pub(crate) is_ingress: bool,
 }
 
 /// An expression with its priority and the path prefixes it is indexed under.
@@ -101,12 +102,11 @@ impl RouteSpec {
             any: parsed.map(|rule| rule.map(Arc::new)).collect::<Result<_, _>>()?,
             order: matching.order.as_deref().map(Arc::from),
             has_one_label: matching.wildcard == Some(Wildcard::OneLabel),
+            is_ingress: matching.is_ingress,
         };
         let flavor = Flavor::TraditionalCompatible;
         Ok(RouteSpec {
             rules: Some(Arc::new(rules)),
-            // With the real flavor, which has its own numbers for the routes around the rules.
-            rank_inputs: rank_inputs(&fields, &[]),
             ..RouteSpec::parse(RouteFields { flavor, ..fields })?
         })
     }

@@ -206,22 +206,10 @@ fn values_are_compared_with_their_case() {
 }
 
 #[test]
-fn a_route_without_match_comes_first_unless_it_takes_everything_and_the_rule_has_a_host() {
-    let rows = [
-        ("h.test", None, "/", "match"),
-        ("*.test", None, "/", "match"),
-        ("", None, "/", "other"),
-        ("h.test", None, "/a", "other"),
-        ("h.test", Some("h.test"), "/", "other"),
-        ("h.test", Some("*.test"), "/", "other"),
-    ];
-    let cases = FLAVORS
-        .into_iter()
-        .flat_map(|flavor| rows.map(|row| (flavor, row)));
-    for (flavor, (rule_host, host, path, winner)) in cases {
-        let (host, paths) = (host.map(str::to_owned), [path.to_owned()]);
+fn a_route_without_match_comes_first() {
+    for flavor in FLAVORS {
+        let paths = ["/".to_owned()];
         let other = RouteSpec::parse(RouteFields {
-            hosts: host.as_slice(),
             paths: &paths,
             created_at: 2_000_000_000,
             flavor,
@@ -229,7 +217,7 @@ fn a_route_without_match_comes_first_unless_it_takes_everything_and_the_rule_has
         });
         let specific = rule(json!({"path": {"exact": "/a"}, "priority": 8_000_000}));
         let routes = [
-            (spec(1, rule_host, &specific, flavor), "match"),
+            (spec(1, "h", &specific, flavor), "match"),
             (other.unwrap(), "other"),
         ];
         let router: Router<_> = routes
@@ -237,9 +225,8 @@ fn a_route_without_match_comes_first_unless_it_takes_everything_and_the_rule_has
             .map(|(spec, name)| (spec, Arc::new(name)))
             .collect();
         let none: [(&str, &str); 0] = [];
-        let found = router.find(&head("GET", "h.test", "/a", &none[..]));
-        let found = found.map(|found| **found.payload);
-        assert_eq!(found, Some(winner), "{flavor:?} {rule_host} {host:?} {path}");
+        let found = router.find(&head("GET", "h", "/a", &none[..]));
+        assert_eq!(found.map(|found| **found.payload), Some("other"));
     }
 }
 
@@ -343,6 +330,46 @@ fn a_stream_goes_to_the_most_specific_name_and_then_to_the_first_in_order() {
                 router.find(&connection).map(|(_, order)| *order),
                 Some(expected),
                 "{sni}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_ingress_with_a_host_passes_a_catch_all_and_nothing_else() {
+    let (root, longer, get) = (["/".to_owned()], ["/a".to_owned()], ["GET".to_owned()]);
+    for flavor in FLAVORS {
+        let plain = |paths: &[String], methods: &[String]| {
+            RouteSpec::parse(RouteFields {
+                paths,
+                methods,
+                flavor,
+                ..RouteFields::default()
+            })
+            .unwrap()
+        };
+        for (host, other, expected) in [
+            ("h.test", plain(&root, &[]), "ingress"),
+            ("*.test", plain(&root, &[]), "ingress"),
+            ("", plain(&root, &[]), "other"),
+            ("h.test", plain(&longer, &[]), "other"),
+            ("h.test", plain(&[], &get), "other"),
+            ("h.test", plain(&root, &get), "other"),
+            ("h.test", spec(2, "h.test", &prefix("/a"), flavor), "other"),
+        ] {
+            let ingress = spec(1, host, &json!({"is_ingress": true}), flavor);
+            let router = Router::from_iter([(ingress, Arc::new("ingress")), (other, Arc::new("other"))]);
+            let none: [(&str, &str); 0] = [];
+            let head = head("GET", "h.test", "/a", &none[..]);
+            assert_eq!(
+                **router.find(&head).unwrap().payload,
+                expected,
+                "{flavor:?} {host}"
+            );
+            assert_eq!(
+                **router.explain(&head, 1)[0].payload,
+                expected,
+                "{flavor:?} {host}"
             );
         }
     }

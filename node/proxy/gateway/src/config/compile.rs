@@ -308,6 +308,10 @@ fn spec_of_fields(
     channel: Channel,
     flavor: Flavor,
 ) -> Result<RouteSpec, CompileError> {
+    let is_ingress = record.is_ingress();
+    if let Some(matching) = &mut record.r#match {
+        matching.is_ingress = is_ingress;
+    }
     let list = |field: &mut Option<Vec<String>>| field.take().unwrap_or_default();
     let headers: Vec<_> = record.headers.take().unwrap_or_default().into_iter().collect();
     let fields = RouteFields {

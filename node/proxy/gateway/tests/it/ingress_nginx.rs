@@ -6,7 +6,8 @@ use crate::{
     raw_client::get,
 };
 use serde_json::{Value, json};
-use troop_schema::managed::INGRESS_NGINX_TAG;
+use troop_expression::Flavor;
+use troop_schema::managed::{self, INGRESS_NGINX_TAG};
 
 async fn route(harness: &TestGateway, prefix: &str, mut route: Value) {
     route["match"] = json!({"rules": [{"path": {"prefix": prefix}}]});
@@ -89,4 +90,20 @@ async fn backends_get_a_request_id_and_only_the_addresses_of_trusted_proxies() {
         assert_eq!(response.header("request-id"), Some("own"));
         harness.close().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_catch_all_hides_rules_with_a_host_unless_they_are_those_of_an_ingress() {
+    let mut options = options();
+    options.router_flavor = Flavor::Traditional;
+    let (harness, origin) = (TestGateway::build(options, Vec::new()).await, Origin::start("a"));
+    harness.route_to("/", &origin, json!({})).await;
+    let mut fields = json!({"hosts": ["gw.test"], "backends": [{"status": 403}]});
+    route(&harness, "/own", fields.clone()).await;
+    fields["id"] = json!(managed::id([0; 16]));
+    route(&harness, "/ingress", fields).await;
+    for (path, status) in [("/own", 200), ("/ingress", 403)] {
+        assert_eq!(get(harness.address(), path, "").await.status, status, "{path}");
+    }
+    harness.close().await;
 }

@@ -31,7 +31,7 @@ pub(super) fn field() -> Field {
     Field::record(vec![("rules", rules), ("wildcard", wildcard), ("order", order)])
         .nullable()
         .unlisted()
-        .describe("Conditions instead of `paths`, `methods` and `headers`. Such routes are tried after all others, the most specific one first. With `hosts`, they come before a route that has only the path `/`.")
+        .describe("Conditions instead of `paths`, `methods` and `headers`. Such routes are tried after all others, the most specific one first.")
 }
 
 /// A route has one way to say what it matches.
