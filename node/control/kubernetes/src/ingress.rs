@@ -6,6 +6,7 @@ mod claim_tests;
 mod conflicts;
 #[cfg(test)]
 pub mod fixtures;
+mod passthrough;
 mod routes;
 mod rules;
 #[cfg(test)]
@@ -41,6 +42,9 @@ fn translate(view: &View<'_>, ingress: &Object<Ingress>, out: &mut Output) {
     }
     rules::apply_kong_annotations(ingress, &mut rules, out);
     conflicts::resolve(view, ingress, &mut rules, out);
+    if !class.is_kong {
+        passthrough::add(view, ingress, &rules, out);
+    }
     routes::add(view, ingress, rules, out);
 }
 

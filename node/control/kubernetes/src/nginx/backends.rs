@@ -85,10 +85,6 @@ pub fn is_grpc(annotations: Annotations<'_>) -> bool {
 fn protocol(cx: &mut Context<'_, '_>, rule: &Rule) -> Result<Record, String> {
     let mut name = cx.annotations.text("backend-protocol");
     if cx.annotations.flag(PASSTHROUGH)? == Some(true) {
-        cx.warn(
-            PASSTHROUGH,
-            "is served by a second TLS connection: clients get the certificate under `tls`, and the backend none of theirs",
-        );
         name = Some("HTTPS");
     }
     let Some(name) = name else {

@@ -40,6 +40,7 @@ pub(crate) struct StreamEntry {
     /// Their names; `None` for the ports of the settings.
     listeners: Option<Vec<Arc<str>>>,
     backends: Vec<Backend>,
+    is_ingress: bool,
 }
 
 /// All stream routes, and the plugin instances for their sessions.
@@ -47,6 +48,8 @@ pub(crate) struct StreamEntry {
 pub(crate) struct StreamRoutes {
     /// For the ports of the settings.
     pub router: Arc<StreamRouter<StreamRoute>>,
+    /// For the TLS ports of `proxy_listen`, if Ingresses have hosts that are passed through.
+    pub of_ingresses: Option<Arc<StreamRouter<StreamRoute>>>,
     /// By the name of the listener.
     pub of_listeners: Arc<HashMap<Arc<str>, StreamRouter<StreamRoute>>>,
     pub instances: PluginInstances,
@@ -97,7 +100,8 @@ impl StreamEntry {
                     id: record.id,
                     protocols,
                     sources: endpoints(record.sources.as_deref())?,
-                    destinations: endpoints(record.destinations.as_deref())?,
+                    // That of an Ingress only keeps earlier versions from serving it on `stream_listen`.
+                    destinations: endpoints(record.destinations.as_deref().filter(|_| !record.is_ingress()))?,
                     snis: record.snis.as_deref().unwrap_or_default(),
                     flavor,
                     created_at: record.made_at(),
@@ -123,6 +127,7 @@ impl StreamEntry {
             preserves_host: record.preserve_host == Some(true),
             service: record.service.map(|service| service.id),
             listeners: record.listeners.clone(),
+            is_ingress: record.is_ingress(),
             backends: record.backends.clone().unwrap_or_default(),
         }))
     }
@@ -184,7 +189,10 @@ impl StreamRoutes {
             Some((entry.spec.clone(), route))
         };
         let (mut unattached, mut attached) = (Vec::new(), HashMap::<_, Vec<_>>::new());
-        for entry in self.entries.values() {
+        let of_ingresses = self.entries.values().filter(|entry| entry.is_ingress);
+        let passed: Vec<_> = of_ingresses.filter_map(route_of).collect();
+        self.of_ingresses = (!passed.is_empty()).then(|| Arc::new(StreamRouter::new(passed)));
+        for entry in self.entries.values().filter(|entry| !entry.is_ingress) {
             let route = route_of(entry);
             let Some(listeners) = &entry.listeners else {
                 unattached.extend(route);

@@ -25,6 +25,14 @@ use troop_plugin_api::{Action, Client, Phases, Scope, Session, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
 
+/// What a stream on a port of `proxy_listen` can be. One on `stream_listen` can always be something else too.
+pub(crate) const OF_INGRESS: Protocols = Protocols {
+    tcp: false,
+    tls: false,
+    tls_passthrough: true,
+    udp: false,
+};
+
 /// Why a session failed.
 #[derive(Debug, Error)]
 pub(crate) enum StreamError {
@@ -153,6 +161,7 @@ impl StreamSession {
         let connection_info = self.connection_info(protocols);
         let router = match &self.listener {
             Some(listener) => config.streams.of_listeners.get(&listener.record.name),
+            None if protocols == OF_INGRESS => config.streams.of_ingresses.as_deref(),
             None => Some(&*config.streams.router),
         };
         let found = router.and_then(|router| router.find(&connection_info));

@@ -18,7 +18,9 @@ use crate::{
         tunnel::{self, EarlyBytes, TunnelBytes},
     },
     proxy::{client::ClientSource, client_tls::TlsInfo, worker::Worker},
-    stream::session::{RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport},
+    stream::session::{
+        OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
+    },
     timer::{ConnectionState, ConnectionTimer},
     upstream::{
         connect::connect,
@@ -37,7 +39,7 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_plugin_api::HandshakeOptions;
-use troop_router::Protocols;
+use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_runtime::Socket;
 use troop_stdx::ClientAddr;
 
@@ -48,14 +50,41 @@ const UNANSWERED_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Inbound {
     /// Terminates TLS.
     pub tls: Option<TlsAcceptor>,
-    /// The entity, and what it was chosen by. `None` on the ports of the settings.
-    pub listener: Option<(Arc<Listener>, ClientHello)>,
+    /// The entity. `None` on the ports of the settings.
+    pub listener: Option<Arc<Listener>>,
+    /// What the entity or an Ingress was chosen by.
+    pub hello: ClientHello,
 }
 
 impl Inbound {
     /// For a port of the settings.
     pub fn of(tls: Option<TlsAcceptor>) -> Self {
-        Inbound { tls, listener: None }
+        Inbound {
+            tls,
+            listener: None,
+            hello: ClientHello::default(),
+        }
+    }
+
+    /// For a TLS port of `proxy_listen`, if the client asks for a host that an Ingress has passed through.
+    pub async fn of_ingress(worker: &Worker, stream: &Socket, number: u64) -> Option<Self> {
+        let hello = ClientHello::read(stream, worker.options.limits.head_timeout).await;
+        let connection = ConnectionInfo {
+            source: UNSPECIFIED_ADDRESS,
+            destination: UNSPECIFIED_ADDRESS,
+            sni: hello.sni.as_deref(),
+            protocols: OF_INGRESS,
+        };
+        worker
+            .config_of(number)
+            .streams
+            .of_ingresses
+            .as_ref()?
+            .find(&connection)?;
+        Some(Inbound {
+            hello,
+            ..Inbound::of(None)
+        })
     }
 }
 
@@ -84,15 +113,15 @@ async fn run_session(
     inbound: Inbound,
     number: u64,
 ) {
-    let (tls, (entity, hello)) = (inbound.tls, inbound.listener.unzip());
+    let tls = inbound.tls;
     let mut session = StreamSession {
         slot: Rc::clone(&source.slot),
         client: client_address(&worker, &source),
         source: source.address,
         destination: stream.local().or(listener),
         transport: Transport::Tcp,
-        hello: hello.unwrap_or_default(),
-        listener: entity,
+        hello: inbound.hello,
+        listener: inbound.listener,
         number,
         started: Instant::now(),
         worker,
@@ -108,6 +137,8 @@ async fn run_session(
     if let Some(listener) = &session.listener {
         protocols.tcp = listener.record.protocol == Protocol::Tcp;
         protocols.tls_passthrough = listener.record.protocol == Protocol::TlsPassthrough;
+    } else if session.hello.tls {
+        protocols = OF_INGRESS;
     } else if config
         .streams
         .router

@@ -207,6 +207,14 @@ async fn handshake(
     tls: TlsAcceptor,
     number: u64,
 ) {
+    if worker.config_of(number).streams.of_ingresses.is_some() {
+        if !sends_something(&worker, &stream).await {
+            return;
+        }
+        if let Some(inbound) = Inbound::of_ingress(&worker, &stream, number).await {
+            return Box::pin(tcp::serve(worker, stream, source, listener, inbound, number)).await;
+        }
+    }
     let Some((stream, tls_session)) =
         accept_tls(&worker, stream, source.address.into(), tls, None, number).await
     else {

@@ -229,7 +229,8 @@ impl TcpPort {
         let tls = listener.tls.clone();
         let inbound = Inbound {
             tls: tls.map(|own| self.tls.for_streams().with_listener(own)),
-            listener: Some((listener, hello)),
+            listener: Some(listener),
+            hello,
         };
         let (worker, source) = (Rc::clone(&self.worker), connection.source);
         Box::pin(tcp::serve(

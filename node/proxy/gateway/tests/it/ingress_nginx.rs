@@ -4,6 +4,8 @@ use crate::{
     harness::{TestGateway, options},
     origin::Origin,
     raw_client::get,
+    stream_proxying,
+    tls_client::{TlsClientOptions, connect, pair},
 };
 use serde_json::{Value, json};
 use troop_expression::Flavor;
@@ -106,4 +108,33 @@ async fn a_catch_all_hides_rules_with_a_host_unless_they_are_those_of_an_ingress
         assert_eq!(get(harness.address(), path, "").await.status, status, "{path}");
     }
     harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_https_port_passes_tls_through_only_for_the_hosts_of_ingresses() {
+    let with_tls = || {
+        let mut options = options();
+        options.listeners[0].tls = true;
+        TestGateway::build(options, Vec::new())
+    };
+    let (front, backend) = (with_tls().await, with_tls().await);
+    let own = pair("a", &rcgen::PKCS_ECDSA_P256_SHA256);
+    let id = backend
+        .insert("certificates", json!({"cert": own.certificate, "key": own.key}))
+        .await;
+    let service = stream_proxying::service(&front, "tcp", backend.address(), json!({})).await;
+    let of_ingress = json!({"id": managed::id([0; 16]), "snis": ["a.test"], "destinations": [{"port": 1}]});
+    for (name, fields, is_passed) in [
+        ("a.test", of_ingress, true),
+        ("b.test", json!({"snis": ["b.test"]}), false),
+    ] {
+        backend
+            .insert("snis", json!({"name": name, "certificate": {"id": id}}))
+            .await;
+        stream_proxying::route(&front, &["tls_passthrough"], service, fields).await;
+        let connection = connect(front.address(), name, TlsClientOptions::default()).await;
+        assert_eq!(connection.certificate() == own.der, is_passed, "{name}");
+    }
+    front.close().await;
+    backend.close().await;
 }
