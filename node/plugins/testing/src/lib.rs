@@ -52,6 +52,8 @@ pub struct TestExchange {
     pub records: Vec<(&'static str, Uuid, Value)>,
     /// Whether the client may report an address and a scheme.
     pub is_trusted: bool,
+    /// For how long the upstream works on a request.
+    pub latency: Option<std::time::Duration>,
     /// The pieces of the response body.
     pub pieces: Vec<&'static str>,
     /// What plugins have written.
@@ -221,7 +223,10 @@ impl TestExchange {
         };
         exchange.request.remove_received(handler.identity_headers());
         let action = match action {
-            Ok(Action::Continue) => handler.after_access(&mut exchange),
+            Ok(Action::Continue) => match handler.before_forward(&mut exchange) {
+                AccessResult::Done(action) => action,
+                AccessResult::Later(future) => future.await,
+            },
             ended => ended,
         };
         if let Some(preparing) = handler.prepare_filters(&exchange) {
@@ -270,6 +275,9 @@ impl TestResult {
         shared: &mut Shared,
         identity: Option<&Identity>,
     ) -> TestResult {
+        if let (Ok(None), Some(latency)) = (&self.action, test.latency) {
+            tokio::time::sleep(latency).await;
+        }
         let head = TestExchange {
             headers: test.response.clone(),
             ..TestExchange::default()
@@ -284,6 +292,8 @@ impl TestResult {
             handler.response(shared, &mut response).await.expect("a response");
         }
         if handler.phases().has(Phases::UNFILTERED) {
+            let sent: &dyn Head = &head;
+            assert!(handler.replace_response(shared, Some((200, sent))).is_none());
             handler.read_unfiltered_head(shared, 200, &head);
         }
         if handler.phases().has(Phases::HEADER_FILTER) {

@@ -7,6 +7,7 @@ pub(crate) mod chunked;
 pub(crate) mod client_request;
 pub(crate) mod compression;
 pub(crate) mod compressor;
+pub(crate) mod conditions;
 pub(crate) mod early_hints;
 pub(crate) mod error;
 pub(crate) mod error_pages;

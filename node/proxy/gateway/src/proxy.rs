@@ -57,6 +57,7 @@ mod route;
 mod routed_request;
 mod sample;
 mod spans;
+mod stored_response;
 mod tail_line;
 mod trace;
 pub(crate) mod validate;

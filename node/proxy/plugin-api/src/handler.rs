@@ -1,7 +1,7 @@
 //! The code of a plugin together with the configuration of one instance.
 
 use crate::{
-    action::{Action, PluginError},
+    action::{Action, PluginError, Reply},
     certificates::CertificateRequest,
     exchange::Exchange,
     exit::Exit,
@@ -120,6 +120,12 @@ pub trait Handler: Send + Sync {
         Ok(Action::Continue)
     }
 
+    /// Takes the place of [`after_access`](Self::after_access) for a cache: it can wait, and it may change
+    /// `If-None-Match` and `If-Modified-Since`.
+    fn before_forward<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::Done(self.after_access(exchange))
+    }
+
     /// Runs when `access` has ended, in whatever way. It is the last time that a handler can wait for what its filters
     /// and `log` need. `None` if there is nothing to wait for.
     fn prepare_filters<'a>(&'a self, _exchange: &'a Exchange<'_>) -> Option<LocalBoxFuture<'a, ()>> {
@@ -162,6 +168,12 @@ pub trait Handler: Send + Sync {
         _response: &mut Response<'_>,
     ) -> Result<(), PluginError> {
         Ok(())
+    }
+
+    /// A stored response to send instead of the upstream's, whose status and head no handler has changed yet. `upstream`
+    /// is `None` if it failed without a response. Part of [`Phases::UNFILTERED`].
+    fn replace_response(&self, _shared: &mut Shared, _upstream: Option<(u16, &dyn Head)>) -> Option<Reply> {
+        None
     }
 
     /// Sees the status and the head of the upstream's response before the first `header_filter`.

@@ -68,6 +68,10 @@ impl Shared {
     /// changed it. Filters then get that as a response of the upstream.
     pub const REPLAYED: &'static str = "replayed response";
 
+    /// Name of a `()` that a handler of [`Phases::UNFILTERED`](crate::Phases::UNFILTERED) stores when it sends a stored
+    /// response. After the header filters, the gateway then applies the client's conditions and `Range` to it.
+    pub const CONDITIONAL: &'static str = "conditional request";
+
     /// Name of a `()` that the gateway stores for a handler of `after_access`, such as a cache, if a later one
     /// [reroutes](crate::Handler::reroutes).
     pub const REROUTED_LATER: &'static str = "rerouted later";

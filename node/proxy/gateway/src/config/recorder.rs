@@ -253,13 +253,26 @@ impl Handler for RecordedHandler {
         self.record_access("access", exchange, |handler, exchange| handler.access(exchange))
     }
 
-    fn after_access(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let result = self.handler.after_access(exchange);
-        // The plugin has its step in `access` already. Another one tells only that the request ended here.
-        if !matches!(result, Ok(Action::Continue)) {
-            self.begin("access").end(&result, &exchange.shared);
-        }
-        result
+    fn before_forward<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::later(async move {
+            let result = match self.handler.before_forward(exchange) {
+                AccessResult::Done(result) => result,
+                AccessResult::Later(result) => result.await,
+            };
+            // The plugin has its step in `access` already. Another one tells only that the request ended here.
+            if !matches!(result, Ok(Action::Continue)) {
+                self.begin("access").end(&result, &exchange.shared);
+            }
+            result
+        })
+    }
+
+    fn replace_response(
+        &self,
+        shared: &mut Shared,
+        upstream: Option<(u16, &dyn troop_plugin_api::Head)>,
+    ) -> Option<troop_plugin_api::Reply> {
+        self.handler.replace_response(shared, upstream)
     }
 
     fn prepare_filters<'a>(

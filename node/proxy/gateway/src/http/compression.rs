@@ -70,9 +70,8 @@ impl CompressionOptions {
         headers: &mut HeaderTable,
         length: Option<u64>,
     ) -> Option<(Coding, u32)> {
-        // RFC 9111 §4.3.4: its `Vary` replaces that of the stored response.
-        if status == StatusCode::NOT_MODIFIED && headers.first("vary").is_some() {
-            add_vary(headers);
+        if status == StatusCode::NOT_MODIFIED {
+            match_compressed(&request.headers, headers);
         }
         if !self.is_compressible(status, headers, length) {
             return None;
@@ -160,6 +159,20 @@ pub(crate) fn mark_encoded(headers: &mut HeaderTable, coding: Coding) {
             headers.set(b"ETag", &weak);
         }
         Some(_) => headers.remove(b"etag"),
+    }
+}
+
+/// RFC 9111 §4.3.4: the headers of a service's 304 replace those that the client has stored. It has neither type nor
+/// length, but a client that knows a strong tag as a weak one got the response compressed.
+fn match_compressed(request: &HeaderTable, headers: &mut HeaderTable) {
+    let weakened = headers
+        .first("etag")
+        .and_then(|own| items(request, "if-none-match").find(|tag| tag.strip_prefix(b"W/") == Some(own)));
+    if let Some(weak) = weakened {
+        headers.set(b"ETag", weak);
+    }
+    if weakened.is_some() || headers.first("vary").is_some() {
+        add_vary(headers);
     }
 }
 

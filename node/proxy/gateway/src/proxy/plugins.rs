@@ -177,9 +177,13 @@ impl PluginChain {
         })
     }
 
-    fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
+    async fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
         for entry in self.of(Phases::AFTER_ACCESS) {
-            match entry.handler.after_access(exchange) {
+            let result = match entry.handler.before_forward(exchange) {
+                AccessResult::Done(result) => result,
+                AccessResult::Later(result) => self.watched(entry, result).await,
+            };
+            match result {
                 Ok(Action::Continue) => {}
                 Ok(Action::Respond(reply)) => return Ok(Some((entry.position.plugin(), reply))),
                 Err(failure) => return Err((entry.position.plugin(), failure)),
@@ -397,7 +401,10 @@ impl PluginChains {
                         result: Ok(None),
                     };
                 }
-                break chain.after_access(exchange);
+                if !chain.has(Phases::AFTER_ACCESS) {
+                    break Ok(None);
+                }
+                break Box::pin(chain.after_access(exchange)).await;
             };
             at += 1;
             if !entry.phases.has(Phases::ACCESS) {

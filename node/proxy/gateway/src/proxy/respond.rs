@@ -27,6 +27,7 @@ use crate::{
         response_body::{ResponseBody, ResponseSource},
         response_headers::{self, AfterResponse, ResponseOrigin},
         response_parts::ResponseParts,
+        stored_response,
     },
     upstream::{
         http1::{
@@ -53,12 +54,16 @@ impl RequestState<'_> {
     ) -> ClientResponse {
         let head_at = Instant::now();
         let took = head_at.saturating_duration_since(self.started);
-        let is_error_page = matches!(outcome, Err(ProxyOutcome::Error(_)));
+        let is_replaceable = self.chain.has(Phases::UNFILTERED) && stored_response::is_replaceable(&outcome);
+        let mut is_error_page = matches!(outcome, Err(ProxyOutcome::Error(_)));
         let mut parts = match outcome {
             Ok(response) => self.upstream_parts(request, response, head_at, took),
             Err(ProxyOutcome::Prepared(parts)) => *parts,
             Err(outcome) => self.parts_without_upstream(request, outcome),
         };
+        if is_replaceable && self.replace_with_stored(request, &mut parts) {
+            is_error_page = false;
+        }
         self.apply_early_headers(&mut parts);
         let is_filtered = self.run_header_filters(&mut parts, request);
         let asked_for_websocket = self.client.is_stream && request.headers.contains(KnownHeader::Upgrade);
@@ -143,12 +148,22 @@ impl RequestState<'_> {
 
     #[inline(never)]
     fn body_filters(&self, request: &ClientRequest, parts: &mut ResponseParts) -> Option<Box<BodyFilters>> {
-        let compressor = self.start_compression(request, parts);
+        let is_unmodified = self.chain.has(Phases::UNFILTERED) && self.apply_conditions(request, parts);
+        let compressor = self.start_compression(request, parts, is_unmodified);
+        if is_unmodified {
+            stored_response::mark_unmodified(parts);
+            return None;
+        }
         BodyFilters::of(self.client, &self.chain, &self.shared, parts.source, compressor)
     }
 
     /// The response to `HEAD` gets the headers that `GET` would have.
-    fn start_compression(&self, request: &ClientRequest, parts: &mut ResponseParts) -> Option<Compressor> {
+    fn start_compression(
+        &self,
+        request: &ClientRequest,
+        parts: &mut ResponseParts,
+        is_unmodified: bool,
+    ) -> Option<Compressor> {
         let worker = &self.client.worker;
         let options = worker
             .options
@@ -158,7 +173,7 @@ impl RequestState<'_> {
         let is_head = request.method == Method::HEAD;
         let length = parts.body_length(is_head);
         let (coding, level) = options.negotiate(request, parts.status, &mut parts.headers, length)?;
-        let compressor = match is_head {
+        let compressor = match is_head || is_unmodified {
             true => None,
             false => {
                 let compressor = worker.compressors.take(coding, level)?;

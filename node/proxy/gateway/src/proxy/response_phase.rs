@@ -48,7 +48,8 @@ impl RequestState<'_> {
         let head_at = Instant::now();
         let took = head_at.saturating_duration_since(self.started);
         let mut parts = self.upstream_parts(request, response, head_at, took);
-        if parts.tunnel.is_none() {
+        let is_stored = self.chain.has(Phases::UNFILTERED) && self.replace_with_stored(request, &mut parts);
+        if parts.tunnel.is_none() && !is_stored {
             let max_bytes = self.client.worker.options.limits.plugin_response_max_bytes;
             let may_fit = parts
                 .bytes
