@@ -1,5 +1,6 @@
 //! What the plugins of one request see of each other's work, and what the service gets of it.
 
+mod cache_validation;
 mod cached_responses;
 pub mod callers;
 mod edited_requests;

@@ -262,7 +262,7 @@ fn document() -> HttpServer {
     })
 }
 
-fn values<'a>(response: &'a Response, name: &str) -> Vec<&'a str> {
+pub(super) fn values<'a>(response: &'a Response, name: &str) -> Vec<&'a str> {
     let lines = response
         .headers
         .iter()

@@ -2,11 +2,14 @@
 
 mod cache;
 mod cache_control;
+mod coalescing;
 mod endpoints;
 mod handler;
+mod invalidation;
 mod key;
 mod media_type;
 mod request_body;
+mod revalidation;
 mod stored_head;
 mod storing;
 

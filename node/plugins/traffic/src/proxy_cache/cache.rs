@@ -2,6 +2,11 @@
 //! Under one key there can be several responses, for requests that differ in the headers that `Vary` names.
 //! Which ones are removed first depends on how often and how recently they were used.
 
+use super::{
+    cache_control::Lifetime,
+    coalescing::Fetches,
+    invalidation::{Version, Versions},
+};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use quick_cache::{
@@ -74,14 +79,23 @@ pub(super) struct StoredResponse {
     pub stored_at_ms: u64,
     /// Its age when it arrived.
     pub initial_age_s: u64,
-    /// For how long it is fresh.
-    pub fresh_for_s: u64,
+    pub lifetime: Lifetime,
+    pub version: Version,
     pub removed_at_ms: u64,
     /// It may not be sent once it is not fresh.
     pub must_revalidate: bool,
 }
 
 impl StoredResponse {
+    /// In whole seconds.
+    pub fn stored_for_s(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.stored_at_ms) / 1_000
+    }
+
+    fn is_kept(&self, now_ms: u64) -> bool {
+        self.removed_at_ms > now_ms && self.version.is_current()
+    }
+
     fn size_bytes(&self) -> usize {
         let headers = self
             .headers
@@ -119,6 +133,8 @@ impl Weighter<CacheKey, Variants> for Bytewise {
 }
 
 pub(super) struct ResponseCache {
+    pub fetches: Arc<Fetches>,
+    pub versions: Versions,
     responses: Cache<CacheKey, Variants, Bytewise>,
     /// Bodies that are stored, or were removed and are still being sent. Clients that do not read would keep any number.
     bodies: Arc<Budget>,
@@ -158,6 +174,8 @@ impl ResponseCache {
             // Room for one that is inserted before others are evicted, and for one that was evicted.
             bodies: Budget::new(capacity.saturating_add(2 * BODY_MAX_BYTES), Box::new(|_, _| {})),
             instances: Mutex::default(),
+            fetches: Arc::default(),
+            versions: Versions::default(),
         }
     }
 
@@ -165,43 +183,73 @@ impl ResponseCache {
     pub fn get(&self, key: &CacheKey, header: &ReadHeader<'_>, now_ms: u64) -> Option<Arc<StoredResponse>> {
         let variants = self.responses.get(key)?;
         let found = variants.responses.iter().find(|response| response.fits(header))?;
-        (found.removed_at_ms > now_ms).then(|| Arc::clone(found))
+        found.is_kept(now_ms).then(|| Arc::clone(found))
     }
 
     /// The newest response with this key.
     pub fn newest(&self, key: &CacheKey, now_ms: u64) -> Option<Arc<StoredResponse>> {
-        let variants = self.responses.peek(key)?;
+        let variants = self.responses.get(key)?;
         let newest = variants.responses.first()?;
-        (newest.removed_at_ms > now_ms).then(|| Arc::clone(newest))
+        newest.is_kept(now_ms).then(|| Arc::clone(newest))
     }
 
-    /// Replaces the response for the same kind of request.
-    pub fn insert(&self, key: CacheKey, mut response: StoredResponse) {
+    /// Replaces the response for the same kind of request. Returns whether it was stored.
+    pub fn insert(&self, key: CacheKey, mut response: StoredResponse) -> bool {
+        let now_ms = response.stored_at_ms;
+        if !response.is_kept(now_ms) {
+            return false;
+        }
         if response.body.len() > UNCHARGED_MAX_BYTES {
             let mut charge = self.bodies.charge(0);
             if !charge.grow(response.body.len(), Need::Unshared) {
-                return;
+                return false;
             }
             response.body = Bytes::from_owner(Charged(response.body, charge));
         }
-        let now_ms = response.stored_at_ms;
-        let known = self.responses.peek(&key);
-        let others = known.iter().flat_map(|variants| variants.responses.iter());
-        let others =
-            others.filter(|other| other.removed_at_ms > now_ms && other.varies_by != response.varies_by);
-        let others: Vec<_> = others.take(VARIANTS_MAX - 1).cloned().collect();
-        let responses: Arc<[_]> = std::iter::once(Arc::new(response)).chain(others).collect();
-        let size_bytes = responses
-            .iter()
-            .map(|response| response.size_bytes() as u64)
-            .sum();
-        self.responses.insert(
-            key,
-            Variants {
-                responses,
-                size_bytes,
-            },
-        );
+        let mut others = self.variants(&key);
+        others.retain(|other| other.is_kept(now_ms) && other.varies_by != response.varies_by);
+        self.set_variants(key, Some(response), others);
+        true
+    }
+
+    /// Removes `old`, or gives its body a new head. What was purged meanwhile does not come back.
+    pub fn update(&self, key: CacheKey, old: &Arc<StoredResponse>, head: Option<StoredResponse>) {
+        let mut others = self.variants(&key);
+        if let Some(at) = others.iter().position(|other| Arc::ptr_eq(other, old)) {
+            let body = others.remove(at).body.clone();
+            self.set_variants(key, head.map(|head| StoredResponse { body, ..head }), others);
+        }
+    }
+
+    /// The present response for the same kind of request as `old`.
+    pub fn successor(
+        &self,
+        key: &CacheKey,
+        old: &StoredResponse,
+        now_ms: u64,
+    ) -> Option<Arc<StoredResponse>> {
+        let mut all = self.variants(key).into_iter();
+        all.find(|own| own.is_kept(now_ms) && own.varies_by == old.varies_by)
+    }
+
+    fn variants(&self, key: &CacheKey) -> Vec<Arc<StoredResponse>> {
+        let known = self.responses.peek(key);
+        known.map_or_else(Vec::new, |known| known.responses.to_vec())
+    }
+
+    fn set_variants(&self, key: CacheKey, newest: Option<StoredResponse>, others: Vec<Arc<StoredResponse>>) {
+        let all = newest.map(Arc::new).into_iter().chain(others);
+        let responses: Arc<[_]> = all.take(VARIANTS_MAX).collect();
+        match responses.iter().map(|own| own.size_bytes() as u64).sum::<u64>() {
+            0 => _ = self.remove(&key),
+            size_bytes => self.responses.insert(
+                key,
+                Variants {
+                    responses,
+                    size_bytes,
+                },
+            ),
+        }
     }
 
     /// Whether there was one.
@@ -246,7 +294,8 @@ mod tests {
             is_filtered: false,
             stored_at_ms: 100,
             initial_age_s: 0,
-            fresh_for_s: 10,
+            lifetime: Lifetime::fixed(10),
+            version: Version::default(),
             removed_at_ms: 110,
             must_revalidate: false,
         }

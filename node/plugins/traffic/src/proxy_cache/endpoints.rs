@@ -138,7 +138,7 @@ fn json_response(key: &CacheKey, found: &StoredResponse) -> Response<Bytes> {
         "body": String::from_utf8_lossy(&found.body),
         "body_len": found.body.len(),
         "timestamp": found.stored_at_ms / 1_000,
-        "ttl": found.fresh_for_s,
+        "ttl": found.lifetime.fresh_s,
         "version": 1,
     });
     with_json(StatusCode::OK, document.to_string())

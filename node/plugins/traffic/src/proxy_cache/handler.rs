@@ -5,12 +5,15 @@
 //! request they changed or may reroute, is looked up after them. Kong: other responses are sent without them.
 
 use super::{
-    cache::{CacheKey, PLUGIN, ResponseCache, StoredResponse, key_text},
-    cache_control::{Directives, age_s},
+    cache::{BODY_MAX_BYTES, CacheKey, PLUGIN, ResponseCache, StoredResponse, key_text},
+    cache_control::{Directives, Lifetime, age_s},
+    coalescing::{Fetch, Turn, Waiter},
+    invalidation::Version,
     key::{Forwarded, KeyRules, is_rerouted_later},
     media_type::MediaType,
     request_body::RequestBody,
-    stored_head::StoredHead,
+    revalidation,
+    stored_head::{StoredHead, remove_written},
     storing::{Form, Storing},
 };
 use http::{HeaderName, HeaderValue, header};
@@ -36,6 +39,13 @@ const UNFILTERED: &str = "proxy-cache head";
 
 /// For a `cache_ttl` of null.
 const TTL_DEFAULT_S: u64 = 300;
+
+/// Without `storage_ttl`, a response that can be revalidated stays so much longer than it is fresh. nginx keeps unused
+/// ones as long.
+const REVALIDATION_S: u64 = 600;
+
+/// With these, a client asks for less than the whole response.
+const CONDITIONS: [&str; 3] = ["if-none-match", "if-modified-since", "range"];
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("x-cache-status");
 const CACHE_KEY: HeaderName = HeaderName::from_static("x-cache-key");
@@ -72,10 +82,29 @@ struct ShownHeaders {
 
 /// There was no usable response.
 #[derive(Clone)]
-struct Lookup {
-    status: &'static str,
-    /// `None` if the response must not be stored.
-    wanted: Option<Wanted>,
+enum Lookup {
+    /// With the URL that the request changes if it succeeds.
+    Bypass(Option<Vec<u8>>),
+    /// Later plugins have yet to run. With the response headers that earlier ones wrote.
+    First(CacheKey, Edits),
+    Forwarded(Wanted),
+}
+
+/// What a request makes of a stored response.
+#[derive(Clone, Copy)]
+struct Presentation {
+    shows_age: bool,
+    shows_status: bool,
+    shows_key: bool,
+    /// The client sent [`CONDITIONS`], and no plugin has changed them.
+    is_conditional: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Revalidation {
+    None,
+    Asked,
+    Confirmed,
 }
 
 /// The response that was looked for.
@@ -89,6 +118,13 @@ struct Wanted {
     /// The response headers that plugins had written at the first lookup, and at this one.
     first_edits: Edits,
     edits: Edits,
+    presentation: Presentation,
+    /// The stored response that is too old for this request.
+    stale: Option<Arc<StoredResponse>>,
+    revalidation: Revalidation,
+    /// From before the request, so that a response which a write has overtaken is not stored.
+    version: Version,
+    fetch: Arc<Fetch>,
 }
 
 impl CacheHandler {
@@ -106,68 +142,119 @@ impl CacheHandler {
 
     async fn look_up_with_body(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let Some(body) = RequestBody::read(exchange).await? else {
-            return Ok(bypass(exchange));
+            return Ok(self.bypass(exchange));
         };
-        let action = self.look_up(exchange, Some(&body), None);
+        let action = self.look_up(exchange, Some(&body));
         exchange.shared.put(BODY, body);
         Ok(action)
     }
 
-    /// `first` is `None` in `access`, and what was wanted then when all plugins have run.
-    fn look_up(
+    /// The lookup in `access`.
+    fn look_up(&self, exchange: &mut Exchange<'_>, body: Option<&RequestBody>) -> Action {
+        let directives = self.directives(&exchange.request.edited());
+        if !self.is_cacheable(exchange, &directives) {
+            return self.bypass(exchange);
+        }
+        let (key, now_ms) = (self.rules.key(exchange, body), now_ms());
+        if let Some(found) = self.cache.newest(&key, now_ms)
+            && self.is_for_all(&found)
+            && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
+        {
+            let presentation = self.presentation(exchange);
+            return hit(&found, &key, presentation, &mut exchange.shared, now_ms).into();
+        }
+        let lookup = Lookup::First(key, exchange.response_headers.clone());
+        exchange.shared.put(LOOKUP, lookup);
+        Action::Continue
+    }
+
+    /// The lookup when all plugins have run. It waits for a response that an equal request is fetching.
+    async fn look_up_again(
         &self,
         exchange: &mut Exchange<'_>,
-        body: Option<&RequestBody>,
-        first: Option<Wanted>,
+        first_key: CacheKey,
+        first_edits: Edits,
     ) -> Action {
-        let first_key = first.as_ref().map(|first| first.key);
-        let request = exchange.request.edited();
-        let directives = self.directives(&request);
-        if !self.is_cacheable(exchange, &directives) {
-            return bypass(exchange);
-        }
-        let (key, forwarded, now_ms) = (self.rules.key(exchange, body), Forwarded::of(exchange), now_ms());
-        let is_final = first_key.is_some();
-        let found = if is_final {
-            self.cache
-                .get(&key, &|name| forwarded.header(&request, name), now_ms)
-        } else {
-            self.cache
-                .newest(&key, now_ms)
-                .filter(|found| self.is_for_all(found))
-        };
-        if let Some(found) = &found
-            && is_usable(found, &directives, now_ms)
+        let body = exchange.shared.take::<RequestBody>(BODY);
+        let directives = self.directives(&exchange.request.edited());
+        if body.as_ref().is_some_and(|body| !body.is_unchanged(exchange))
+            || !self.is_cacheable(exchange, &directives)
         {
-            let reply = self.reply(found, &key, &request, now_ms);
-            exchange
-                .shared
-                .put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
-            if !found.is_filtered {
-                exchange.shared.put(Shared::REPLAYED, ());
-            }
-            return reply.into();
+            return self.bypass(exchange);
         }
-        // RFC 9111 §5.2.1.7
-        if directives.only_if_cached && is_final {
-            let mut reply = Reply::empty(504);
-            if is_shown(self.config.response_headers.key, &request) {
-                reply.headers.push((CACHE_KEY, key_text(&key)));
+        let (key, forwarded) = (self.rules.key(exchange, body.as_ref()), Forwarded::of(exchange));
+        let (presentation, request) = (self.presentation(exchange), exchange.request.edited());
+        let header = |name: &str| forwarded.header(&request, name);
+        let (mut turn, mut waiter) = (None, Waiter::default());
+        // Each turn is followed by another look: the response may have been stored in between.
+        let (stale, fetch) = loop {
+            let now_ms = now_ms();
+            let found = self.cache.get(&key, &header, now_ms);
+            if let Some(found) = &found {
+                let usable_s = match matches!(turn, Some(Turn::Wait(_))) || waiter.has_waited() {
+                    true => found.lifetime.updating_s,
+                    false => found.lifetime.fresh_s,
+                };
+                if is_usable(found, usable_s, &directives, now_ms) {
+                    let reply = hit(found, &key, presentation, &mut exchange.shared, now_ms);
+                    return self
+                        .after_plugins(reply, found, &exchange.response_headers)
+                        .into();
+                }
             }
-            return reply.into();
-        }
-        let lookup = Lookup {
-            status: if found.is_some() { "Refresh" } else { "Miss" },
-            wanted: Some(Wanted {
-                key,
-                forwarded,
-                is_authenticated: exchange.caller().credential_key().is_some(),
-                is_edited_later: first_key.is_some_and(|first| first != key || is_rerouted_later(exchange)),
-                first_edits: first.map(|first| first.edits).unwrap_or_default(),
-                edits: exchange.response_headers.clone(),
-            }),
+            // RFC 9111 §5.2.1.7
+            if directives.only_if_cached {
+                let mut reply = Reply::empty(504);
+                if presentation.shows_key {
+                    reply.headers.push((CACHE_KEY, key_text(&key)));
+                }
+                return reply.into();
+            }
+            turn = match turn {
+                Some(Turn::Fetch(fetch)) => break (found, fetch),
+                Some(Turn::Wait(other)) => waiter.wait(other).await.map(Turn::Fetch),
+                None => {
+                    let newest = self.cache.newest(&key, now_ms);
+                    let names = newest.iter().flat_map(|newest| &newest.varies_by);
+                    let variant: Vec<_> = names.map(|(name, _)| header(name)).collect();
+                    // A 304, 206 or 101 that cannot be stored says nothing about other requests.
+                    let is_special = (presentation.is_conditional && found.is_none())
+                        || request.first("upgrade").is_some();
+                    Some(self.cache.fetches.join((key, variant, is_special)))
+                }
+            };
         };
-        exchange.shared.put(LOOKUP, lookup);
+        let is_asked = stale
+            .as_ref()
+            .is_some_and(|stale| revalidation::ask(stale, &mut exchange.request));
+        let wanted = Wanted {
+            key,
+            forwarded,
+            is_authenticated: exchange.caller().credential_key().is_some(),
+            is_edited_later: first_key != key || is_rerouted_later(exchange),
+            first_edits,
+            edits: exchange.response_headers.clone(),
+            presentation,
+            stale,
+            revalidation: if is_asked {
+                Revalidation::Asked
+            } else {
+                Revalidation::None
+            },
+            version: self.cache.versions.current(&self.rules.url(exchange)),
+            fetch: Arc::new(fetch),
+        };
+        exchange.shared.put(LOOKUP, Lookup::Forwarded(wanted));
+        Action::Continue
+    }
+
+    fn bypass(&self, exchange: &mut Exchange<'_>) -> Action {
+        let method = exchange.request.method();
+        // A method whose responses are stored is used for queries.
+        let is_safe = matches!(method, "GET" | "HEAD" | "OPTIONS" | "TRACE" | "QUERY")
+            || self.config.request_method.iter().any(|own| own == method);
+        let changed = (!is_safe).then(|| self.rules.url(exchange));
+        exchange.shared.put(LOOKUP, Lookup::Bypass(changed));
         Action::Continue
     }
 
@@ -192,27 +279,97 @@ impl CacheHandler {
         }
     }
 
-    fn reply(&self, found: &StoredResponse, key: &CacheKey, request: &dyn Head, now_ms: u64) -> Reply {
-        let mut headers = Vec::with_capacity(found.headers.len() + 3);
-        headers.extend_from_slice(&found.headers);
-        let shown = &self.config.response_headers;
-        if is_shown(shown.age, request) {
-            headers.push((header::AGE, HeaderValue::from(age(found, now_ms))));
+    fn presentation(&self, exchange: &Exchange<'_>) -> Presentation {
+        let (shown, request) = (&self.config.response_headers, &exchange.request);
+        Presentation {
+            shows_age: is_shown(shown.age, &request.edited()),
+            shows_status: is_shown(shown.status, &request.edited()),
+            shows_key: is_shown(shown.key, &request.edited()),
+            is_conditional: CONDITIONS
+                .iter()
+                .any(|name| request.arrived().first(name).is_some())
+                && !CONDITIONS
+                    .iter()
+                    .any(|name| request.edits().headers.touches(name)),
         }
-        if is_shown(shown.status, request) {
-            headers.push((CACHE_STATUS, HeaderValue::from_static("Hit")));
+    }
+
+    /// A response for all is stored with the headers of later plugins. If these have run, they write them again.
+    fn after_plugins(&self, mut reply: Reply, stored: &StoredResponse, edits: &Edits) -> Reply {
+        if self.is_for_all(stored) {
+            remove_written(&mut reply.headers, edits);
         }
-        if is_shown(shown.key, request) {
-            headers.push((CACHE_KEY, key_text(key)));
+        reply
+    }
+
+    /// The stored response with the headers of the service's 304. It passes the filters and is stored like a new one.
+    fn revalidated(&self, shared: &mut Shared, mut wanted: Wanted, head: &dyn Head) -> Option<Reply> {
+        let stale = wanted.stale.as_ref()?;
+        let reply = replay(stale, wanted.presentation, shared);
+        let mut reply = self.after_plugins(reply, stale, &wanted.edits);
+        revalidation::update(&mut reply.headers, head);
+        wanted.revalidation = Revalidation::Confirmed;
+        shared.put(LOOKUP, Lookup::Forwarded(wanted));
+        Some(reply)
+    }
+
+    /// The stored response, if it may stand in for a failure and was not purged meanwhile.
+    fn instead_of_failure(&self, shared: &mut Shared, wanted: Wanted) -> Option<Reply> {
+        let now_ms = now_ms();
+        let found = self
+            .cache
+            .successor(&wanted.key, wanted.stale.as_ref()?, now_ms)?;
+        let stored_for_s = found.stored_for_s(now_ms);
+        if stored_for_s >= found.lifetime.failing_s {
+            return None;
         }
-        Reply {
-            status: found.status,
-            headers,
-            body: ReplyBody::Exact {
-                content_type: found.content_type.clone(),
-                bytes: found.body.clone(),
-            },
+        wanted.fetch.end(stored_for_s < found.lifetime.updating_s);
+        shared.take::<Lookup>(LOOKUP);
+        let reply = hit(&found, &wanted.key, wanted.presentation, shared, now_ms);
+        Some(self.after_plugins(reply, &found, &wanted.edits))
+    }
+
+    /// Returns the value for `X-Cache-Status`.
+    fn begin_storing(&self, shared: &mut Shared, response: &Response<'_>, wanted: Wanted) -> &'static str {
+        let sent = shared.take::<StoredHead>(UNFILTERED);
+        // Other errors are about the request or the service, not about the resource.
+        let supersedes = sent
+            .as_ref()
+            .is_some_and(|sent| matches!(sent.status, 200..=303 | 307 | 308 | 401 | 403 | 404 | 410));
+        let Some([unfiltered, filtered]) = sent.and_then(|sent| self.storable(response, &wanted, sent))
+        else {
+            if let Some(stale) = &wanted.stale
+                && supersedes
+                && stale.stored_for_s(now_ms()) >= stale.lifetime.fresh_s
+            {
+                self.cache.update(wanted.key, stale, None);
+            }
+            wanted.fetch.end(false);
+            return "Bypass";
+        };
+        if let (Some(stale), Revalidation::Confirmed) = (&wanted.stale, wanted.revalidation) {
+            let is_shared = unfiltered.lifetime.updating_s > 0;
+            self.cache.update(wanted.key, stale, Some(unfiltered));
+            wanted.fetch.end(is_shared);
+            return "Refresh";
         }
+        let has_body =
+            response.request().method() != "HEAD" && unfiltered.status != 204 && filtered.status != 204;
+        if has_body && is_too_long_to_wait_for(response.arrived()) {
+            wanted.fetch.end(false);
+        }
+        let storing = Storing {
+            key: wanted.key,
+            fetch: wanted.fetch,
+            unfiltered: Some(Form::of(unfiltered, has_body)),
+            filtered: Some(Form::of(filtered, has_body)),
+            charge: response.body_charge(),
+        };
+        match has_body {
+            true => shared.put(STORING, storing),
+            false => self.store(shared, storing),
+        }
+        if wanted.stale.is_some() { "Refresh" } else { "Miss" }
     }
 
     /// The response without its body, unfiltered and filtered, if it may be stored. That is decided by the head as
@@ -235,7 +392,10 @@ impl CacheHandler {
         {
             return None;
         }
-        let (directives, now_ms) = (self.directives(head), now_ms());
+        let (directives, now_ms) = match self.config.cache_control {
+            true => (Directives::of_response(head), now_ms()),
+            false => (Directives::default(), now_ms()),
+        };
         if directives.private || directives.no_store || directives.no_cache {
             return None;
         }
@@ -246,14 +406,18 @@ impl CacheHandler {
             return None;
         }
         let by_credentials = is_private && request.first("authorization").is_some();
-        let fresh_for_s = if self.config.cache_control {
-            directives.lifetime_s(head, now_ms / 1_000)
+        let lifetime = if self.config.cache_control {
+            directives.lifetime(head, now_ms / 1_000)
         } else {
-            self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S)
+            Lifetime::fixed(self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S))
         };
-        if fresh_for_s == 0 {
+        if lifetime.failing_s == 0 {
             return None;
         }
+        let kept_s = match self.config.cache_control && revalidation::has_validator(head) {
+            true => lifetime.failing_s.max(lifetime.fresh_s + REVALIDATION_S),
+            false => lifetime.failing_s,
+        };
         let storage_ttl_s = self.config.storage_ttl.and_then(|ttl| u64::try_from(ttl).ok());
         let stored = StoredResponse {
             status: sent.status,
@@ -265,8 +429,9 @@ impl CacheHandler {
             is_edited_later: wanted.is_edited_later,
             stored_at_ms: now_ms,
             initial_age_s: age_s(head),
-            fresh_for_s,
-            removed_at_ms: now_ms.saturating_add(storage_ttl_s.unwrap_or(fresh_for_s).saturating_mul(1_000)),
+            lifetime,
+            version: wanted.version.clone(),
+            removed_at_ms: now_ms.saturating_add(storage_ttl_s.unwrap_or(kept_s).saturating_mul(1_000)),
             must_revalidate: directives.must_revalidate,
         };
         // The plugins that run before a hit write their headers anew.
@@ -288,25 +453,67 @@ impl CacheHandler {
     }
 
     /// Kong stores what the filters made of a response. A script that asks whether a response is a hit relies on that.
-    fn store(&self, shared: &Shared, key: CacheKey, storing: Storing) {
+    fn store(&self, shared: &Shared, storing: Storing) {
         let asked = shared.get::<Arc<AtomicBool>>(Shared::ASKED_FOR_HIT);
         let form = match asked.is_none_or(|asked| asked.load(Relaxed)) {
             true => storing.filtered,
             false => storing.unfiltered,
         };
-        if let Some(response) = form.and_then(Form::finish) {
-            self.cache.insert(key, response);
-        }
+        let is_shared = form.and_then(Form::finish).is_some_and(|response| {
+            let is_usable = response.lifetime.updating_s > 0;
+            self.cache.insert(storing.key, response) && is_usable
+        });
+        storing.fetch.end(is_shared);
     }
 }
 
-fn bypass(exchange: &mut Exchange<'_>) -> Action {
-    let lookup = Lookup {
-        status: "Bypass",
-        wanted: None,
-    };
-    exchange.shared.put(LOOKUP, lookup);
-    Action::Continue
+fn hit(
+    found: &Arc<StoredResponse>,
+    key: &CacheKey,
+    presentation: Presentation,
+    shared: &mut Shared,
+    now_ms: u64,
+) -> Reply {
+    shared.put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
+    let mut reply = replay(found, presentation, shared);
+    let headers = &mut reply.headers;
+    if presentation.shows_age {
+        headers.push((header::AGE, HeaderValue::from(age(found, now_ms))));
+    }
+    if presentation.shows_status {
+        headers.push((CACHE_STATUS, HeaderValue::from_static("Hit")));
+    }
+    if presentation.shows_key {
+        headers.push((CACHE_KEY, key_text(key)));
+    }
+    reply
+}
+
+fn replay(found: &StoredResponse, presentation: Presentation, shared: &mut Shared) -> Reply {
+    if !found.is_filtered {
+        shared.put(Shared::REPLAYED, ());
+    }
+    if presentation.is_conditional {
+        shared.put(Shared::CONDITIONAL, ());
+    }
+    let mut headers = Vec::with_capacity(found.headers.len() + 3);
+    headers.extend_from_slice(&found.headers);
+    Reply {
+        status: found.status,
+        headers,
+        body: ReplyBody::Exact {
+            content_type: found.content_type.clone(),
+            bytes: found.body.clone(),
+        },
+    }
+}
+
+fn is_too_long_to_wait_for(head: &dyn Head) -> bool {
+    let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<usize>().ok();
+    head.first("content-length").and_then(number) > Some(BODY_MAX_BYTES)
+        || head
+            .first("content-type")
+            .is_some_and(|own| own.starts_with(b"text/event-stream"))
 }
 
 /// The request headers that `Vary` names, and `Authorization` if the response goes `by_credentials`. `None` if no other
@@ -346,7 +553,7 @@ fn for_scripts(found: Arc<StoredResponse>) -> ScriptValue {
             .collect();
         let response = json!({
             "status": found.status, "headers": headers, "body_len": found.body.len(),
-            "timestamp": found.stored_at_ms / 1_000, "ttl": found.fresh_for_s,
+            "timestamp": found.stored_at_ms / 1_000, "ttl": found.lifetime.fresh_s,
         });
         json!({ "res": response, "req": {} })
     })
@@ -354,19 +561,19 @@ fn for_scripts(found: Arc<StoredResponse>) -> ScriptValue {
 
 /// In seconds.
 fn age(found: &StoredResponse, now_ms: u64) -> u64 {
-    found.initial_age_s + now_ms.saturating_sub(found.stored_at_ms) / 1_000
+    found.initial_age_s + found.stored_for_s(now_ms)
 }
 
-/// Whether a stored response may be sent for a request with these directives.
-fn is_usable(found: &StoredResponse, directives: &Directives, now_ms: u64) -> bool {
+/// Whether a stored response may be sent for a request with these directives. `usable_s` is of its [`Lifetime`].
+fn is_usable(found: &StoredResponse, usable_s: u64, directives: &Directives, now_ms: u64) -> bool {
     let stored_for_ms = now_ms.saturating_sub(found.stored_at_ms);
-    let fresh_for_ms = found.fresh_for_s.saturating_mul(1_000);
+    let fresh_for_ms = found.lifetime.fresh_s.saturating_mul(1_000);
     let fresh_s = fresh_for_ms.saturating_sub(stored_for_ms) / 1_000;
     let stale_s = stored_for_ms.saturating_sub(fresh_for_ms).div_ceil(1_000);
     let stale_max_s = directives.max_stale_s.filter(|_| !found.must_revalidate);
     directives.max_age_s.is_none_or(|max| age(found, now_ms) <= max)
         && directives.min_fresh_s.is_none_or(|min| fresh_s >= min)
-        && stale_s <= stale_max_s.unwrap_or(0)
+        && (found.stored_for_s(now_ms) < usable_s || stale_max_s.is_some_and(|max| stale_s <= max))
 }
 
 fn is_shown(configured: Option<bool>, request: &dyn Head) -> bool {
@@ -384,25 +591,39 @@ impl Handler for CacheHandler {
         {
             return AccessResult::later(self.look_up_with_body(exchange));
         }
-        AccessResult::Done(Ok(self.look_up(exchange, None, None)))
+        AccessResult::Done(Ok(self.look_up(exchange, None)))
     }
 
-    fn after_access(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let is_wanted = |first: &Lookup| first.wanted.is_some();
-        if !exchange.shared.get::<Lookup>(LOOKUP).is_some_and(is_wanted) {
-            return Ok(Action::Continue);
+    fn before_forward<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if matches!(exchange.shared.get::<Lookup>(LOOKUP), Some(Lookup::First(..)))
+            && let Some(Lookup::First(key, edits)) = exchange.shared.take::<Lookup>(LOOKUP)
+        {
+            return AccessResult::later(async move { Ok(self.look_up_again(exchange, key, edits).await) });
         }
-        let body = exchange.shared.take::<RequestBody>(BODY);
-        if body.as_ref().is_some_and(|body| !body.is_unchanged(exchange)) {
-            return Ok(bypass(exchange));
+        AccessResult::CONTINUE
+    }
+
+    fn replace_response(&self, shared: &mut Shared, upstream: Option<(u16, &dyn Head)>) -> Option<Reply> {
+        let wanted = match (shared.get::<Lookup>(LOOKUP)?, upstream) {
+            (Lookup::Bypass(Some(url)), Some((200..400, _))) => {
+                self.cache.versions.invalidate(url);
+                return None;
+            }
+            (Lookup::Forwarded(wanted), _) if wanted.stale.is_some() => wanted.clone(),
+            _ => return None,
+        };
+        match upstream {
+            Some((304, head)) if wanted.revalidation == Revalidation::Asked => {
+                self.revalidated(shared, wanted, head)
+            }
+            // RFC 5861 §4
+            None | Some((500 | 502..=504, _)) => self.instead_of_failure(shared, wanted),
+            Some(_) => None,
         }
-        let first = exchange.shared.take::<Lookup>(LOOKUP);
-        Ok(self.look_up(exchange, body.as_ref(), first.and_then(|first| first.wanted)))
     }
 
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {
-        let lookup = shared.get::<Lookup>(LOOKUP);
-        if lookup.is_some_and(|lookup| lookup.wanted.is_some()) {
+        if matches!(shared.get::<Lookup>(LOOKUP), Some(Lookup::Forwarded(_))) {
             let sent = StoredHead::of(status, head);
             // The filters of gRPC need the trailers, which are not stored.
             shared.put(Shared::ASKED_FOR_HIT, Arc::new(AtomicBool::new(sent.is_grpc())));
@@ -417,54 +638,37 @@ impl Handler for CacheHandler {
         let shown = &self.config.response_headers;
         let [shows_status, shows_key] =
             [shown.status, shown.key].map(|own| is_shown(own, &response.edited_request()));
-        let wanted = lookup.wanted.as_ref();
-        let sent = shared.take::<StoredHead>(UNFILTERED);
-        let storable = wanted.and_then(|wanted| Some((wanted.key, self.storable(response, wanted, sent?)?)));
+        let (key, status) = match lookup {
+            Lookup::Bypass(_) => (None, "Bypass"),
+            Lookup::First(key, _) => (Some(key), "Bypass"),
+            Lookup::Forwarded(wanted) => (Some(wanted.key), self.begin_storing(shared, response, wanted)),
+        };
         if shows_status {
-            let status = if storable.is_some() {
-                lookup.status
-            } else {
-                "Bypass"
-            };
             response.set_header(CACHE_STATUS, HeaderValue::from_static(status));
         }
-        if shows_key && let Some(wanted) = wanted {
-            response.set_header(CACHE_KEY, key_text(&wanted.key));
-        }
-        let Some((key, forms)) = storable else {
-            return Ok(());
-        };
-        let has_body = response.request().method() != "HEAD" && forms.iter().all(|form| form.status != 204);
-        let [unfiltered, filtered] = forms.map(|form| Some(Form::of(form, has_body)));
-        let storing = Storing {
-            unfiltered,
-            filtered,
-            charge: response.body_charge(),
-        };
-        match has_body {
-            true => shared.put(STORING, (key, storing)),
-            false => self.store(shared, key, storing),
+        if shows_key && let Some(key) = key {
+            response.set_header(CACHE_KEY, key_text(&key));
         }
         Ok(())
     }
 
     fn read_unfiltered_body(&self, shared: &mut Shared, chunk: &Chunk) {
-        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING)
+        if let Some(mut storing) = shared.take::<Storing>(STORING)
             && storing.reserve(chunk)
         {
             Form::add(&mut storing.unfiltered, chunk);
-            shared.put(STORING, (key, storing));
+            shared.put(STORING, storing);
         }
     }
 
     fn read_body(&self, shared: &mut Shared, chunk: &Chunk) {
-        if let Some((key, mut storing)) = shared.take::<(CacheKey, Storing)>(STORING)
+        if let Some(mut storing) = shared.take::<Storing>(STORING)
             && storing.reserve(chunk)
         {
             Form::add(&mut storing.filtered, chunk);
             match chunk.last {
-                true => self.store(shared, key, storing),
-                false => shared.put(STORING, (key, storing)),
+                true => self.store(shared, storing),
+                false => shared.put(STORING, storing),
             }
         }
     }

@@ -96,6 +96,16 @@ impl KeyRules {
         key
     }
 
+    /// The URL that the client asked for, whoever that is and whichever route it took.
+    pub fn url(&self, exchange: &Exchange<'_>) -> Vec<u8> {
+        let mut parts = Parts(Vec::with_capacity(KEY_TEXT_BYTES));
+        parts.add(exchange.info.host);
+        self.add_path(&mut parts, exchange.request.raw_path());
+        let target = exchange.request.arrived().target();
+        self.add_query(&mut parts, target.split_once('?').map_or("", |(_, query)| query));
+        parts.0
+    }
+
     /// What the client asked for.
     fn add_address(&self, parts: &mut Parts, exchange: &Exchange<'_>) {
         let (request, info) = (&exchange.request, &exchange.info);

@@ -4,11 +4,12 @@ use http::{HeaderName, HeaderValue, header};
 use troop_plugin_api::{Edits, Head};
 
 /// Headers of one connection, those that are set for each response, and cookies.
-const NOT_STORED: [&str; 12] = [
+const NOT_STORED: [&str; 13] = [
     "age",
     "connection",
     "keep-alive",
     "proxy-authenticate",
+    "proxy-authentication-info",
     "proxy-authorization",
     "proxy-connection",
     "set-cookie",
@@ -54,18 +55,22 @@ impl StoredHead {
     /// Without the lines that `edits` have written. The length is kept for a response to `HEAD`, where nothing else
     /// tells it.
     pub fn into_headers(mut self, edits: &Edits, is_to_head: bool) -> Vec<(HeaderName, HeaderValue)> {
-        edits.each_written(|line| {
-            let is_same = |(name, value): &(HeaderName, HeaderValue)| {
-                line.name().eq_ignore_ascii_case(name.as_str().as_bytes()) && line.value() == value.as_bytes()
-            };
-            if let Some(at) = self.headers.iter().rposition(is_same) {
-                self.headers.remove(at);
-            }
-        });
+        remove_written(&mut self.headers, edits);
         self.headers
             .retain(|(name, _)| is_to_head || *name != header::CONTENT_LENGTH);
         self.headers
     }
+}
+
+pub(super) fn remove_written(headers: &mut Vec<(HeaderName, HeaderValue)>, edits: &Edits) {
+    edits.each_written(|line| {
+        let is_same = |(name, value): &(HeaderName, HeaderValue)| {
+            line.name().eq_ignore_ascii_case(name.as_str().as_bytes()) && line.value() == value.as_bytes()
+        };
+        if let Some(at) = headers.iter().rposition(is_same) {
+            headers.remove(at);
+        }
+    });
 }
 
 /// Kong: how much of a limit remains is different for each client.

@@ -1,12 +1,18 @@
 //! A response on its way into the cache, in two forms: as the service sent it, and as the filters before the cache left
 //! it. Only its last chunk decides which one is stored.
 
-use super::cache::{BODY_MAX_BYTES, StoredResponse};
+use super::{
+    cache::{BODY_MAX_BYTES, CacheKey, StoredResponse},
+    coalescing::Fetch,
+};
+use std::sync::Arc;
 use troop_plugin_api::Chunk;
 use troop_stdx::budget::{Charge, Need, UNCHARGED_MAX_BYTES};
 
 #[derive(Clone)]
 pub(super) struct Storing {
+    pub key: CacheKey,
+    pub fetch: Arc<Fetch>,
     pub unfiltered: Option<Form>,
     pub filtered: Option<Form>,
     pub charge: Option<Charge>,
@@ -15,6 +21,14 @@ pub(super) struct Storing {
 impl Storing {
     /// Whether there is memory to add the chunk to a form. If not, the response is sent without being stored.
     pub fn reserve(&mut self, chunk: &Chunk) -> bool {
+        let fits = self.grow(chunk);
+        if !fits {
+            self.fetch.end(false);
+        }
+        fits
+    }
+
+    fn grow(&mut self, chunk: &Chunk) -> bool {
         let forms = self.unfiltered.iter().chain(&self.filtered);
         let Some(held) = forms.map(|form| form.body.len()).reduce(usize::saturating_add) else {
             return false;

@@ -334,3 +334,105 @@ fn the_body_distinguishes_requests() {
         }
     }
 }
+
+/// A request for which the service takes a second.
+fn slow(headers: Headers, response: Headers) -> TestExchange {
+    TestExchange {
+        latency: Some(Duration::from_secs(1)),
+        ..exchange("/x", headers, response)
+    }
+}
+
+/// Of 200 concurrent requests: how many reach the service, how many end at once, and the second in which the last ends.
+async fn burst(cache: &Arc<dyn Handler>, request: impl Fn(u128) -> TestExchange) -> (usize, usize, u64) {
+    let started = tokio::time::Instant::now();
+    let run = |request: TestExchange| async move {
+        let result = request.run_waiting(&**cache).await;
+        (status(&result), started.elapsed().as_secs())
+    };
+    let results = futures_util::future::join_all((0..200).map(request).map(run)).await;
+    let forwarded = results.iter().filter(|(status, _)| status != "Hit").count();
+    let at_once = results.iter().filter(|(_, seconds)| *seconds == 0).count();
+    (forwarded, at_once, started.elapsed().as_secs())
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_request_of_each_caller_and_variant_reaches_the_service() {
+    let cold = || cache(&ProxyCache::default(), json!({}));
+    assert_eq!(burst(&cold(), |_| slow(vec![], vec![])).await, (1, 0, 1));
+    let caller = |number: u128| TestExchange {
+        identity: Some(Identity {
+            consumer: consumer(1 + number % 3, "c"),
+            credential: None,
+        }),
+        ..slow(vec![], vec![])
+    };
+    assert_eq!(burst(&cold(), caller).await, (3, 0, 1));
+    let variant = |number: u128| {
+        let value = ["a", "b", "c", "d"][number as usize % 4];
+        slow(vec![("x-v", value)], vec![("vary", "x-v")])
+    };
+    assert_eq!(burst(&cold(), variant).await, (4, 0, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_for_what_is_not_stored_do_not_queue() {
+    let plugin = ProxyCache::default();
+    let cache = cache(&plugin, json!({}));
+    let private = |_| slow(vec![], vec![("set-cookie", "a=1")]);
+    assert_eq!(burst(&cache, private).await, (200, 0, 2));
+    assert_eq!(burst(&cache, private).await, (200, 0, 1));
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+    plugin.receive(None);
+    assert_eq!(burst(&cache, |_| slow(vec![], vec![])).await, (1, 0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_abandoned_or_stuck_does_not_hold_the_others() {
+    for (leaves_after_s, last_s) in [(1, 2), (60, 6)] {
+        let cache = cache(&ProxyCache::default(), json!({}));
+        let mut stuck = slow(vec![], vec![]);
+        stuck.latency = Some(Duration::from_secs(100));
+        let first = tokio::time::timeout(Duration::from_secs(leaves_after_s), stuck.run_waiting(&*cache));
+        let others = burst(&cache, |_| slow(vec![], vec![]));
+        let (_, seen) = futures_util::future::join(first, others).await;
+        assert_eq!(seen, (if leaves_after_s == 1 { 1 } else { 200 }, 0, last_s));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_response_is_sent_while_one_request_renews_it() {
+    let cache = cache(&ProxyCache::default(), json!({"cache_control": true}));
+    let request = |_| {
+        slow(
+            vec![],
+            vec![("cache-control", "max-age=0, stale-while-revalidate=600")],
+        )
+    };
+    assert_eq!(burst(&cache, request).await, (1, 0, 1));
+    assert_eq!(burst(&cache, request).await, (1, 199, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_invalidates_its_url_for_all_callers_and_for_responses_on_their_way() {
+    let cache = cache(&ProxyCache::default(), json!({}));
+    let get = |target| exchange(target, vec![], vec![]);
+    let write = |method| TestExchange {
+        method: Some(method),
+        identity: Some(Identity {
+            consumer: consumer(1, "c"),
+            credential: None,
+        }),
+        ..get("/x")
+    };
+    check(&cache, &get("/y"), "Miss");
+    let overtaken = slow(vec![], vec![]);
+    let put = async { check(&cache, &write("PUT"), "Bypass") };
+    futures_util::future::join(overtaken.run_waiting(&*cache), put).await;
+    check(&cache, &get("/x"), "Miss");
+    for (method, expected) in [("OPTIONS", "Hit"), ("PUT", "Miss"), ("DELETE", "Miss")] {
+        check(&cache, &write(method), "Bypass");
+        check(&cache, &get("/x"), expected);
+    }
+    check(&cache, &get("/y"), "Hit");
+}
