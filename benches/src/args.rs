@@ -43,6 +43,8 @@ pub enum Subject {
     LargeInputs,
     /// Consistent hashing with many targets: their shares, and the time to add one
     Hashing,
+    /// Requests that pass proxy-cache, and its responses to conditions and failures
+    Cache,
     /// Whether latency increases while the configuration changes
     Churn(ChurnArgs),
     /// CPU time per TLS handshake, compared with nginx

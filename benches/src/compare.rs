@@ -4,7 +4,7 @@
 use crate::{
     access_log,
     args::{CompareArgs, Subject},
-    churn, compression, connections, distance, document, edges, etcd,
+    cache, churn, compression, connections, distance, document, edges, etcd,
     figure::Report,
     growth, handshakes, hashing, instructions, kubernetes, large_inputs, memory, plugins, proxy, snapshot,
     workers, writes,
@@ -30,6 +30,7 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
         Subject::LargeInputs => part(report, "large inputs", |report| {
             large_inputs::measure(troop, report)
         }),
+        Subject::Cache => part(report, "cache", |report| cache::measure(troop, report)),
         Subject::Hashing => part(report, "hashing", |report| hashing::measure(troop, report)),
         Subject::Growth(args) => part(report, "growth", |report| growth::measure(troop, args, report)),
         Subject::Churn(args) => part(report, "churn", |report| churn::measure(troop, *args, report)),
@@ -67,6 +68,7 @@ fn everything(troop: &Path, args: &CompareArgs, report: &mut Report) {
         Subject::AccessLog(args.proxy.rounds),
         Subject::Workers(args.proxy.rounds),
         Subject::Plugins(args.proxy.rounds),
+        Subject::Cache,
         Subject::Compression(args.proxy.rounds),
         Subject::Churn(args.churn),
         Subject::Connections(args.connections),

@@ -8,7 +8,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `distance.rs`, `edges.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs`, `compression.rs` | one measurement each |
+//! | `proxy.rs`, `instructions.rs`, `writes.rs`, `distance.rs`, `edges.rs`, `memory.rs`, `connections.rs`, `document.rs`, `churn.rs`, `handshakes.rs`, `access_log.rs`, `workers.rs`, `snapshot.rs`, `plugins.rs`, `cache.rs`, `compression.rs` | one measurement each |
 //! | `etcd.rs`, `etcd/` | the comparison with etcd |
 //! | `kubernetes.rs`, `kubernetes/` | the controller, compared with Traefik |
 //! | `growth.rs`, `entity_kinds.rs` | costs with N and with 10 N entities |
@@ -29,6 +29,7 @@ mod access_log;
 mod admin;
 mod args;
 mod baseline;
+mod cache;
 mod callgrind;
 mod ceilings;
 mod certificate;
