@@ -16,7 +16,7 @@ const LIMIT: &str = "128m";
 /// It compiles to about this many MiB.
 fn route(name: &str, mib: usize) -> Value {
     let paths: Vec<_> = (0..mib)
-        .map(|n| format!("~/{name}/{n}/[^/]{{1,1750}}$"))
+        .map(|n| format!("~/{name}/{n}/[^/]{{1,1750}}x$"))
         .collect();
     json!({"name": name, "paths": paths})
 }

@@ -15,6 +15,14 @@ pub enum Flavor {
 }
 
 impl Flavor {
+    /// The regex of a path as it is compiled. Kong: only `traditional` anchors every branch of `a|b`.
+    pub fn anchored(self, pattern: &str) -> String {
+        match self {
+            Flavor::TraditionalCompatible | Flavor::Expressions => format!("^{pattern}"),
+            Flavor::Traditional => format!("^(?:{pattern})"),
+        }
+    }
+
     pub const ALL: [Flavor; 3] = [
         Flavor::TraditionalCompatible,
         Flavor::Traditional,

@@ -1,13 +1,15 @@
 //! The regex of a route's path or header, with the syntax and meaning of the crate `regex` in a fraction of its memory.
 //!
 //! That crate compiles `\w` into an automaton for all letters of Unicode, hundreds of KiB for each use. Here a class
-//! keeps its ASCII characters and a few that stand for all others ([`Alphabet`]).
+//! keeps its ASCII characters and a few that stand for all others ([`Alphabet`]), and most counts cost nothing
+//! ([`Counts`]).
 
 mod alphabet;
 mod ascii_classes;
+mod counts;
 pub(crate) mod size;
 
-use self::alphabet::Alphabet;
+use self::{alphabet::Alphabet, counts::Counts};
 use crate::flavor::Flavor;
 use regex_automata::meta;
 use regex_syntax::{
@@ -27,6 +29,7 @@ struct Compiled {
     pattern: Box<str>,
     engine: meta::Regex,
     alphabet: Arc<Alphabet>,
+    counts: Counts,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -44,29 +47,29 @@ impl RouteRegex {
     /// # Errors
     /// See [`RouteRegexError`].
     pub fn new(pattern: &str, flavor: Flavor) -> Result<Self, RouteRegexError> {
-        let tree = parse(pattern, flavor)?;
-        let alphabet = Alphabet::of(&tree);
+        let (tree, alphabet, counts) = shrink(parse(pattern, flavor)?);
         // The table of the one-pass automaton would be larger than all the rest, and only speeds up capture groups.
         let config = meta::Config::new()
             .nfa_size_limit(Some(SIZE_MAX_BYTES))
             .onepass(false);
         let engine = meta::Builder::new()
             .configure(config)
-            .build_from_hir(&alphabet.reduce(tree))
+            .build_from_hir(&tree)
             .map_err(|_| RouteRegexError::TooLarge)?;
         Ok(RouteRegex(Arc::new(Compiled {
             pattern: pattern.into(),
             engine,
             alphabet,
+            counts,
         })))
     }
 
-    /// About how much memory it would take. Nothing is compiled, and a short pattern without counts is not even parsed.
+    /// About how much memory it would take. Nothing large is compiled, and a short pattern without counts is not parsed.
     pub fn estimated_bytes(pattern: &str, flavor: Flavor) -> u64 {
         if pattern.len() < 128 && !pattern.contains('{') {
             return size::of_states(pattern.len() as u64);
         }
-        parse(pattern, flavor).map_or(0, |tree| size::of_tree(&Alphabet::of(&tree).reduce(tree)))
+        parse(pattern, flavor).map_or(0, |tree| size::of_tree(&shrink(tree).0))
     }
 
     pub fn as_str(&self) -> &str {
@@ -74,32 +77,35 @@ impl RouteRegex {
     }
 
     pub fn is_match(&self, text: &str) -> bool {
-        self.0.engine.is_match(&*self.spelled(text))
+        let Compiled { engine, counts, .. } = &*self.0;
+        engine.is_match(counts.input(engine, &self.spelled(text)))
     }
 
     /// The bytes of the first match.
     pub fn find(&self, text: &str) -> Option<Range<usize>> {
-        self.0
-            .engine
-            .find(&*self.spelled(text))
-            .map(|found| found.range())
+        let Compiled { engine, counts, .. } = &*self.0;
+        let found = engine.find(counts.input(engine, &self.spelled(text)))?;
+        Some(found.range())
     }
 
     /// Number, name and text of the groups that took part in the first match. Group 0 is the whole match.
     pub fn captures<'a>(&'a self, text: &'a str) -> Vec<(usize, Option<&'a str>, &'a str)> {
-        let engine = &self.0.engine;
+        let Compiled { engine, counts, .. } = &*self.0;
         let mut groups = engine.create_captures();
-        engine.captures(&*self.spelled(text), &mut groups);
+        engine.captures(counts.input(engine, &self.spelled(text)), &mut groups);
         let names = engine.group_info().all_names();
         names
-            .filter_map(|(_, index, name)| Some((index, name, text.get(groups.get_group(index)?.range())?)))
+            .filter_map(|(_, index, name)| {
+                let found = text.get(groups.get_group(index)?.range())?;
+                Some((counts.written(index)?, name, found))
+            })
             .collect()
     }
 
     /// Name and number of the groups that have a name.
     pub(crate) fn names(&self) -> impl Iterator<Item = (&str, usize)> {
         let groups = self.0.engine.group_info().all_names();
-        groups.filter_map(|(_, index, name)| Some((name?, index)))
+        groups.filter_map(|(_, index, name)| Some((name?, self.0.counts.written(index)?)))
     }
 
     fn spelled<'t>(&self, text: &'t str) -> Cow<'t, str> {
@@ -109,6 +115,16 @@ impl RouteRegex {
             Cow::Owned(self.0.alphabet.spell(text))
         }
     }
+}
+
+/// The tree that is compiled, and what was taken out of it.
+fn shrink(tree: Hir) -> (Hir, Arc<Alphabet>, Counts) {
+    let alphabet = Alphabet::of(&tree);
+    let tree = alphabet.reduce(tree);
+    // What is too large with its counts stays so: other nodes and Kong could not compile it.
+    let taken = Counts::take(&tree).filter(|_| size::of_tree(&tree) <= SIZE_MAX_BYTES as u64);
+    let (tree, counts) = taken.unwrap_or((tree, Counts::default()));
+    (tree, alphabet, counts)
 }
 
 fn parse(pattern: &str, flavor: Flavor) -> Result<Hir, RouteRegexError> {
@@ -162,23 +178,72 @@ mod tests {
             parts in proptest::collection::vec(select(&PARTS[..]), 1..5),
             texts in proptest::collection::vec("[a7 /k\u{212a}äÄöÖéß٣λ中€\u{a0}\u{2003}𝟗😀]{0,6}", 40),
         ) {
-            let pattern = parts.concat();
-            let ours = RouteRegex::new(&pattern, Flavor::TraditionalCompatible);
-            let Ok(theirs) = regex::Regex::new(&pattern) else {
-                prop_assert!(ours.is_err());
-                return Ok(());
-            };
-            let ours = ours.unwrap();
-            for text in &texts {
-                prop_assert_eq!(ours.is_match(text), theirs.is_match(text), "{} {}", pattern, text);
-                prop_assert_eq!(ours.find(text), theirs.find(text).map(|found| found.range()));
-                let groups = theirs.captures(text);
-                let expected: Vec<_> = (theirs.capture_names().enumerate())
-                    .filter_map(|(index, name)| Some((index, name, groups.as_ref()?.get(index)?.as_str())))
-                    .collect();
-                prop_assert_eq!(ours.captures(text), expected, "{} {}", pattern, text);
+            check(&parts.concat(), &texts)?;
+        }
+    }
+
+    fn check(pattern: &str, texts: &[String]) -> Result<(), TestCaseError> {
+        let ours = RouteRegex::new(pattern, Flavor::TraditionalCompatible);
+        let Ok(theirs) = regex::Regex::new(pattern) else {
+            prop_assert!(ours.is_err());
+            return Ok(());
+        };
+        let ours = ours.unwrap();
+        for text in texts {
+            prop_assert_eq!(ours.is_match(text), theirs.is_match(text), "{} {}", pattern, text);
+            prop_assert_eq!(ours.find(text), theirs.find(text).map(|found| found.range()));
+            let groups = theirs.captures(text);
+            let expected: Vec<_> = (theirs.capture_names().enumerate())
+                .filter_map(|(index, name)| Some((index, name, groups.as_ref()?.get(index)?.as_str())))
+                .collect();
+            prop_assert_eq!(ours.captures(text), expected, "{} {}", pattern, text);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn counts_hold_as_in_the_crate_regex() {
+        let mut texts = Vec::new();
+        for (letter, end) in [("a", ""), ("ä", ""), ("a", "/x"), ("7", "x")] {
+            for first in [0, 1, 20, 21] {
+                for second in [0, 1, 2, 18, 19, 21] {
+                    texts.push(format!(
+                        "/{}/{}{end}",
+                        letter.repeat(first),
+                        letter.repeat(second)
+                    ));
+                }
             }
         }
+        for (pattern, taken) in [
+            ("^/(?<n>[^/]{1,20})/(?<m>[^/]{2,18})$", true),
+            ("^/[^/]{0,20}/(?<m>[^/]{2,18})(?<rest>/.*)?", true),
+            ("^/([^/]{1,20})(/[^/]{1,18})?", true),
+            ("^/[^/]{1,20}?/([^/]{2,18}?)", true),
+            (r"^/(?:([a-z]{1,20})|([0-9]{1,20}))\b", true),
+            ("^/[^/]{1,20}(/[^/]{1,18})*$", true),
+            ("^(/[^/]{1,20})+$", false),
+            ("^/([^/]{1,20})(.*)", false),
+            ("^/[^/]*/[^/]{1,18}x", false),
+            ("[^/]{1,20}$", false),
+        ] {
+            let tree = parse(pattern, Flavor::Expressions).unwrap();
+            assert_eq!(
+                Counts::take(&Alphabet::of(&tree).reduce(tree)).is_some(),
+                taken,
+                "{pattern}"
+            );
+            check(pattern, &texts).unwrap();
+        }
+    }
+
+    #[test]
+    fn counts_of_segments_take_no_memory() {
+        let pattern = "^/t1/(?<n>[^/]{1,255})/(?<m>[^/]{1,255})$";
+        let regex = RouteRegex::new(pattern, Flavor::Expressions).unwrap();
+        assert!(regex.0.engine.memory_usage() < 16 << 10);
+        assert!(RouteRegex::estimated_bytes(pattern, Flavor::Expressions) < 16 << 10);
+        assert_eq!(regex.names().collect::<Vec<_>>(), [("n", 1), ("m", 2)]);
     }
 
     #[test]
@@ -194,8 +259,8 @@ mod tests {
     #[test]
     fn the_estimate_is_near_the_size_of_the_automata() {
         for pattern in [
-            "^/[^/]{1,255}/[^/]{1,255}$",
-            "^/[a-z]{1,1000}",
+            "^/[^/]{1,255}-[^/]{1,255}$",
+            "^/[a-z]{1,1000}x",
             r"^(/\w{1,20}){20}",
         ] {
             let regex = RouteRegex::new(pattern, Flavor::Expressions).unwrap();

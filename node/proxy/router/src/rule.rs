@@ -170,7 +170,7 @@ impl Rule {
 impl RulePath {
     fn parse(fields: &PathFields) -> Result<RulePath, RouteError> {
         if let Some(pattern) = &fields.regex {
-            let anchored = format!("^(?:{pattern})");
+            let anchored = Flavor::Traditional.anchored(pattern);
             return Ok(RulePath::Regex {
                 regex: compile(&anchored, pattern)?,
                 prefix: literal_prefix(&anchored).into(),

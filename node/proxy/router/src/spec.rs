@@ -175,10 +175,7 @@ impl PathRule {
         let Some(pattern) = text.strip_prefix('~') else {
             return Ok(PathRule::Plain(text.into()));
         };
-        let anchored = match flavor {
-            Flavor::TraditionalCompatible | Flavor::Expressions => format!("^{pattern}"),
-            Flavor::Traditional => format!("^(?:{pattern})"),
-        };
+        let anchored = flavor.anchored(pattern);
         match RouteRegex::new(&anchored, flavor) {
             Ok(regex) => Ok(PathRule::Regex {
                 regex,

@@ -1,6 +1,7 @@
 //! Estimates the memory of a regex without compiling it. A counted repetition is compiled once for each count, so a few
 //! characters can take megabytes. The figures are from the resident memory of a node with many routes: 11 KiB for
-//! `/api/p1/(?<id>\w+)/\d+$`, 110 KiB with `[a-z]{1,1000}`, and 300 KiB with `[^/]{1,255}` twice.
+//! `/api/p1/(?<id>\w+)/\d+$`, 110 KiB with `[a-z]{1,1000}`, and 300 KiB with `[^/]{1,255}` twice, where
+//! these counts stay in the automaton.
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 

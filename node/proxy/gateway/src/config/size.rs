@@ -45,16 +45,23 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
 }
 
 fn route_bytes(route: &Fields, flavor: Flavor) -> u64 {
+    // The router anchors the regex of a path, which can make it much smaller.
+    let of_path =
+        |pattern: &str, flavor: Flavor| RouteRegex::estimated_bytes(&flavor.anchored(pattern), flavor);
     let paths = texts(&route.paths).filter_map(|path| path.strip_prefix('~'));
     let headers = route.headers.as_object().into_iter().flatten();
     let headers = headers.flat_map(|(_, values)| texts(values));
-    let patterns = paths.chain(headers.filter_map(|value| value.strip_prefix("~*")));
+    let patterns = headers.filter_map(|value| value.strip_prefix("~*"));
     let mut bytes: u64 = patterns
         .map(|pattern| RouteRegex::estimated_bytes(pattern, flavor))
+        .chain(paths.map(|pattern| of_path(pattern, flavor)))
         .sum();
     let rules = &route.r#match["rules"];
     for rule in items(rules) {
-        let parts = ["path", "headers", "query"]
+        if let Some(pattern) = rule["path"]["regex"].as_str() {
+            bytes += of_path(pattern, Flavor::Traditional);
+        }
+        let parts = ["headers", "query"]
             .into_iter()
             .flat_map(|part| items(&rule[part]));
         for pattern in parts.filter_map(|part| part["regex"].as_str()) {
@@ -102,9 +109,9 @@ mod tests {
     fn a_regex_counts_wherever_it_is_compiled() {
         let cors = troop_schema::Descriptor::default().fields(&[("origins", Meaning::Pattern)]);
         let plugins = Descriptors::from_iter([("cors", cors)]);
-        let regex = "/[^/]{1,510}";
+        let regex = "/[^/]{1,510}x";
         for (entity, record, is_large) in [
-            ("routes", json!({"paths": [regex, "~/[^/]+"]}), false),
+            ("routes", json!({"paths": [regex, "~/[^/]{1,510}/x"]}), false),
             ("routes", json!({"paths": [format!("~{regex}")]}), true),
             ("routes", json!({"headers": {"a": [format!("~*{regex}")]}}), true),
             (
