@@ -4,6 +4,7 @@
 //! used. Candidates without keys are tried for every request.
 
 use imbl::HashMap;
+use troop_web::query::{decode_lossy, pairs};
 
 use crate::candidate::Candidate;
 use crate::keys::{Key, key_lists};
@@ -17,6 +18,7 @@ pub(crate) struct KeyIndex<T> {
     in_path: Lists<T>,
     /// By name, then by value.
     headers: HashMap<Box<str>, Lists<T>>,
+    query: HashMap<Box<str>, Lists<T>>,
     without_keys: Option<RankedList<T>>,
 }
 
@@ -25,6 +27,7 @@ impl<T> Clone for KeyIndex<T> {
         KeyIndex {
             in_path: self.in_path.clone(),
             headers: self.headers.clone(),
+            query: self.query.clone(),
             without_keys: self.without_keys.clone(),
         }
     }
@@ -35,6 +38,7 @@ impl<T> KeyIndex<T> {
         let mut index = KeyIndex {
             in_path: PrefixTree::default(),
             headers: HashMap::new(),
+            query: HashMap::new(),
             without_keys: None,
         };
         candidates
@@ -44,7 +48,10 @@ impl<T> KeyIndex<T> {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.in_path.is_empty() && self.headers.is_empty() && self.without_keys.is_none()
+        self.in_path.is_empty()
+            && self.headers.is_empty()
+            && self.query.is_empty()
+            && self.without_keys.is_none()
     }
 
     pub(crate) fn add(&mut self, candidate: Candidate<T>) {
@@ -83,6 +90,15 @@ impl<T> KeyIndex<T> {
                 false
             });
         }
+        if !self.query.is_empty() {
+            for (name, value) in pairs(head.query.as_bytes()) {
+                if let Some(by_value) = self.query.get(&*decode_lossy(name)) {
+                    let value = decode_lossy(value.unwrap_or_default()).to_ascii_lowercase();
+                    lists.extend(by_value.get(value.as_bytes()));
+                    lists.extend(by_value.get(b""));
+                }
+            }
+        }
         lists.sort_unstable_by_key(|list| std::ptr::from_ref(*list));
         lists.dedup_by_key(|list| std::ptr::from_ref(*list));
         lists
@@ -94,24 +110,30 @@ impl<T> KeyIndex<T> {
         present.flat_map(|(_, by_value)| by_value.values()).collect()
     }
 
+    /// The lists for all values of all query parameters.
+    pub(crate) fn lists_of_query(&self) -> Vec<&RankedList<T>> {
+        self.query.values().flat_map(PrefixTree::values).collect()
+    }
+
     fn count(&self, key: &Key) -> usize {
         let list = match key {
             Key::InPath(text) => self.in_path.get(text),
             Key::Header { name, value } => self.headers.get(name).and_then(|by_value| by_value.get(value)),
+            Key::Query { name, value } => self.query.get(name).and_then(|by_value| by_value.get(value)),
         };
         list.map_or(0, |list| list.candidates().len())
     }
 
     fn edit(&mut self, key: &Key, change: impl FnOnce(&mut Option<RankedList<T>>)) {
-        match key {
-            Key::InPath(text) => self.in_path.edit(text, change),
-            Key::Header { name, value } => {
-                let mut by_value = self.headers.remove(name).unwrap_or_default();
-                by_value.edit(value, change);
-                if !by_value.is_empty() {
-                    self.headers.insert(name.clone(), by_value);
-                }
-            }
+        let (by_name, name, value) = match key {
+            Key::InPath(text) => return self.in_path.edit(text, change),
+            Key::Header { name, value } => (&mut self.headers, name, value),
+            Key::Query { name, value } => (&mut self.query, name, value),
+        };
+        let mut by_value = by_name.remove(name).unwrap_or_default();
+        by_value.edit(value, change);
+        if !by_value.is_empty() {
+            by_name.insert(name.clone(), by_value);
         }
     }
 }
@@ -132,7 +154,8 @@ mod tests {
     const WANTED: u128 = 123;
 
     /// The request is for the route `WANTED`.
-    fn check(route: impl Fn(u128) -> RouteSpec, path: &str, headers: &[(&str, &str)]) {
+    fn check(route: impl Fn(u128) -> RouteSpec, target: &str, headers: &[(&str, &str)]) {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let indexed = (0..ROUTES).flat_map(|number| split(&route(number), &Arc::new(())));
         let candidates: Vec<_> = indexed.map(|indexed| indexed.candidate).collect();
         let mut index = KeyIndex::of(&candidates);
@@ -141,7 +164,7 @@ mod tests {
             host: "",
             port: 80,
             path,
-            query: "",
+            query,
             headers,
             tls: Tls::Plain,
             source: UNSPECIFIED_ADDRESS,
@@ -191,11 +214,37 @@ mod tests {
     }
 
     #[test]
+    fn of_many_routes_that_differ_in_a_query_parameter_few_are_tried() {
+        for (query, target) in [
+            (
+                r#"{"name": "v", "value": "1"}, {"name": "t", "value": "T N"}"#,
+                "/?v=1&%74=T+12%33",
+            ),
+            (r#"{"name": "tN"}"#, "/?t123=x"),
+        ] {
+            let route = |number: u128| {
+                let text = format!(r#"{{"rules": [{{"query": [{query}]}}]}}"#);
+                let matching: crate::rule::MatchFields =
+                    serde_json::from_str(&text.replace('N', &number.to_string())).unwrap();
+                let fields = RouteFields {
+                    id: Uuid::from_u128(number),
+                    ..RouteFields::default()
+                };
+                RouteSpec::of_rules(fields, &matching).unwrap()
+            };
+            check(route, target, &[]);
+        }
+    }
+
+    #[test]
     fn so_it_is_with_expressions() {
         for text in [
             r#"http.path ^= "/api" && http.headers.x_tenant == "tN""#,
             r#"http.method == "GET" && http.path ~ "^/api/v[0-9]+/pN/""#,
             r#"http.path =^ "/pN/x""#,
+            r#"http.path.segments.2 == "pN""#,
+            r#"http.queries.tenant == "TN""#,
+            r#"http.headers.x_other == "tN" || http.queries.tenant == "TN""#,
         ] {
             let route = |number: u128| {
                 let expression = Expression::parse(&text.replace('N', &number.to_string()), Subsystem::Http);
@@ -206,7 +255,7 @@ mod tests {
                     Channel::Any,
                 )
             };
-            check(route, "/api/v1/p123/x", &[("x-tenant", "t123")]);
+            check(route, "/api/v1/p123/x?tenant=T123", &[("x-tenant", "t123")]);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! What a request must have for a candidate to match, beyond its host and path prefix: a text somewhere in the path, or a
-//! value of a header. Keys are in lower case, so they may let too many requests through, but never too few.
+//! value of a header or a query parameter. Keys may let too many requests through, but never too few.
 
 use troop_expression::ast::{BinaryOperator, Expression as Tree, LogicalExpression, Predicate, Value};
 use troop_expression::{Expression, Field};
@@ -8,10 +8,16 @@ use crate::candidate::{Candidate, CandidatePaths};
 use crate::literal::required_literals;
 use crate::rule::{RulePath, WantedValue};
 
+/// Of each side of a `||`: the lists that are combined, and the keys in one. They bound the work for a long expression.
+const SIDE_LISTS_MAX: usize = 4;
+const SIDE_KEYS_MAX: usize = 64;
+
+/// Texts and values are in lower case. The empty value of a query parameter stands for any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     InPath(Box<[u8]>),
     Header { name: Box<str>, value: Box<[u8]> },
+    Query { name: Box<str>, value: Box<[u8]> },
 }
 
 /// A request that matches the candidate has at least one key of each list.
@@ -33,6 +39,12 @@ pub(crate) fn key_lists<T>(candidate: &Candidate<T>) -> Vec<Vec<Key>> {
                     lists.push(vec![header(&wanted.name, value)]);
                 }
             }
+            for wanted in &rule.query {
+                lists.push(vec![match &wanted.value {
+                    WantedValue::Text(value) => query(&wanted.name, value),
+                    WantedValue::Any | WantedValue::Regex(_) => query(&wanted.name, ""),
+                }]);
+            }
             if let RulePath::Regex { regex, .. } = &rule.path {
                 of_regexes([regex.as_str()].into_iter(), &mut lists);
             }
@@ -48,25 +60,50 @@ fn header(name: &str, value: &str) -> Key {
     }
 }
 
-/// Any of the regexes may match, so a list has a literal of each.
-fn of_regexes<'p>(patterns: impl Iterator<Item = &'p str>, lists: &mut Vec<Vec<Key>>) {
-    let literals: Vec<Vec<Box<[u8]>>> = patterns.map(required_literals).collect();
-    for at in 0..literals.iter().map(Vec::len).max().unwrap_or(0) {
-        let key = |own: &Vec<Box<[u8]>>| own.get(at).or(own.last()).cloned().map(Key::InPath);
-        lists.extend(literals.iter().map(key).collect::<Option<Vec<Key>>>());
+fn query(name: &str, value: &str) -> Key {
+    Key::Query {
+        name: name.into(),
+        value: value.as_bytes().to_ascii_lowercase().into(),
     }
 }
 
-/// Only what is joined by `&&` is required.
+fn of_regexes<'p>(patterns: impl Iterator<Item = &'p str>, lists: &mut Vec<Vec<Key>>) {
+    let of_one = |pattern: &str| -> Vec<Vec<Key>> {
+        let literals = required_literals(pattern).into_iter();
+        literals.map(|text| vec![Key::InPath(text)]).collect()
+    };
+    of_any(&patterns.map(of_one).collect::<Vec<_>>(), lists);
+}
+
+/// Any of the alternatives may match, so a list has the keys of a list of each.
+fn of_any(alternatives: &[Vec<Vec<Key>>], lists: &mut Vec<Vec<Key>>) {
+    if alternatives.iter().any(Vec::is_empty) {
+        return;
+    }
+    for at in 0..alternatives.iter().map(Vec::len).max().unwrap_or(0) {
+        let keys = alternatives.iter().flat_map(|own| &own[at.min(own.len() - 1)]);
+        lists.push(keys.cloned().collect());
+    }
+}
+
 fn of_tree(expression: &Expression, tree: &Tree, lists: &mut Vec<Vec<Key>>) {
+    let of_side = |side: &Tree| {
+        let mut own: Vec<Vec<Key>> = Vec::new();
+        of_tree(expression, side, &mut own);
+        own.retain(|keys| keys.len() <= SIDE_KEYS_MAX);
+        own.truncate(SIDE_LISTS_MAX);
+        own
+    };
     match tree {
         Tree::Predicate(predicate) => of_predicate(expression, predicate, lists),
-        Tree::Logical(logical) => {
-            if let LogicalExpression::And(left, right) = &**logical {
+        Tree::Logical(logical) => match &**logical {
+            LogicalExpression::And(left, right) => {
                 of_tree(expression, left, lists);
                 of_tree(expression, right, lists);
             }
-        }
+            LogicalExpression::Or(left, right) => of_any(&[of_side(left), of_side(right)], lists),
+            LogicalExpression::Not(_) => {}
+        },
     }
 }
 
@@ -80,10 +117,14 @@ fn of_predicate(expression: &Expression, predicate: &Predicate, lists: &mut Vec<
         (Some(Field::Header(name)), BinaryOperator::Equals, Value::String(value)) if value.is_ascii() => {
             lists.push(vec![header(name, value)]);
         }
+        (Some(Field::Query(name)), BinaryOperator::Equals, Value::String(value)) => {
+            lists.push(vec![query(name, value)]);
+        }
         (Some(Field::Path), BinaryOperator::Regex, Value::String(pattern)) => {
             of_regexes([pattern.as_str()].into_iter(), lists);
         }
         (Some(Field::Path), BinaryOperator::Contains | BinaryOperator::Postfix, Value::String(text))
+        | (Some(Field::Segments { .. }), BinaryOperator::Equals, Value::String(text))
             if !text.is_empty() =>
         {
             lists.push(vec![Key::InPath(text.as_bytes().to_ascii_lowercase().into())]);

@@ -121,6 +121,9 @@ impl PartialRequest<'_> {
                 lists.extend(
                     index.lists_of_headers(|name| headers.may_have(name) && headers.value(name).is_none()),
                 );
+                if self.has_query {
+                    lists.extend(index.lists_of_query());
+                }
                 lists
             }
         }

@@ -289,6 +289,34 @@ fn a_rule_on_values_that_are_not_sampled_is_possible_and_not_certain() {
     }
 }
 
+/// Enough routes for an index. The payload is the number in the query.
+fn by_query() -> Vec<(RouteSpec, Arc<u128>)> {
+    let route = |number: u128| {
+        let matching = rule(json!({"query": [{"name": "t", "value": number.to_string()}]}));
+        (
+            spec(number, "a.test *.b.test", &matching, Flavor::default()),
+            Arc::new(number),
+        )
+    };
+    (0..20).map(route).collect()
+}
+
+#[test]
+fn an_unknown_query_may_lead_to_every_route_that_is_indexed_by_it() {
+    let router = Router::from_iter(by_query());
+    let headers = PartialHeaders {
+        names: None,
+        values: &[],
+    };
+    for (has_query, count) in [(true, 20), (false, 0)] {
+        let head = head("GET", "a.test", "/", &headers);
+        assert_eq!(
+            router.possible_routes(&PartialRequest { head, has_query }).len(),
+            count
+        );
+    }
+}
+
 #[test]
 fn a_stream_goes_to_the_most_specific_name_and_then_to_the_first_in_order() {
     let protocols = Protocols {
