@@ -144,10 +144,11 @@ impl CompiledConfig {
         self.upstreams.get(&self.upstream_records.get(&id)?.name)
     }
 
-    /// Adds a route to the routers of its listeners, or else to that for the ports of the settings.
+    /// Adds a route to the routers of its listeners, or else to that for the ports of the settings. If they have it,
+    /// it matches as before: a route that has changed must be withdrawn first.
     fn insert_route(&mut self, entry: &RouteEntry, route: Arc<Route>) {
         let Some(listeners) = &entry.listeners else {
-            return self.router.insert(entry.spec.clone(), route);
+            return self.router.insert_or_set_payload(entry.spec.clone(), route);
         };
         for name in listeners {
             self.listeners

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::candidate::Candidate;
 use crate::key_index::KeyIndex;
-use crate::ranked_list::RankedList;
+use crate::ranked_list::{ListEdit, RankedList};
 
 /// Trying this many candidates takes about as long as a lookup in a [`KeyIndex`].
 const LIST_MAX: usize = 8;
@@ -43,16 +43,16 @@ impl<T> Bucket<T> {
         });
     }
 
-    /// Removes a candidate from the bucket in `slot`, and perhaps others of its route.
-    pub(crate) fn withdraw(slot: &mut Option<Self>, candidate: &Candidate<T>) {
+    /// Changes the lists of the bucket in `slot` that the candidate may be in.
+    pub(crate) fn edit_lists(slot: &mut Option<Self>, candidate: &Candidate<T>, change: ListEdit<T>) {
         *slot = slot.take().and_then(|bucket| match bucket {
             Bucket::List(list) => {
                 let mut list = Some(list);
-                RankedList::withdraw(&mut list, candidate.route);
+                change(&mut list, candidate);
                 list.map(Bucket::List)
             }
             Bucket::Indexed(mut index) => {
-                Arc::make_mut(&mut index).withdraw(candidate);
+                Arc::make_mut(&mut index).edit_lists(candidate, change);
                 (!index.is_empty()).then_some(Bucket::Indexed(index))
             }
         });

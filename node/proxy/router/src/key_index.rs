@@ -9,7 +9,7 @@ use troop_web::query::{decode_lossy, pairs};
 use crate::candidate::Candidate;
 use crate::keys::{Key, key_lists};
 use crate::prefix_tree::{Forward, PrefixTree};
-use crate::ranked_list::RankedList;
+use crate::ranked_list::{ListEdit, RankedList};
 use crate::request::{Headers, RequestHead};
 
 type Lists<T> = PrefixTree<RankedList<T>>;
@@ -64,13 +64,14 @@ impl<T> KeyIndex<T> {
         }
     }
 
-    pub(crate) fn withdraw(&mut self, candidate: &Candidate<T>) {
+    /// Changes every list that the candidate may be in.
+    pub(crate) fn edit_lists(&mut self, candidate: &Candidate<T>, change: ListEdit<T>) {
         let lists = key_lists(candidate);
         if lists.is_empty() {
-            RankedList::withdraw(&mut self.without_keys, candidate.route);
+            change(&mut self.without_keys, candidate);
         }
         for key in lists.iter().flatten() {
-            self.edit(key, |slot| RankedList::withdraw(slot, candidate.route));
+            self.edit(key, |slot| change(slot, candidate));
         }
     }
 
@@ -174,7 +175,9 @@ mod tests {
         let tried = lists.iter().flat_map(|list| list.candidates());
         let tried: Vec<u128> = tried.map(|candidate| candidate.route.as_u128()).collect();
         assert!(tried.contains(&WANTED) && tried.len() <= 5, "{path}: {tried:?}");
-        candidates.iter().for_each(|candidate| index.withdraw(candidate));
+        candidates
+            .iter()
+            .for_each(|candidate| index.edit_lists(candidate, RankedList::withdraw));
         assert!(index.is_empty());
     }
 

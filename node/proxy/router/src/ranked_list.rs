@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use crate::candidate::Candidate;
+
+/// [`RankedList::withdraw`] or [`RankedList::set_payload`].
+pub(crate) type ListEdit<T> = fn(&mut Option<RankedList<T>>, &Candidate<T>);
 
 #[derive(Debug)]
 pub(crate) enum RankedList<T> {
@@ -48,8 +49,23 @@ impl<T> RankedList<T> {
         *slot = Some(RankedList::Many(list));
     }
 
-    /// Removes all candidates of a route from the list in `slot`.
-    pub(crate) fn withdraw(slot: &mut Option<Self>, route: Uuid) {
+    /// Gives the payload of `new` to the candidates of its route and rank in the list in `slot`.
+    pub(crate) fn set_payload(slot: &mut Option<Self>, new: &Candidate<T>) {
+        let list = match slot {
+            None => return,
+            Some(RankedList::One(candidate)) => std::slice::from_mut(candidate),
+            Some(RankedList::Many(list)) => Arc::make_mut(list).as_mut_slice(),
+        };
+        let at = list.partition_point(|other| other.rank > new.rank);
+        let of_rank = list[at..].iter_mut().take_while(|other| other.rank == new.rank);
+        for candidate in of_rank.filter(|other| other.route == new.route) {
+            candidate.payload = Arc::clone(&new.payload);
+        }
+    }
+
+    /// Removes all candidates of the route of `gone` from the list in `slot`.
+    pub(crate) fn withdraw(slot: &mut Option<Self>, gone: &Candidate<T>) {
+        let route = gone.route;
         *slot = match slot.take() {
             Some(RankedList::Many(mut list)) => {
                 let rest = Arc::make_mut(&mut list);

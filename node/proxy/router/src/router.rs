@@ -15,6 +15,7 @@ use crate::candidate::{IndexedCandidate, split};
 use crate::host::{HostPattern, HostRule, Ports, lower_case, split_host};
 use crate::matched::Match;
 use crate::prefix_tree::{Backward, Forward, PrefixTree};
+use crate::ranked_list::{ListEdit, RankedList};
 use crate::request::{Headers, RequestHead};
 use crate::search::{PathTable, Search};
 use crate::spec::RouteSpec;
@@ -120,16 +121,22 @@ impl<T> Router<T> {
         self.routes.insert(spec.id, Installed { spec, payload });
     }
 
+    /// Adds a route, or replaces only the payload of the one with the same id, which moves nothing in its lists.
+    pub fn insert_or_set_payload(&mut self, spec: RouteSpec, payload: Arc<T>) {
+        let Some(installed) = self.routes.get_mut(&spec.id) else {
+            return self.insert(spec, payload);
+        };
+        installed.payload = payload;
+        let installed = installed.clone();
+        self.edit_lists(&installed, RankedList::set_payload);
+    }
+
     /// Returns whether the route existed.
     pub fn remove(&mut self, id: Uuid) -> bool {
-        let Some(Installed { spec, payload }) = self.routes.remove(&id) else {
+        let Some(installed) = self.routes.remove(&id) else {
             return false;
         };
-        for indexed in split(&spec, &payload) {
-            for rule in host_rules(&spec.hosts) {
-                self.unindex(rule, &indexed);
-            }
-        }
+        self.edit_lists(&installed, RankedList::withdraw);
         true
     }
 
@@ -183,12 +190,17 @@ impl<T> Router<T> {
         });
     }
 
-    fn unindex(&mut self, rule: Option<&HostRule>, indexed: &IndexedCandidate<T>) {
-        self.edit_table(rule, |table| {
-            for prefix in &indexed.prefixes {
-                table.edit(prefix, |slot| Bucket::withdraw(slot, &indexed.candidate));
+    fn edit_lists(&mut self, Installed { spec, payload }: &Installed<T>, change: ListEdit<T>) {
+        for indexed in split(spec, payload) {
+            for rule in host_rules(&spec.hosts) {
+                let candidate = indexed.candidate.for_host(spec, rule);
+                self.edit_table(rule, |table| {
+                    for prefix in &indexed.prefixes {
+                        table.edit(prefix, |slot| Bucket::edit_lists(slot, &candidate, change));
+                    }
+                });
             }
-        });
+        }
     }
 
     /// Edits the table of a host pattern. Creates it if needed and removes it if it is empty afterwards.

@@ -318,6 +318,23 @@ fn an_unknown_query_may_lead_to_every_route_that_is_indexed_by_it() {
 }
 
 #[test]
+fn a_new_payload_replaces_the_old_one_in_every_list() {
+    let alike = (20..40).map(|number| {
+        (
+            spec(number, "a.test a.test:80", &prefix("/"), Flavor::default()),
+            Arc::new(number),
+        )
+    });
+    let routes: Vec<_> = by_query().into_iter().chain(alike).collect();
+    let mut router = Router::from_iter(routes.clone());
+    for (spec, old) in routes {
+        let (new, uses) = (Arc::new(0), Arc::strong_count(&old));
+        router.insert_or_set_payload(spec, Arc::clone(&new));
+        assert_eq!((Arc::strong_count(&old), Arc::strong_count(&new)), (1, uses));
+    }
+}
+
+#[test]
 fn a_stream_goes_to_the_most_specific_name_and_then_to_the_first_in_order() {
     let protocols = Protocols {
         tls_passthrough: true,

@@ -54,7 +54,7 @@ impl Listeners {
     pub fn insert_route(&mut self, listener: &Arc<str>, spec: RouteSpec, route: Arc<Route>) {
         let router = self.routers.entry(Arc::clone(listener)).or_default();
         self.are_names_changed |= router.is_empty();
-        router.insert(spec, route);
+        router.insert_or_set_payload(spec, route);
     }
 
     pub fn remove_route(&mut self, listener: &Arc<str>, id: Uuid) {
