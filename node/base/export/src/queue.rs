@@ -1,6 +1,8 @@
 //! A queue with limits, and its background task, which collects entries into batches, sends them and retries.
 //! If the queue is full, new entries are dropped and counted, and the verdict names it.
 
+mod catch_up;
+
 use crate::memory::{HeldBytes, QueueMemory};
 use futures_util::{
     FutureExt as _,
@@ -50,6 +52,8 @@ pub struct QueueOptions {
     pub batch_max: usize,
     /// Batches that are sent at the same time, if their [`Delivery`] can do that.
     pub senders: usize,
+    /// Entries that a queue with one sender and batches of one sends at the same time while it is behind.
+    pub catch_up_senders: usize,
     /// How long an incomplete batch waits for more entries.
     pub max_delay: Duration,
     /// After this time a batch is dropped. `None` disables retries.
@@ -75,6 +79,7 @@ impl QueueOptions {
             },
             batch_max: 1,
             senders: 1,
+            catch_up_senders: 0,
             max_delay: Duration::ZERO,
             retry_time: None,
             attempts_max: u32::MAX,
@@ -341,10 +346,11 @@ impl<D: Delivery> BatchSender<D> {
     /// Runs until the queue is closed and empty. Returns how many entries it gave up.
     async fn work(mut self) -> u64 {
         let (mut entries, mut given_up) = (Vec::new(), 0);
+        let mut catch_up_from = Instant::now();
         while self.gather(&mut entries).await {
             let count = entries.len() as u64;
             let bytes: usize = entries.iter().map(Queued::size_bytes).sum();
-            let _in_batch = self.waiting.split(bytes);
+            let in_batch = self.waiting.split(bytes);
             self.tell_of_surplus();
             let entries = mem::take(&mut entries);
             if self.gives_up() {
@@ -353,8 +359,11 @@ impl<D: Delivery> BatchSender<D> {
                 continue;
             }
             let batch = self.delivery.prepare(entries).await;
-            if let Some(batch) = batch {
-                self.deliver(&batch, count).await;
+            if let Some(batch) = batch
+                && self.deliver(&batch, count).await
+            {
+                drop(in_batch);
+                self.catch_up(&mut catch_up_from).await;
             }
         }
         given_up
@@ -412,19 +421,21 @@ impl<D: Delivery> BatchSender<D> {
         true
     }
 
-    async fn deliver(&mut self, batch: &D::Batch, entries: u64) {
+    /// Whether it was accepted at the first attempt.
+    async fn deliver(&mut self, batch: &D::Batch, entries: u64) -> bool {
         let started = Instant::now();
         let mut backoff = Backoff::new(self.options.retry_delay_first, self.options.retry_delay_max);
         for attempt in 1.. {
             let delivered = self.delivery.deliver(batch).await;
             let error = match delivered {
-                Ok(()) => return self.finish(entries, 0, None),
+                Ok(()) => {
+                    self.finish(entries, 0, None);
+                    return attempt == 1;
+                }
                 Err(error @ SendError::Rejected(_, count)) => {
-                    return self.finish(
-                        entries,
-                        count.map_or(entries, |count| count.min(entries)),
-                        Some(&error),
-                    );
+                    let rejected = count.map_or(entries, |count| count.min(entries));
+                    self.finish(entries, rejected, Some(&error));
+                    break;
                 }
                 Err(error) => error,
             };
@@ -442,12 +453,14 @@ impl<D: Delivery> BatchSender<D> {
             if is_late || attempt >= self.options.attempts_max || self.gives_up() {
                 self.lose(entries, &error);
                 // The next batch waits too.
-                return self.pause(asked).await;
+                self.pause(asked).await;
+                break;
             }
             tracing::debug!(%error, plugin = self.delivery.name(), "cannot send {}; retrying", self.options.what);
             sleep(delay).await;
             self.pause(asked.saturating_sub(delay)).await;
         }
+        false
     }
 
     /// The server has decided on all entries of a batch.

@@ -5,7 +5,8 @@ mod sink;
 use crate::log_queue::{LogPlugin, fields_field, old_queue_fields, queue_field, queue_options};
 use serde_json::Value;
 use std::sync::Arc;
-use troop_plugin_api::{Plugin, Scripts};
+use troop_export::QueueOptions;
+use troop_plugin_api::{Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::ssl_verify;
 use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, typedef};
 
@@ -14,15 +15,21 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Obse
     .fields(&[("ssl_verify", Meaning::Level4)])
     .essential("http_endpoint method headers");
 
+/// About 3,000 entries a second for a server that takes 10 ms. Kong has a queue in each worker, so its log servers get
+/// several requests at a time too.
+const CATCH_UP_SENDERS: usize = 32;
+
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
-    LogPlugin::new(
-        "http-log",
-        12,
-        schema,
-        queue_options,
-        sink::Collector::configure,
-        scripts,
-    )
+    LogPlugin::new("http-log", 12, schema, queue, sink::Collector::configure, scripts)
+}
+
+/// Larger batches would be lists, which a server that expects objects cannot read.
+fn queue(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<QueueOptions, Misconfigured> {
+    let mut options = queue_options(setup, plugin)?;
+    if options.batch_max == 1 && options.senders == 1 {
+        options.catch_up_senders = CATCH_UP_SENDERS;
+    }
+    Ok(options)
 }
 
 /// Kong's fields and defaults.

@@ -71,7 +71,7 @@ pub(crate) fn queue_field() -> Field {
             Field::integer()
                 .default(1)
                 .one_of([-1, 1])
-                .describe("1: one batch is sent at a time. -1: each entry is sent at once and by itself, in up to 64 HTTP requests at a time."),
+                .describe("1: one batch is sent at a time, unless `http-log` falls behind with a `max_batch_size` of 1. -1: each entry is sent at once and by itself, in up to 64 HTTP requests at a time."),
         ),
     ])
     .describe("Queue of entries that wait to be sent.")

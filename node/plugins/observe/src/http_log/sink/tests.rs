@@ -110,3 +110,12 @@ fn an_endpoint_must_be_a_url_of_http_or_https() {
         assert!(collector(endpoint, &json!({})).is_err(), "{endpoint}");
     }
 }
+
+#[test]
+fn only_a_queue_of_single_records_catches_up() {
+    for (size, catches_up) in [(1, true), (2, false)] {
+        let config = json!({"queue": {"max_batch_size": size}});
+        let options = crate::log_queue::read_with(crate::http_log::plugin, crate::http_log::queue, &config);
+        assert_eq!(options.expect("options").catch_up_senders > 0, catches_up);
+    }
+}

@@ -1,0 +1,165 @@
+//! A queue that sends entries one by one, and falls behind a server that accepts them, sends several at a time until it
+//! is empty. A server that fails gets no more than before: the first error ends that.
+
+use super::{BatchSender, Delivery, Queued};
+use futures_util::{FutureExt as _, future::join_all};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Waiting entries from which a queue is behind. A smaller burst keeps its order.
+const BACKLOG_MIN: usize = 64;
+/// After an error while catching up. The server may be one that serves a single connection.
+const PAUSE: Duration = Duration::from_secs(60);
+
+impl<D: Delivery> BatchSender<D> {
+    /// Called after the server has accepted an entry.
+    pub(super) async fn catch_up(&mut self, not_before: &mut Instant) {
+        let is_behind = self.options.catch_up_senders > 0
+            && self
+                .inbox
+                .entries
+                .try_lock()
+                .is_ok_and(|entries| entries.len() >= BACKLOG_MIN);
+        if !is_behind || Instant::now() < *not_before {
+            return;
+        }
+        let is_over = Arc::new(AtomicBool::new(false));
+        let mut senders = Vec::new();
+        for _ in 0..self.options.catch_up_senders {
+            if let Some(sender) = self.another() {
+                senders.push(sender.drain(Arc::clone(&is_over)).boxed());
+            }
+        }
+        if join_all(senders).await.contains(&false) {
+            *not_before = Instant::now() + PAUSE;
+        }
+    }
+
+    fn another(&self) -> Option<Self> {
+        Some(BatchSender {
+            delivery: self.delivery.another()?,
+            inbox: Arc::clone(&self.inbox),
+            waiting: Arc::clone(&self.waiting),
+            surplus: Arc::clone(&self.surplus),
+            options: self.options.clone(),
+            closing: self.closing.clone(),
+            dropped_records: Arc::clone(&self.dropped_records),
+            failing_since: None,
+        })
+    }
+
+    /// `false` after an error. All senders end with the first one: the rest might be too few to ever empty the queue.
+    async fn drain(mut self, is_over: Arc<AtomicBool>) -> bool {
+        let mut is_accepted = true;
+        while is_accepted && !is_over.load(Relaxed) {
+            let Some(entry) = self.next_waiting() else { break };
+            let _in_batch = self.waiting.split(Queued::size_bytes(&entry));
+            self.tell_of_surplus();
+            let batch = self.delivery.prepare(vec![entry]).await;
+            if let Some(batch) = batch {
+                is_accepted = self.deliver(&batch, 1).await;
+            }
+        }
+        is_over.store(true, Relaxed);
+        is_accepted
+    }
+
+    fn next_waiting(&self) -> Option<D::Entry> {
+        self.inbox.entries.try_lock().ok()?.try_recv().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::{BoundedQueue, DroppedRecords, QueueOptions, SendError},
+        *,
+    };
+    use futures_util::future::BoxFuture;
+    use std::{
+        future::{pending, ready},
+        sync::atomic::AtomicU64,
+    };
+
+    struct Numbered(u64);
+
+    impl Queued for Numbered {
+        fn size_bytes(&self) -> usize {
+            1
+        }
+    }
+
+    #[derive(Clone, Default)]
+    struct Server {
+        refuses_from: u64,
+        open: Arc<AtomicU64>,
+        /// Requests that began while another one was open.
+        overlapping: Arc<AtomicU64>,
+    }
+
+    impl Delivery for Server {
+        type Entry = Numbered;
+        type Batch = u64;
+
+        fn name(&self) -> &'static str {
+            "slow-log"
+        }
+
+        fn another(&self) -> Option<Self> {
+            Some(self.clone())
+        }
+
+        fn prepare(&mut self, entries: Vec<Numbered>) -> BoxFuture<'_, Option<u64>> {
+            assert_eq!(entries.len(), 1);
+            ready(Some(entries[0].0)).boxed()
+        }
+
+        fn deliver<'a>(&'a mut self, number: &'a u64) -> BoxFuture<'a, Result<(), SendError>> {
+            async move {
+                let others = self.open.fetch_add(1, Relaxed);
+                self.overlapping.fetch_add(others.min(1), Relaxed);
+                tokio::task::yield_now().await;
+                self.open.fetch_sub(1, Relaxed);
+                (*number < self.refuses_from)
+                    .then_some(())
+                    .ok_or(SendError::Status(503))
+            }
+            .boxed()
+        }
+    }
+
+    #[tokio::test]
+    async fn entries_overlap_only_behind_a_server_that_accepts_them() {
+        for (entries, refuses_from, overlapping) in [
+            (50, 50, 0..=0),
+            (500, 500, 400..=499),
+            (500, 0, 0..=0),
+            (500, 1, 7..=7),
+        ] {
+            let options = QueueOptions {
+                catch_up_senders: 8,
+                ..QueueOptions::single()
+            };
+            let server = Server {
+                refuses_from,
+                ..Server::default()
+            };
+            let counts = Arc::new(DroppedRecords::default());
+            let (queue, sending) =
+                BoundedQueue::<Numbered>::new(pending().boxed(), options, server.clone(), &counts);
+            (0..entries).for_each(|number| queue.push(Numbered(number)));
+            drop(queue);
+            sending.await;
+            let found = server.overlapping.load(Relaxed);
+            assert!(overlapping.contains(&found), "{entries} {refuses_from}: {found}");
+            assert_eq!(counts.delivered.load(Relaxed), refuses_from);
+            assert_eq!(counts.undelivered.load(Relaxed), entries - refuses_from);
+        }
+    }
+}
