@@ -61,6 +61,7 @@ impl StateMachine {
         let stored_id = StoredLogId::from(entry.log_id);
         let before = applied_in(&self.state.current())?.map(|id| id.index);
         check_order(before, stored_id.index)?;
+        let _large = troop_stdx::LargeChange::begin();
         self.state.pin_readers()?;
         let outcome = loop {
             if let Some(outcome) = panics::as_error(|| self.apply_chunk(&mut chunked, stored_id))? {

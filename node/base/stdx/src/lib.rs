@@ -9,6 +9,7 @@
 //! | `clock.rs` | [`clock`]: the time since 1970 |
 //! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
+//! | `large_change.rs` | [`LargeChange`]: when freed memory is returned at once |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
 //! | `units.rs` | parsing of `10s`, `500ms`, `64k` |
@@ -19,6 +20,7 @@ pub mod budget;
 pub mod clock;
 pub mod descriptors;
 mod escape;
+mod large_change;
 mod pem;
 mod spelling;
 mod units;
@@ -26,6 +28,7 @@ mod units;
 pub use crate::addr::{ClientAddr, ListenAddr};
 pub use crate::backoff::Backoff;
 pub use crate::escape::{escaped, escaped_lines};
+pub use crate::large_change::LargeChange;
 pub use crate::pem::PemSource;
 pub use crate::spelling::{distance, nearest};
 pub use crate::units::{UnitError, parse_duration, parse_size};

@@ -95,6 +95,16 @@ impl Document {
         nested.into_iter().map(|(_, record)| record)
     }
 
+    /// Frees what only [`Document::matching_ids`] needs. Afterwards [`Document::nested`] knows only names, such as SNIs.
+    pub fn forget_origins(&mut self, registry: &Registry) {
+        let names: Vec<_> = registry
+            .entities()
+            .filter_map(|entity| Some(entity.names()?.entity))
+            .collect();
+        self.origins.retain(|(entity, _), _| names.contains(entity));
+        self.origins.shrink_to_fit();
+    }
+
     /// Whether secrets are not hashed yet. [`Document::matching_ids`] hashes them; in an export they are
     /// hashed already.
     pub fn transform(&self) -> bool {

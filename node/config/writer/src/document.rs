@@ -21,12 +21,15 @@ use troop_declarative::{
     diff, each_change,
 };
 use troop_schema::{Registry, WriteContext, managed::is_managed};
-use troop_stdx::clock::now_ms;
+use troop_stdx::{LargeChange, clock::now_ms};
 use troop_store::{Key, Op, ReadView, Revision, Store, ViewError, read};
 use uuid::Uuid;
 
 /// How often a document is compared again when others change the configuration at the same time.
 const ATTEMPTS_MAX: u32 = 16;
+
+/// Applying a document takes up to 80 times its size.
+const LARGE_BYTES: usize = 128 << 10;
 
 /// Namespace of the fingerprints of documents: any constant will do, but it must never change.
 const FINGERPRINTS: Uuid = Uuid::from_u128(0x7a1d_2f4e_91c3_4b0a_8e55_60c2_d4b7_13f9);
@@ -43,8 +46,14 @@ pub enum Source {
 impl Source {
     /// 32 hexadecimal digits that identify the document.
     pub fn fingerprint(&self) -> String {
+        Uuid::new_v5(&FINGERPRINTS, self.text().as_bytes())
+            .simple()
+            .to_string()
+    }
+
+    fn text(&self) -> &str {
         let (Source::Text(text) | Source::Settings(text) | Source::Values(text)) = self;
-        Uuid::new_v5(&FINGERPRINTS, text.as_bytes()).simple().to_string()
+        text
     }
 
     fn load(&self, registry: &Registry, context: &mut WriteContext<'_>) -> Result<Document, LoadError> {
@@ -209,6 +218,7 @@ impl Writer {
         author: &Author,
         only_first: bool,
     ) -> Result<Result<Loaded, NotFirst>, ChangeError> {
+        let _large = (source.text().len() >= LARGE_BYTES).then(LargeChange::begin);
         let source = Arc::new(source);
         for _ in 0..ATTEMPTS_MAX {
             self.store.linearize(self.read_timeout).await.map_err(no_change)?;
@@ -338,7 +348,9 @@ fn matched(
             records(catalog, &visible, now_ms)?
         }
     };
-    Ok((document.matching_ids(registry, &current, context), current))
+    let mut document = document.matching_ids(registry, &current, context);
+    document.forget_origins(registry);
+    Ok((document, current))
 }
 
 /// A role without secrets sends masks in their place, which change nothing.

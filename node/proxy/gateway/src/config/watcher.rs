@@ -47,7 +47,7 @@ use tokio::{
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};
 use troop_runtime::TaskSet;
-use troop_stdx::Backoff;
+use troop_stdx::{Backoff, LargeChange};
 use troop_store::{
     ChangeNote, Event, EventBody, EventPage, EventsError, Key, Operation, Revision, Store, Subscription,
     ViewError, read, scan_all,
@@ -57,6 +57,9 @@ use uuid::Uuid;
 
 /// Page size of a full load.
 const SCAN_ROWS: usize = 1_000;
+
+/// Only a page with a large revision has so many. With their compiled records they take some MiB.
+const LARGE_PAGE_EVENTS: usize = 2_048;
 
 /// Delays between attempts when this node's storage fails.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -268,6 +271,7 @@ impl ConfigWatcher {
     }
 
     async fn take_events(self: &Arc<Self>, page: EventPage) -> Step {
+        let _large = (page.events.len() >= LARGE_PAGE_EVENTS).then(LargeChange::begin);
         let step = self.guard.step(&page);
         if step == Step::Compile {
             let reads = FirstReads::of_events(&self.committed.load().vaults, &page);
