@@ -41,6 +41,8 @@ pub enum Subject {
     Growth(GrowthArgs),
     /// Memory for large bodies of `POST /config`, and for an export
     LargeInputs,
+    /// Many routes with counts in their regex or with query parameters, and a slow log server
+    Scale,
     /// Consistent hashing with many targets: their shares, and the time to add one
     Hashing,
     /// Requests that pass proxy-cache, and its responses to conditions and failures

@@ -27,6 +27,7 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
         Subject::Document(args) => part(report, "document", |report| {
             document::measure(troop, *args, report)
         }),
+        Subject::Scale => part(report, "scale", |report| crate::scale::measure(troop, report)),
         Subject::LargeInputs => part(report, "large inputs", |report| {
             large_inputs::measure(troop, report)
         }),

@@ -43,10 +43,18 @@ pub fn measure(troop: &Path, report: &mut Report) -> Result<()> {
         201,
         report,
     )?;
+    let peak_mib = node.program.rss_peak_mib()? - idle_mib;
     export(troop, &node, dir.path(), report)?;
     node.restart()?;
     thread::sleep(RETURN_TIME);
     let needed_mib = node.program.rss_mib()? - idle_mib;
+    report.count(
+        format!("{what}: peak memory, over that after a restart"),
+        peak_mib / needed_mib,
+        "x",
+        "document_peak_ratio",
+        format!("{peak_mib:.0} MiB, {needed_mib:.0} MiB"),
+    );
     report.count(
         format!("{what}: memory that is kept, over that after a restart"),
         kept_mib / needed_mib,

@@ -13,6 +13,7 @@
 //! | `kubernetes.rs`, `kubernetes/` | the controller, compared with Traefik |
 //! | `growth.rs`, `entity_kinds.rs` | costs with N and with 10 N entities |
 //! | `large_inputs.rs`, `hashing.rs` | memory for large bodies and exports; consistent hashing with many targets |
+//! | `scale.rs` | routes with counts or query parameters; a slow log server |
 //! | `args.rs` | the command line |
 //! | `compare.rs` | selection of measurements |
 //! | `callgrind.rs`, `hot.rs` | counting instructions, and where they are spent |
@@ -64,6 +65,7 @@ mod relay;
 mod request_kind;
 mod response;
 mod rounds;
+mod scale;
 mod snapshot;
 mod spread;
 mod steady_load;
