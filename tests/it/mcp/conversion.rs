@@ -380,4 +380,16 @@ fn the_plugins_of_the_api_apply_to_calls_and_not_to_their_envelopes() {
     assert_fails(&node, &ask(json!({})), "HTTP 400");
     assert_eq!(echo(&node, &ask(json!({"n": 1})))["method"], "POST");
     assert_fails(&node, &ask(json!({"n": 1})), "HTTP 429");
+
+    let size = json!({"allowed_payload_size": 200, "size_unit": "bytes"});
+    add_plugin(&node, "request-size-limiting", size);
+    node.proxy(&ask(json!({"n": "1".repeat(200)}))).expecting(413);
+    let limit = json!({"limit": [1], "window_size": [86_400], "strategy": "local"});
+    create(
+        &node,
+        "/plugins",
+        json!({"name": "rate-limiting-advanced", "config": limit}),
+    );
+    let ping = rpc("/r", "ping", json!({})).header("apikey", "k");
+    assert!((0..3).any(|_| node.proxy(&ping).status == 429));
 }

@@ -126,6 +126,8 @@ pub enum Property {
     NeedsCaller,
     /// Runs for the call of an API, and not for a request that wraps it. Follows from [`Effect::Limits`].
     SkipsEnvelopes,
+    /// A limit that does not skip envelopes: it counts nothing twice.
+    LimitsEnvelopes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -194,9 +196,12 @@ impl Descriptor {
         use Effect::{Authenticates, Limits, Observes, Transforms};
         let follows = match property {
             Property::NamesCaller => self.effect == Authenticates,
-            Property::SkipsEnvelopes => self.effect == Limits,
+            Property::SkipsEnvelopes => self.effect == Limits && !self.has(Property::LimitsEnvelopes),
             Property::FailsClosed => !matches!(self.effect, Limits | Transforms | Observes),
-            Property::KeepsStateByCaller | Property::ProtectsByBody | Property::NeedsCaller => false,
+            Property::KeepsStateByCaller
+            | Property::ProtectsByBody
+            | Property::NeedsCaller
+            | Property::LimitsEnvelopes => false,
         };
         follows || self.properties.contains(&property)
     }

@@ -5,10 +5,11 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Traffic, Effect::Limits).summary("Large requests are refused.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .summary("Large requests are refused.")
+    .properties(&[Property::LimitsEnvelopes]);
 
 pub struct RequestSizeLimiting;
 

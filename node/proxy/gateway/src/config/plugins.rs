@@ -463,7 +463,9 @@ impl PluginInstances {
     pub fn skips_envelopes(&self, entry: &PluginEntry) -> bool {
         let instance = self.by_id.get(&entry.id);
         instance.is_some_and(|own| {
-            own.skips_envelopes && own.position == entry.position && own.handler.phases() == entry.phases
+            let is_in_place = own.position == entry.position && own.handler.phases() == entry.phases;
+            // A global instance is for all that the gateway serves.
+            own.skips_envelopes && is_in_place && own.scope != Scope::GLOBAL
         })
     }
 
