@@ -237,6 +237,16 @@ fn the_token_of_a_client_does_not_reach_the_api() {
         echoed(&seen, "authorization").len()
     };
     assert_eq!((tokens("r-1"), tokens("r-2")), (0, 0));
+    // The plugin joins these two with a dot.
+    let address = origin.address().to_string();
+    let (app, domain) = address.split_once('.').expect("an IPv4 address");
+    let function = json!({"appname": app, "hostdomain": domain, "functionname": "a", "https": false});
+    create(
+        &node,
+        "/routes/other/plugins",
+        json!({"name": "azure-functions", "config": function}),
+    );
+    assert_eq!(tokens("r-2"), 0);
     node.admin()
         .patch(&instance, &json!({"config": {"forward_client_token": true}}))
         .expecting(200);

@@ -61,7 +61,7 @@ mod stored_response;
 mod tail_line;
 mod trace;
 pub(crate) mod validate;
-mod withheld_token;
+pub(crate) mod withheld_token;
 pub(crate) mod worker;
 
 use crate::{

@@ -9,6 +9,7 @@ use crate::{
         client::{Client, ClientSource},
         client_tls::TlsInfo,
         port_connection::PortConnection,
+        withheld_token,
         worker::Worker,
     },
 };
@@ -28,7 +29,7 @@ use std::{
 };
 use tokio::{net::UnixStream, task::spawn_local};
 use troop_plugin_api::{
-    Client as PluginClient, RequestInfo, Scheme,
+    Client as PluginClient, Exchange, RequestInfo, Scheme,
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError, SubrequestFuture},
 };
 use troop_runtime::Socket;
@@ -38,8 +39,8 @@ use uuid::Uuid;
 /// Of one worker. Each takes two file descriptors, and memory for its response.
 const OPEN_MAX: usize = 512;
 
-/// The sender of each open subrequest, by the number of its connection.
-type Senders = Rc<RefCell<FxHashMap<u64, Uuid>>>;
+/// The sender and the withheld token of each open subrequest, by the number of its connection.
+type Senders = Rc<RefCell<FxHashMap<u64, (Uuid, Option<Bytes>)>>>;
 
 struct Subrequests {
     /// Weak, because the thread outlives the worker.
@@ -84,7 +85,14 @@ impl Gateway for Subrequests {
     }
 
     fn sender_of(&self, client: &PluginClient) -> Option<Uuid> {
-        self.senders.borrow().get(&client.connection).copied()
+        self.senders.borrow().get(&client.connection).map(|own| own.0)
+    }
+
+    fn withhold_token(&self, exchange: &mut Exchange<'_>) {
+        let connection = exchange.info.client.connection;
+        if let Some((_, Some(token))) = self.senders.borrow().get(&connection) {
+            withheld_token::remove(token, exchange);
+        }
     }
 
     fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
@@ -128,7 +136,8 @@ impl Subrequests {
             .ok_or_else(|| broken("the worker has ended"))?;
         let (ours, theirs) = UnixStream::pair().map_err(broken)?;
         let client = Rc::new(client_like(&worker, parent, subrequest));
-        self.senders.borrow_mut().insert(client.number, subrequest.sender);
+        let sender = (subrequest.sender, subrequest.withheld_token.clone());
+        self.senders.borrow_mut().insert(client.number, sender);
         let open = OpenSubrequest {
             senders: Rc::clone(&self.senders),
             connection: client.number,

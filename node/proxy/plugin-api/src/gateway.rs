@@ -2,7 +2,7 @@
 //!
 //! It belongs to the worker's thread and not to the exchange, so that requests which do not use it pay nothing.
 
-use crate::exchange::{Client, RequestInfo, Scheme};
+use crate::exchange::{Client, Exchange, RequestInfo, Scheme};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use std::{any::Any, cell::RefCell, rc::Rc, sync::Arc};
@@ -79,6 +79,9 @@ pub trait Gateway {
 
     /// [`Subrequest::sender`] if the request of this client is a subrequest. Real clients cannot pretend that.
     fn sender_of(&self, client: &Client) -> Option<Uuid>;
+
+    /// Removes [`Subrequest::withheld_token`] now. For a handler that sends the request to its destination itself.
+    fn withhold_token(&self, _exchange: &mut Exchange<'_>) {}
 
     /// What the enabled instances of a plugin with this tag offer, in any order.
     fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer>;

@@ -206,6 +206,9 @@ impl Handler for Function {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if let Some(gateway) = troop_plugin_api::gateway::current() {
+            gateway.withhold_token(exchange);
+        }
         AccessResult::later(async move { finish(self.call(exchange).await) })
     }
 }

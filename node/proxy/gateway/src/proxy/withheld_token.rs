@@ -5,7 +5,7 @@ use troop_plugin_api::Exchange;
 
 /// Only from headers for credentials: the client chooses the token, and must not remove other headers with it.
 #[cold]
-pub(super) fn remove(token: &[u8], exchange: &mut Exchange<'_>) {
+pub(crate) fn remove(token: &[u8], exchange: &mut Exchange<'_>) {
     let secrets = exchange.secrets.iter().chain(exchange.shared.hidden());
     let names = secrets.map(String::as_str).chain(["authorization"]);
     for name in names.filter_map(|name| HeaderName::try_from(name).ok()) {
