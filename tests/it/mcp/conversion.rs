@@ -355,6 +355,30 @@ fn only_listed_origins_send_messages() {
     }
     node.proxy(&Request::get("/conversion-listener").header("Origin", "https://other.test"))
         .expecting(200);
+
+    for (name, listed, status) in [
+        ("one", "https://app.test", 200),
+        ("other", "https://other.test", 403),
+        ("pattern", "https://(app|b)[.]test", 200),
+        ("any", "*", 403),
+        ("all", ".*", 403),
+    ] {
+        add_route_with(
+            &node,
+            name,
+            origin.address(),
+            PLUGIN,
+            json!({"mode": "conversion-listener"}),
+        );
+        let cors = json!({"name": "cors", "config": {"origins": [listed]}});
+        create(&node, &format!("/routes/{name}/plugins"), cors);
+        node.proxy(&list(&format!("/{name}")).header("Origin", "https://app.test"))
+            .expecting(status);
+    }
+    let filter = json!({"filters": {"cors": {"origins": ["https://app.test"]}}});
+    node.admin().patch("/routes/any", &filter).expecting(200);
+    node.proxy(&list("/any").header("Origin", "https://app.test"))
+        .expecting(200);
 }
 
 #[test]

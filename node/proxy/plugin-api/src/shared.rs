@@ -105,6 +105,10 @@ impl Shared {
     /// Name of a `()` that a handler stores in `before_access` if its clients find their identity provider by RFC 9728.
     pub const PROTECTED_RESOURCE: &'static str = "protected resource";
 
+    /// Name of a `()` that `cors` stores for a [protected resource](Shared::PROTECTED_RESOURCE) if it allows the request's
+    /// origin, and not every other one too.
+    pub const LISTED_ORIGIN: &'static str = "listed origin";
+
     /// Name of a `u32` that a handler stores to reach the [`Shared::USED_BACKEND`] of an earlier request; 0 for any. It has
     /// an effect only for a request with [`UpstreamEdits`](crate::UpstreamEdits).
     pub const WANTED_BACKEND: &'static str = "wanted backend";

@@ -3,9 +3,13 @@
 use super::message::{INVALID_REQUEST, RpcError};
 use http::Uri;
 use std::net::IpAddr;
-use troop_plugin_api::Request;
+use troop_plugin_api::{Exchange, Shared};
 
-pub(super) fn check(allowed: &[String], request: &Request<'_>) -> Result<(), RpcError> {
+pub(super) fn check(allowed: &[String], exchange: &Exchange<'_>) -> Result<(), RpcError> {
+    if allowed.is_empty() && exchange.shared.get::<()>(Shared::LISTED_ORIGIN).is_some() {
+        return Ok(());
+    }
+    let request = &exchange.request;
     let (host, mut is_refused) = (request.arrived().first("host").unwrap_or_default(), false);
     request.each_header("origin", &mut |origin| {
         let is_listed = |own: &String| own == "*" || own.as_bytes().eq_ignore_ascii_case(origin);

@@ -85,7 +85,7 @@ impl Passthrough {
     }
 
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
-        origins::check(&self.origins, &exchange.request)?;
+        origins::check(&self.origins, exchange)?;
         session::pin_request(exchange);
         let body = message::read(exchange, self.body_max_bytes, self.has_acls).await?;
         let _charge = reserve_parsed(exchange, &body)?;

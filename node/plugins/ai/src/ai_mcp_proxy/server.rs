@@ -145,7 +145,7 @@ impl Server {
             }
             return Ok(Action::Continue);
         }
-        origins::check(&self.origins, &exchange.request)?;
+        origins::check(&self.origins, exchange)?;
         if exchange.request.method() != "POST" {
             return Err(message::method_not_allowed("POST"));
         }

@@ -95,6 +95,19 @@ impl CorsHandler {
         Ok(())
     }
 
+    /// Whether it allows the request's origin, but not every host.
+    #[cold]
+    fn lists_origin(&self, request: &dyn Head) -> bool {
+        request.first("origin").is_some_and(|origin| match &self.origins {
+            Origins::Any => false,
+            Origins::Fixed(own) => own.as_bytes().eq_ignore_ascii_case(origin),
+            Origins::Listed(list) => {
+                let has = |origin: &[u8]| allowed(list, origin).is_some();
+                has(origin) && !has(b"http://any.invalid") && !has(b"https://any.invalid")
+            }
+        })
+    }
+
     fn respond_to_preflight(&self, request: &dyn Head) -> Result<Action, PluginError> {
         let preflight = &self.preflight;
         let mut headers = Edits::new();
@@ -156,6 +169,10 @@ impl Handler for CorsHandler {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let request = exchange.request.edited();
         if !is_preflight(&request) {
+            let is_asked = exchange.shared.get::<()>(Shared::PROTECTED_RESOURCE).is_some();
+            if is_asked && self.lists_origin(&request) {
+                exchange.shared.put(Shared::LISTED_ORIGIN, ());
+            }
             return AccessResult::CONTINUE;
         }
         exchange.shared.put(PREFLIGHT, ());

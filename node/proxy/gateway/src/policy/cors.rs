@@ -129,6 +129,14 @@ impl Cors {
         is_preflight
     }
 
+    /// Whether it allows the request's origin, but not every host.
+    pub fn lists_origin(&self, request: &HeaderTable) -> bool {
+        let is_any = |own: &String| parts(own).is_none_or(|(_, host, _)| host == "*");
+        request.first("origin").is_some_and(|origin| {
+            !self.origins.iter().any(is_any) && self.allows(&String::from_utf8_lossy(origin))
+        })
+    }
+
     fn allows(&self, origin: &str) -> bool {
         let origin = origin.to_ascii_lowercase();
         let sent = parts(&origin);

@@ -22,7 +22,7 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
-use troop_plugin_api::{Phases, Reply, Request, Scope};
+use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
 
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
@@ -70,10 +70,13 @@ impl RequestState<'_> {
         policy: &Policy,
     ) -> Result<(), ProxyOutcome> {
         let request = routed.request;
-        if let Some(cors) = policy.last(|filters| filters.cors.as_ref())
-            && cors.apply(&request.method, &request.headers, &mut self.response_headers)
-        {
-            return Err(ProxyOutcome::PluginResponse("cors", Box::new(Reply::empty(204))));
+        if let Some(cors) = policy.last(|filters| filters.cors.as_ref()) {
+            if cors.apply(&request.method, &request.headers, &mut self.response_headers) {
+                return Err(ProxyOutcome::PluginResponse("cors", Box::new(Reply::empty(204))));
+            }
+            if cors.lists_origin(&request.headers) {
+                self.shared.put(Shared::LISTED_ORIGIN, ());
+            }
         }
         if let Some(redirect) = policy.redirect() {
             let status = StatusCode::from_u16(redirect.status).unwrap_or(StatusCode::FOUND);
