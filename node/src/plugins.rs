@@ -19,7 +19,7 @@ use troop_admin::{Service, WithPluginEndpoints};
 use troop_gateway::Plugins;
 use troop_lua::InstallError;
 use troop_plugin_api::{AdminEndpoints, Plugin, PluginFiles};
-use troop_plugins::{ClusterCounters, Ledger};
+use troop_plugins::{AiMcpProxy, ClusterCounters, Ledger};
 use troop_schema::{Descriptors, Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
 use troop_store::Store;
@@ -47,6 +47,11 @@ pub fn allowed(
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Allowed> {
     let mut plugins = troop_plugins::bundled_with(cluster_counters, ledger, &troop_lua::scripts(lua));
+    if settings.mcp_legacy
+        && let Some(mcp) = plugins.iter_mut().find(|own| own.name() == "ai-mcp-proxy")
+    {
+        *mcp = Arc::new(AiMcpProxy { is_legacy: true });
+    }
     plugins.extend(troop_lua::plugins(lua));
     let names = &settings.plugins;
     let bundled = descriptors(&plugins);

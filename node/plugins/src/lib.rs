@@ -21,7 +21,7 @@ use troop_plugins_shared as shared;
 use troop_plugins_traffic as traffic;
 use troop_plugins_transform as transform;
 
-pub use ai::{Ledger, LedgerFile, LedgerSync};
+pub use ai::{Ledger, LedgerFile, LedgerSync, ai_mcp_proxy::AiMcpProxy};
 pub use auth::TokenIssuer;
 pub use shared::limits::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
 
@@ -47,7 +47,7 @@ pub fn bundled_with(
         Arc::new(auth::acl::Acl),
         Arc::new(security::acme::Acme::default()),
         Arc::new(ai::ai_budget::AiBudget::with(ledger)),
-        Arc::new(ai::ai_mcp_proxy::AiMcpProxy),
+        Arc::new(AiMcpProxy { is_legacy: false }),
         Arc::new(ai::ai_prompt_decorator::AiPromptDecorator),
         Arc::new(ai::ai_prompt_guard::AiPromptGuard),
         Arc::new(ai::ai_prompt_template::AiPromptTemplate),

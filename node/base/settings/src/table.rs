@@ -404,6 +404,9 @@ settings! {
         /// do to them. It has methods, hosts, paths and the names of headers; no queries, header values, bodies or
         /// client addresses.
         request_sample: bool = "on";
+        /// For [upgrades](../guides/mcp.md#beside-older-nodes): `ai-mcp-proxy` accepts any origin by default, passes the
+        /// tokens of clients to APIs, and keeps no new session with its replica.
+        mcp_legacy: bool = "off";
         /// Character set that is named in the `Content-Type` of texts that have none, such as `text/plain`; `off` leaves
         /// the header as it is.
         response_charset: Charset = "UTF-8", kong "nginx_http_charset";

@@ -36,7 +36,10 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown
     .privilege(Privilege::SharesTools)
     .properties(&[Property::ProtectsByBody]);
 
-pub struct AiMcpProxy;
+pub struct AiMcpProxy {
+    /// The setting `mcp_legacy`.
+    pub is_legacy: bool,
+}
 
 impl Plugin for AiMcpProxy {
     fn name(&self) -> &'static str {
@@ -57,11 +60,18 @@ impl Plugin for AiMcpProxy {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let options: Options = setup.read(self)?;
+        let mut options: Options = setup.read(self)?;
+        if self.is_legacy {
+            tracing::warn!(plugin = NAME, id = %setup.id, "mcp_legacy is on; turn it off after the upgrade");
+            options.forward_client_token = Some(true);
+            if options.allowed_origins.as_ref().is_none_or(Vec::is_empty) {
+                options.allowed_origins = Some(vec!["*".to_owned()]);
+            }
+        }
         let of_tools = |reason: String| wrong("tools", &reason);
         if options.mode == Mode::PassthroughListener {
             return Ok(Arc::new(
-                passthrough::Passthrough::new(&options).map_err(of_tools)?,
+                passthrough::Passthrough::new(&options, !self.is_legacy).map_err(of_tools)?,
             ));
         }
         if options.mode == Mode::ConversionOnly && setup.scope.route.is_none() {
@@ -81,7 +91,7 @@ fn fits_together(config: &Value) -> Result<(), FieldError> {
         Mode::Listener if options.server.tag.is_none() && options.tools().is_empty() => {
             Err("the mode 'listener' needs server.tag, or tools of its own".into())
         }
-        Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options).map(drop)?),
+        Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options, true).map(drop)?),
         _ => Ok(tool::compile_all(&options).map(drop)?),
     }
 }

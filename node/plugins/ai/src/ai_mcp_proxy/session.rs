@@ -19,7 +19,7 @@ pub(super) fn pin_request(exchange: &mut Exchange<'_>) {
     exchange.request.edits_mut().upstream_mut();
 }
 
-pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>) {
+pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>, pins_new: bool) {
     let Some(id) = response.arrived().first(SESSION_ID) else {
         return;
     };
@@ -27,7 +27,7 @@ pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>) {
     // Servers repeat the id, and clients expect it to stay the same.
     let pin = match sent.and_then(split) {
         Some((pin, own)) if own.as_bytes() == id => Some(pin),
-        _ if sent == Some(id) => None,
+        _ if sent == Some(id) || !pins_new => None,
         _ => shared.get::<u32>(Shared::USED_BACKEND).copied(),
     };
     let pinned = pin.map(|pin| [format!("{PREFIX}{pin:08x}~").as_bytes(), id].concat());
