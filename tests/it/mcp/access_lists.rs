@@ -221,14 +221,18 @@ fn the_token_of_a_client_does_not_reach_the_api() {
     let config = json!({"mode": "conversion-listener", "tools": tools});
     node.admin().publish("other", origin.address(), "/other");
     let instance = add_route_with(&node, "r", origin.address(), PLUGIN, config);
-    let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"]});
+    let config =
+        json!({"issuer": provider.issuer(), "auth_methods": ["bearer"], "audience_required": ["shop"]});
     add_plugin(&node, "openid-connect", config);
     let metadata = node
         .fetch("/r?well-known=oauth-protected-resource")
         .expecting(200)
         .json();
     assert_eq!(metadata["authorization_servers"], json!([provider.issuer()]));
-    let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann"})));
+    let foreign = format!("Bearer {}", provider.token(json!({"sub": "ann", "aud": "other"})));
+    node.proxy(&list("/r").header("Authorization", &foreign))
+        .expecting(401);
+    let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann", "aud": "shop"})));
     let tokens = |tool: &str| {
         let seen = echo(
             &node,

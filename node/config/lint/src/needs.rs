@@ -11,6 +11,8 @@ pub(crate) struct Needs {
     unpriced: Vec<String>,
     /// The paths of `redirect_uri` that need no normalization.
     pub(crate) callbacks: Vec<String>,
+    pub(crate) serves_mcp: bool,
+    pub(crate) takes_any_audience: bool,
 }
 
 impl Needs {
@@ -18,7 +20,15 @@ impl Needs {
         let at = |path: &str| values_at(config, path);
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let is_cost = |limit: &Value| limit["tokens_count_strategy"] == "cost";
-        let mut needs = Needs::default();
+        let mut needs = Needs {
+            serves_mcp: name == "ai-mcp-proxy" && config["mode"] != "conversion-only",
+            takes_any_audience: name == "openid-connect"
+                && at("audience_required").is_empty()
+                && at("auth_methods")
+                    .into_iter()
+                    .any(|one| one == "bearer" || one == "introspection"),
+            ..Needs::default()
+        };
         match name {
             "ai-budget" => {
                 let limits_all = at("budgets")

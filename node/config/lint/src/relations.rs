@@ -334,6 +334,18 @@ fn lacks_prices(index: &Index, plugin: &Plugin) -> bool {
         })
 }
 
+fn lacks_audience(index: &Index, plugin: &Plugin) -> bool {
+    let service = plugin
+        .service
+        .or_else(|| index.routes.get(&plugin.route?)?.service);
+    let is_open = |mcp: &Plugin, login: &Plugin| mcp.needs.serves_mcp && login.needs.takes_any_audience;
+    (plugin.needs.serves_mcp || plugin.needs.takes_any_audience)
+        && index
+            .chain(plugin.route, service)
+            .into_values()
+            .any(|other| is_open(plugin, other) || is_open(other, plugin))
+}
+
 fn about_route(index: &Index, id: Uuid, route: &Route) -> Vec<Warning> {
     let mut found = Vec::new();
     let mut warn = |code: Code, field: &str, message: &str| {
@@ -388,6 +400,12 @@ fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> 
         return Some((
             Code::NoAnonymous,
             "keeps nobody logged in, because the authentication beside it refuses requests that have only a session",
+        ));
+    }
+    if lacks_audience(index, plugin) {
+        return Some((
+            Code::AnyAudience,
+            "lets tokens for other services call MCP tools, because `openid-connect` checks no audience",
         ));
     }
     if lacks_prices(index, plugin) {
@@ -488,6 +506,9 @@ mod tests {
         check(text, Code::NoEffect, "tcp", "http");
         let text = r#"plugins {"name": "mtls-auth", "config": {"ca_certificates": ["gone"]}}"#;
         check(text, Code::MissingEntity, "gone", "ID");
+        let text = r#"plugins {"name": "ai-mcp-proxy", "config": {"mode": "listener"}}
+            plugins {"name": "openid-connect", "config": {"auth_methods": ["bearer"], "scopes_required": ["a"]}}"#;
+        check(text, Code::AnyAudience, "scopes_", "audience_");
         let text = r#"plugins {"name": "ai-budget", "config": {"budgets": [{"tokens_count_strategy": "cost"}]}}
             plugins {"name": "ai-proxy", "config": {"model": {"provider": "p", "options": {}}}}"#;
         check(

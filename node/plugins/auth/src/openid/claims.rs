@@ -91,6 +91,10 @@ impl Requirement {
         }
     }
 
+    pub fn is_audience(&self) -> bool {
+        matches!(self, Requirement::Words { claim, .. } if *claim == ["aud"])
+    }
+
     /// Whether it is about scopes, for which there is an error code of its own.
     pub fn is_scope(&self) -> bool {
         matches!(self, Requirement::Words { claim, .. } if claim.last().is_some_and(|name| name == "scope" || name == "scp"))

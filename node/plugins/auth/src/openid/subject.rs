@@ -16,7 +16,7 @@ use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Subject as User};
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared, Subject as User};
 use uuid::Uuid;
 
 /// Each name takes a lookup in every request. Entra ID puts at most 200 groups into a token. A token with more is
@@ -87,6 +87,7 @@ pub(crate) struct Subject {
     pub claims: Claims,
     pub tokens: Tokens,
     refusal: Option<Refusal>,
+    has_other_audience: bool,
     consumer: Option<String>,
     credential: Arc<Credential>,
     identifier: Option<HeaderValue>,
@@ -130,6 +131,7 @@ impl Subject {
                 is_scope: requirement.is_scope(),
                 reason: "a required claim is missing",
             }),
+            has_other_audience: unmet.is_some_and(Requirement::is_audience),
             consumer: rules.consumer.name.clone().or(named),
             credential,
             user,
@@ -146,6 +148,10 @@ impl Subject {
     /// Lets the request through, or says why not. Changes the exchange only after all lookups.
     pub async fn admit(&self, rules: &SubjectRules, exchange: &mut Exchange<'_>) -> Result<(), Refusal> {
         if let Some(refusal) = &self.refusal {
+            // MCP clients get another token only after a 401.
+            if self.has_other_audience && exchange.shared.get::<()>(Shared::PROTECTED_RESOURCE).is_some() {
+                return Err(Refusal::Invalid("the token is for another audience".to_owned()));
+            }
             return Err(refusal.clone());
         }
         if self.consumer_groups.len() > CONSUMER_GROUPS_MAX {
