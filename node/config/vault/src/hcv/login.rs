@@ -186,10 +186,16 @@ impl Login {
                               because Vault would lock the role";
                 (
                     Failure::unavailable(reason),
-                    lockout_pause(strikes, now_s()),
+                    lockout_pause(strikes, now_s(), rand::random()),
                     strikes + 1,
                 )
             }
+            // The role may be locked. Its end must not find all nodes waiting with an id that is known to be wrong.
+            Err(LoginError::Refused(reason)) if strikes > 0 => (
+                Failure::Unavailable(reason),
+                lockout_pause(strikes, now_s(), rand::random()),
+                strikes,
+            ),
             Err(LoginError::Refused(reason)) => (Failure::Unavailable(reason), REFUSAL_PAUSE, strikes),
             Err(LoginError::Other(failure)) => (failure, LOGIN_PAUSE, strikes),
         };
@@ -280,6 +286,10 @@ impl Login {
         match (status.as_u16(), body["auth"]["client_token"].as_str()) {
             (200..300, Some(token)) => Ok((token.to_owned(), lease(&body))),
             (400, _) if can_lock => Err(LoginError::WrongSecretId),
+            (403, _) if can_lock => Err(LoginError::Refused(format!(
+                "Vault refuses the login at auth/{path} with status 403; wrong secret ids may have locked the role, \
+                 see sys/locked-users"
+            ))),
             (code @ 400..=404, _) => Err(LoginError::Refused(format!(
                 "Vault refuses the login at auth/{path} with status {code}; check the role and its credentials"
             ))),
@@ -314,10 +324,11 @@ fn lease(response: &Value) -> Option<Duration> {
     (seconds > 0).then(|| Duration::from_secs(seconds))
 }
 
-/// Until a multiple of 1, 2, 4 and then 8 hours on the clock. Nodes that took turns would never let Vault count anew.
-fn lockout_pause(strikes: u32, now_s: u64) -> Duration {
-    let period_s = 3_600_u64 << strikes.min(3);
-    Duration::from_secs((now_s + LOCKOUT_RESET_S).next_multiple_of(period_s) - now_s)
+/// Until one of the next 6 to 48 multiples of [`LOCKOUT_RESET_S`] on the clock. Vault counts anew between two of them, so
+/// only the nodes that draw the same one add up.
+fn lockout_pause(strikes: u32, now_s: u64, random: u64) -> Duration {
+    let slots = 1 + random % (6_u64 << strikes.min(3));
+    Duration::from_secs(now_s.next_multiple_of(LOCKOUT_RESET_S) + slots * LOCKOUT_RESET_S - now_s)
 }
 
 #[cfg(test)]
@@ -325,9 +336,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_try_a_wrong_secret_id_at_the_same_times() {
-        for (strikes, now_s, hour) in [(0, 1, 1), (0, 900, 1), (0, 3_000, 2), (1, 7_200, 4), (99, 1, 8)] {
-            assert_eq!(now_s + lockout_pause(strikes, now_s).as_secs(), hour * 3_600);
+    fn nodes_spread_their_attempts_so_that_vault_counts_anew() {
+        for (strikes, now_s, random, minute) in
+            [(0, 1, 0, 40), (0, 900, 1, 60), (0, 1, 6, 40), (99, 0, 47, 960)]
+        {
+            assert_eq!(
+                now_s + lockout_pause(strikes, now_s, random).as_secs(),
+                minute * 60
+            );
         }
     }
 }

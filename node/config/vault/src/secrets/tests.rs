@@ -207,7 +207,7 @@ async fn a_refused_secret_id_is_tried_rarely_and_a_new_one_at_once() {
     for (id, minutes, logins) in [
         ("old", 0, 1),
         ("old", 15, 1),
-        ("old", 70, 2),
+        ("old", 130, 2),
         ("old", 15, 2),
         ("new", 0, 3),
     ] {
