@@ -248,6 +248,7 @@ fn a_revoked_intermediate_authority_refuses_its_clients() {
         clients.map(|(name, _)| by_mode(&gateway, name)),
         [GOOD, REVOKED, UNKNOWN, GOOD]
     );
+    wait_logged(&gateway.node, "intermediate CA of unknown status");
 
     pki.index("revoke", "dan-ca");
     let (list, authorities) = (

@@ -205,8 +205,15 @@ impl Revocation {
         issuer: Vec<u8>,
         before: Option<Known>,
     ) -> Known {
+        let is_new = before.is_none();
         let was_revoked = before.is_some_and(|before| matches!(before.finding, Finding::Revoked));
         let (status, expires_s) = match der::certificate(&own) {
+            Some(own) if !self.is_revocable(place, &own) => {
+                if is_new && place == Place::Intermediate && self.mode == Mode::Strict {
+                    self.warn_of_unchecked(&own);
+                }
+                (Ok(Status::Good(i64::MAX)), own.validity().not_after.timestamp())
+            }
             Some(own) => (
                 self.status(place, &own, &issuer, was_revoked).await,
                 own.validity().not_after.timestamp(),
@@ -230,7 +237,7 @@ impl Revocation {
         };
         let kept_until_s = match finding {
             Finding::Revoked => expires_s.unsigned_abs(),
-            Finding::Unknown(_) if place == Place::Intermediate => expires_s.unsigned_abs(),
+            _ if place == Place::Intermediate => expires_s.unsigned_abs(),
             Finding::Good | Finding::Unknown(_) => until_s,
         };
         let known = Known { finding, until_s };
@@ -245,9 +252,6 @@ impl Revocation {
         issuer: &[u8],
         was_revoked: bool,
     ) -> Result<Status, String> {
-        if !self.is_revocable(place, own) {
-            return Ok(Status::Good(i64::MAX));
-        }
         let mut configured = Err("it names no OCSP responder and no list with HTTP");
         let mut coverage = Coverage::default();
         for list in self.own_lists.iter().filter(|list| list.has_issuer_of(own)) {
@@ -301,6 +305,19 @@ impl Revocation {
             }
             Place::Trusted => own.subject().as_raw() != own.issuer().as_raw(),
         }
+    }
+
+    /// It is in the verdict until the instance changes.
+    fn warn_of_unchecked(self: &Arc<Self>, authority: &X509Certificate<'_>) {
+        let what = "mtls-auth accepts an intermediate CA of unknown status despite STRICT";
+        let reason = format!(
+            "{} names no responder and no list; put a list of {} into crl",
+            authority.subject(),
+            authority.issuer()
+        );
+        tracing::warn!(plugin = "mtls-auth", reason, "{what}");
+        let instance = Arc::downgrade(self);
+        troop_telemetry::background::failed_while(what, &reason, move || instance.strong_count() > 0);
     }
 
     async fn ask_responder(
