@@ -138,7 +138,9 @@ fn a_trusted_proxy_decides_scheme_and_port_and_the_rest_only_if_configured() {
     ] {
         let config = json!({"trust_forward_header": route == "all"});
         protect(&node, route, &origin, authorizer.address(), config);
-        let mut request = get(&format!("/{route}"), "ann").header("Host", "inner.test");
+        let mut request = get(&format!("/{route}"), "ann")
+            .header("Host", "inner.test")
+            .header("Forwarded", "for=192.0.2.1");
         for (name, value) in names.iter().zip(sent) {
             request = request.header(name, value);
         }
@@ -147,7 +149,26 @@ fn a_trusted_proxy_decides_scheme_and_port_and_the_rest_only_if_configured() {
         let told = names.each_ref().map(|name| call.header(name).unwrap_or_default());
         assert_eq!(told.join("|"), expected);
         assert_eq!(call.header("x-original-url"), Some(url));
+        assert_eq!(call.header("forwarded").is_some(), route == "all");
     }
+}
+
+#[test]
+fn the_authorizer_gets_the_conditions_of_a_request_and_no_invented_agent() {
+    let (origin, authorizer, node) = (Origin::start("origin"), authorizer(), Node::single(&[]));
+    protect(&node, "r", &origin, authorizer.address(), json!({}));
+    for (client, status) in [("ann", 200), ("403", 403), ("416", 416)] {
+        let request = get("/r", client)
+            .header("Range", "bytes=0-")
+            .header("If-Match", "*");
+        node.proxy(&request).expecting(status);
+    }
+    let calls = authorizer.requests();
+    for name in ["range", "if-match"] {
+        let sent: Vec<_> = calls.iter().map(|call| call.header(name).is_some()).collect();
+        assert_eq!(sent, [true, true, true, false], "{name}");
+    }
+    assert_eq!(calls[0].header("user-agent"), None);
 }
 
 #[test]

@@ -133,6 +133,10 @@ struct Server {
     tls: bool,
 }
 
+/// An extension of a request that is to have no `User-Agent` but its own.
+#[derive(Clone, Copy, Debug)]
+pub struct NoDefaultAgent;
+
 /// Whether a request may use an idle connection, which the server may have closed in the meantime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reuse {
@@ -359,7 +363,9 @@ impl HttpClient {
             }
         }
         let program = HeaderValue::from_static(PROGRAM);
-        request.headers_mut().entry(USER_AGENT).or_insert(program);
+        if request.extensions().get::<NoDefaultAgent>().is_none() {
+            request.headers_mut().entry(USER_AGENT).or_insert(program);
+        }
         Ok(request)
     }
 

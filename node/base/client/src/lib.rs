@@ -35,7 +35,9 @@ pub use connect::{
     ServerStream, ServerTls, connect, connect_address, connect_tcp, connect_unix, connect_unix_datagram,
     secure, udp_socket,
 };
-pub use http_client::{CertificateSource, HttpClient, HttpError, HttpSettings, Received, Reuse, Trust};
+pub use http_client::{
+    CertificateSource, HttpClient, HttpError, HttpSettings, NoDefaultAgent, Received, Reuse, Trust,
+};
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies};
 pub use names::{resolve, set_resolver};

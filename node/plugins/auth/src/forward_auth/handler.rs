@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, head
 use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use troop_client::{HttpClient, HttpError, Received, Reuse};
+use troop_client::{HttpClient, HttpError, NoDefaultAgent, Received, Reuse};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
@@ -123,8 +123,7 @@ impl Authorizer {
         let body = self.body(exchange).await?;
         let original = OriginalRequest::of(exchange, self.trusts_forwarded);
         let call = self.call(exchange, &original, body)?;
-        let response = self.client.exchange(call, Reuse::Repeatable).await;
-        let Received { head, body, .. } = response.map_err(failed)?;
+        let Received { head, body, .. } = self.ask(call).await.map_err(failed)?;
         if head.status.is_success() {
             // Its body means nothing, but one that breaks off is no decision.
             if let Err(error) = body
@@ -160,6 +159,28 @@ impl Authorizer {
         Ok(reply.into())
     }
 
+    /// A request's signature may cover its conditions. But an authorizer may also apply them to its own page, which is no
+    /// decision. It is then asked without them, unless `request_headers` names them.
+    async fn ask(&self, call: Request<Bytes>) -> Result<Received, HttpError> {
+        let is_condition = |name: &&HeaderName| {
+            self.request_headers.is_empty()
+                && (name.as_str().starts_with("if-") || name.as_str() == "range")
+                && !self.extra_headers.contains_key(*name)
+        };
+        let mut plain: Option<Request<Bytes>> = None;
+        for name in call.headers().keys().filter(is_condition) {
+            plain
+                .get_or_insert_with(|| call.clone())
+                .headers_mut()
+                .remove(name);
+        }
+        let response = self.client.exchange(call, Reuse::Repeatable).await?;
+        match (plain, response.head.status.as_u16()) {
+            (Some(plain), 304 | 412 | 416) => self.client.exchange(plain, Reuse::Repeatable).await,
+            _ => Ok(response),
+        }
+    }
+
     async fn body(&self, exchange: &mut Exchange<'_>) -> Result<Bytes, Stop> {
         let Some(max_bytes) = self.body_max_bytes else {
             return Ok(Bytes::new());
@@ -181,6 +202,10 @@ impl Authorizer {
     ) -> Result<Request<Bytes>, PluginError> {
         let method = self.method.as_ref().map_or(&*original.method, Method::as_str);
         let mut call = Request::builder().method(method).uri(self.url.render(original));
+        // It would pass for the client's.
+        if self.is_sent(&header::USER_AGENT) {
+            call = call.extension(NoDefaultAgent);
+        }
         if let Some(headers) = call.headers_mut() {
             forwarded_request::each_header(exchange, &mut |name, value| {
                 if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value))
@@ -208,10 +233,8 @@ impl Authorizer {
             let describes_body = self.body_max_bytes.is_some() && name.as_str().starts_with("content-");
             return self.request_headers.contains(name) || (describes_body && is_transferable(name));
         }
-        // They are about the service's resource. The authorizer's 304 or 416 would be a refusal.
-        let is_condition = name.as_str().starts_with("if-") || *name == header::RANGE;
         let is_forged = self.fits_pattern(name) && !is_credential(name.as_str());
-        is_transferable(name) && !is_claim(name.as_str()) && !is_condition && !is_forged
+        is_transferable(name) && !is_claim(name.as_str()) && !is_forged
     }
 
     /// Also in a spelling that a service may take for the same name.

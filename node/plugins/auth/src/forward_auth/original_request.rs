@@ -105,7 +105,8 @@ fn of_trusted_proxy(exchange: &Exchange<'_>, trusts_all: bool) -> HeaderMap {
         return headers;
     }
     forwarded_request::each_header(exchange, &mut |name, value| {
-        let is_believed = name == "x-forwarded-port" || (trusts_all && name.starts_with("x-forwarded-"));
+        let is_of_proxies = name == "forwarded" || name.starts_with("x-forwarded-");
+        let is_believed = name == "x-forwarded-port" || (trusts_all && is_of_proxies);
         if !is_believed || value.is_empty() {
             return;
         }
