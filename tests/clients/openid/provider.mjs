@@ -1,7 +1,7 @@
 // An identity provider for tests: node provider.mjs MODULES PORT REDIRECT_URI...
 // Its login page takes any name and password.
 // JWKS_URI has the keys of the client `signer`. With TLS_DIR, it speaks https and asks clients for a certificate.
-// TOKEN_TTL is the life of access tokens in seconds. Each refresh token is valid once.
+// TOKEN_TTL is the life of the first access token in seconds. Each refresh token is valid once.
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { pathToFileURL } from 'node:url';
@@ -65,10 +65,10 @@ const provider = new Provider(`${tlsDir ? 'https' : 'http'}://127.0.0.1:${port}`
     resourceIndicators: {
       enabled: true,
       defaultResource: (ctx) => (ctx.oidc.params.scope === undefined ? undefined : api),
-      getResourceServerInfo: () => ({
+      getResourceServerInfo: (ctx) => ({
         scope: 'read',
         audience: api,
-        accessTokenTTL: Number(ttl),
+        accessTokenTTL: ctx.oidc.params.grant_type === 'refresh_token' ? 600 : Number(ttl),
         accessTokenFormat: 'jwt',
       }),
       useGrantedResource: () => true,
