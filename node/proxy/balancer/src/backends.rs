@@ -21,6 +21,10 @@ use std::{
 /// Turns that one pick may skip for slow starts. If so many backends are new, the old ones cannot stand in for them.
 const SKIPPED_TURNS_MAX: usize = 16;
 
+/// The least part of its backend's latency that an active request costs. One timeout makes the mean huge, and the
+/// requests of the other backends must still count.
+const REQUEST_COST_MIN: f32 = 0.1;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Algorithm {
     #[default]
@@ -326,15 +330,25 @@ impl Backends {
             Choice::LeastConnections => self.least(cursor, input.now_ms, may, |entry| {
                 f64::from(entry.stats.open()) + 1.0
             }),
-            Choice::Latency => {
-                // A backend that has stopped responding keeps its good latency, so its requests cost at least the mean.
-                let mean = self.mean_latency(input.now_ms).max(1.0);
-                self.least(cursor, input.now_ms, may, |entry| {
-                    let own = entry.stats.latency_now(input.now_ms);
-                    f64::from(own) + f64::from(entry.stats.open()) * f64::from(own.max(mean))
-                })
-            }
+            Choice::Latency => self.fastest(cursor, input.now_ms, may),
         }
+    }
+
+    /// Kong: the fastest backend gets a whole burst. Here it gets most, since its active requests cost less the further
+    /// it is ahead. One that has stopped responding keeps its good latency, so its requests cost at least the mean.
+    fn fastest(&self, cursor: &Cursor, now_ms: u64, may: impl Fn(BackendId) -> bool) -> Option<BackendId> {
+        let mean = self.mean_latency(now_ms).max(1.0);
+        let id = self.least(cursor, now_ms, may, |entry| {
+            let own = entry.stats.latency_now(now_ms);
+            let each = if entry.stats.is_overdue(now_ms, own) {
+                own.max(mean)
+            } else {
+                own * (own / mean).clamp(REQUEST_COST_MIN, 1.0)
+            };
+            f64::from(own) + f64::from(entry.stats.open()) * f64::from(each)
+        })?;
+        self.entries[id.0].stats.expect_response(now_ms);
+        Some(id)
     }
 
     /// Of the backends that get requests, in milliseconds.

@@ -19,11 +19,16 @@ const DECAY_MS: f32 = 10_000.0;
 /// The part of its weight with which a backend starts slowly, as in Envoy.
 const SLOW_START_MIN: f64 = 0.1;
 
+/// A backend that is silent for so many times its latency may have stopped. Usual variation stays below that.
+const OVERDUE_FACTOR: f32 = 3.0;
+
 #[derive(Debug, Default)]
 pub struct BackendStats {
     pub health: SharedHealth,
     open: AtomicU32,
     latency: AtomicU64,
+    /// Its last good response, or the end of its last time without requests.
+    silent_since_ms: AtomicU64,
     /// When passive checks took it down, or its last trial began; 0 if it is up, or down for another reason.
     ejected_at_ms: AtomicU64,
     /// When its slow start began; 0 if it had none.
@@ -95,8 +100,22 @@ impl BackendStats {
         ActiveRequest(Arc::clone(self))
     }
 
+    /// Called before [`Self::begin_request`]. Time without requests is no silence.
+    pub(crate) fn expect_response(&self, now_ms: u64) {
+        if self.open() == 0 {
+            self.silent_since_ms.store(now_ms, Relaxed);
+        }
+    }
+
+    /// Whether it should have responded by now. Always, if its latency was never measured or has decayed.
+    pub(crate) fn is_overdue(&self, now_ms: u64, latency_ms: f32) -> bool {
+        let silent_ms = now_ms.saturating_sub(self.silent_since_ms.load(Relaxed));
+        silent_ms.max(1) as f32 > latency_ms * OVERDUE_FACTOR
+    }
+
     /// `now_ms` is on any clock that all reporters share.
     pub fn record_latency(&self, now_ms: u64, took_ms: u32) {
+        self.silent_since_ms.store(now_ms, Relaxed);
         let now = wrapped(now_ms);
         let next = |word| {
             let latency = match LatencyAverage::unpack(word) {

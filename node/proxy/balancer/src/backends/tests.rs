@@ -216,6 +216,25 @@ fn a_backend_that_never_responds_does_not_count_as_the_fastest() {
 }
 
 #[test]
+fn the_fastest_backend_gets_a_burst_until_it_is_overdue() {
+    let backends = Backends::new(weighted(&[1, 1]), policy(Algorithm::Latency), None);
+    backends.entries()[0].stats.record_latency(0, 100);
+    backends.entries()[1].stats.record_latency(0, 1_000);
+    let (cursor, mut open) = (Cursor::default(), Vec::new());
+    let mut open_after = |now_ms, count: u32| {
+        for _ in 0..count {
+            let id = backends
+                .pick(&cursor, PickInput { now_ms, ..input(&[]) })
+                .unwrap();
+            open.push(backends.entries()[id.0].stats.begin_request());
+        }
+        [0, 1].map(|at: usize| backends.entries()[at].stats.open())
+    };
+    assert_eq!(open_after(2_000, 100), [99, 1]);
+    assert_eq!(open_after(2_300, 40), [99, 41]);
+}
+
+#[test]
 fn an_ejected_backend_gets_one_trial_in_each_interval() {
     for algorithm in ALL {
         let backends = down(&Backends::new(weighted(&[1, 1, 1]), policy(algorithm), None), 0);
