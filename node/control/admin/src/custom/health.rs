@@ -173,7 +173,16 @@ async fn set_health(api: &ApiContext, request: &ApiRequest, healthy: bool) -> Ap
             .flat_map(|host| &host.addresses)
             .map(|address| SocketAddr::new(address.ip, address.port))
             .collect();
-        meant_addresses(request.param(2), &known).map_err(ApiError::bad)?
+        let address = request.param(2);
+        // Kong: an address that the target does not have is no error.
+        meant_addresses(address, own.as_ref(), &known).unwrap_or_else(|| {
+            tracing::warn!(
+                upstream = upstream_name(&upstream),
+                address,
+                "health not set: the target has no such address"
+            );
+            vec![Some(address.to_owned())]
+        })
     } else {
         vec![None]
     };
@@ -182,7 +191,7 @@ async fn set_health(api: &ApiContext, request: &ApiRequest, healthy: bool) -> Ap
         .map(|address| HealthOverride {
             upstream: upstream.id,
             target: name.to_owned(),
-            address: address.map(|address| address.to_string()),
+            address,
             healthy,
         })
         .collect();
@@ -192,17 +201,23 @@ async fn set_health(api: &ApiContext, request: &ApiRequest, healthy: bool) -> Ap
 
 /// Kong: a name stands for all addresses of the target that have its port. `None` is every address, also those that
 /// only other nodes know. For their sake, too, an IP address need not be among the `known` ones.
-fn meant_addresses(written: &str, known: &[SocketAddr]) -> Result<Vec<Option<SocketAddr>>, String> {
-    let meant = Target::parse(written).map_err(|error| error.to_string())?;
+fn meant_addresses(
+    written: &str,
+    target: Option<&Target>,
+    known: &[SocketAddr],
+) -> Option<Vec<Option<String>>> {
+    let meant = Target::parse(written).ok()?;
     if let Some(ip) = meant.ip() {
-        return Ok(vec![Some(SocketAddr::new(ip, meant.port()))]);
+        return Some(vec![Some(SocketAddr::new(ip, meant.port()).to_string())]);
     }
     let with_port = known.iter().filter(|address| address.port() == meant.port());
-    let found: Vec<_> = with_port.copied().map(Some).collect();
+    let found: Vec<_> = with_port.map(|address| Some(address.to_string())).collect();
     match found.len() {
-        0 => Err(format!("the target has no address with port {}", meant.port())),
-        count if count == known.len() => Ok(vec![None]),
-        _ => Ok(found),
+        // Other nodes may have resolved it.
+        0 if known.is_empty() && target == Some(&meant) => Some(vec![None]),
+        0 => None,
+        count if count == known.len() => Some(vec![None]),
+        _ => Some(found),
     }
 }
 
@@ -247,16 +262,22 @@ mod tests {
     fn an_address_is_understood_in_every_spelling() {
         let known =
             ["127.0.0.1:80", "[::1]:80", "127.0.0.1:8000"].map(|text| text.parse::<SocketAddr>().unwrap());
-        let [first, second, third] = known.map(Some);
+        let [first, second, third] = known.map(|address| Some(address.to_string()));
         for (written, expected) in [
-            ("localhost:80", Some(vec![first, second])),
+            ("localhost:80", Some(vec![first, second.clone()])),
             ("[0:0:0:0:0:0:0:0001]:80", Some(vec![second])),
             ("127.0.0.1", Some(vec![third])),
             ("localhost:81", None),
             ("localhost:x", None),
         ] {
-            assert_eq!(meant_addresses(written, &known).ok(), expected, "{written}");
+            assert_eq!(meant_addresses(written, None, &known), expected, "{written}");
         }
-        assert_eq!(meant_addresses("localhost:80", &known[..2]), Ok(vec![None]));
+        let target = Target::parse("localhost:80").ok();
+        for known in [&known[..2], &known[..0]] {
+            assert_eq!(
+                meant_addresses("localhost:80", target.as_ref(), known),
+                Some(vec![None])
+            );
+        }
     }
 }
