@@ -99,11 +99,17 @@ fn what_a_validator_writes_is_stored() {
         json!({"users": [{"password": "sesame", "again": "sesame"}]}),
     );
     let shown = || node.admin().get("/plugins").json()["data"][0].take();
-    // Neither a change beside the configuration nor an applied export converts it again.
+    // Neither a change of other fields, nor sending it back, nor an applied export converts it again.
     let path = format!("/plugins/{}", shown()["id"].as_str().unwrap());
     node.admin()
         .patch(&path, &json!({"enabled": false}))
         .expecting(200);
+    node.admin()
+        .patch(&path, &json!({"config": {"pair": "()"}}))
+        .expecting(200);
+    let again =
+        json!({"name": "p", "route": shown()["route"], "config": {"users": shown()["config"]["users"]}});
+    node.admin().put(&path, &again).expecting(200);
     let file = files.path().join("config.yaml");
     let by_hand = "_format_version: '3.0'\nplugins: [{name: p, config: {users: [{password: abc}]}}]";
     for (text, expected) in [(export(&node), "#emases"), (by_hand.to_owned(), "#cba")] {

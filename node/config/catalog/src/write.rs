@@ -239,6 +239,7 @@ impl Catalog {
         resolve_sent(entity, &mut candidate.sent, &candidate.record);
         let sent = Sent {
             fields: &candidate.sent,
+            before: old,
             stored: old.filter(|_| candidate.updating && !self.stores_as_sent()),
         };
         let mut record = self.registry().validated_as_sent(

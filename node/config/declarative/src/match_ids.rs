@@ -59,7 +59,11 @@ impl Document {
                     registry.hash_secret(entity, &mut record, stored, context);
                 }
                 if self.transform && entity.converts(&record) {
-                    convert(registry, entity, &mut record);
+                    convert(registry, entity, &mut record, stored);
+                } else if !self.transform && entity.only_validators_convert(&record) {
+                    // A password may have been added by hand. Every value counts as stored, so none is encrypted twice.
+                    let given = record.clone();
+                    convert(registry, entity, &mut record, Some(&given));
                 }
                 if let Some(stored) = stored {
                     ttl::keep_remaining(entity, &mut record, stored, now);
@@ -122,9 +126,9 @@ fn update_reference(record: &mut Record, field: &str, reference: &'static str, r
 
 /// The conversions worked when the document was validated. If they fail now, the record gets the error as a field, which
 /// no schema accepts: it must not be stored unconverted.
-fn convert(registry: &Registry, entity: &Entity, record: &mut Record) {
+fn convert(registry: &Registry, entity: &Entity, record: &mut Record, stored: Option<&Record>) {
     let sent = record.clone();
-    if let Err(errors) = registry.convert(entity, record, &Sent::whole(&sent)) {
+    if let Err(errors) = registry.convert(entity, record, &Sent::replacing(&sent, stored)) {
         record.insert(errors.to_json().to_string(), Value::Null);
     }
 }

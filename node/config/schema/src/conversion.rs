@@ -8,6 +8,7 @@ use crate::{
     masking_rule::MASK,
     record::{Record, is_empty, value_at},
     validation_error::text,
+    validator_writes,
 };
 use serde_json::Value;
 
@@ -42,6 +43,7 @@ impl Conversion {
         record: &mut Record,
         sent: &Record,
         stored: Option<&Record>,
+        before: Option<&Record>,
     ) -> Result<(), String> {
         // A mask stands for the stored value.
         if self.input.iter().any(|path| *value_at(sent, path) == MASK) {
@@ -60,8 +62,7 @@ impl Conversion {
         match &self.on_write {
             Some(convert) if !self.validated.is_empty() => {
                 if is_new {
-                    let changed = convert.call(record)?;
-                    record.extend(changed);
+                    validator_writes::apply(convert, record, before)?;
                 }
                 Ok(())
             }

@@ -330,6 +330,12 @@ impl Entity {
         conversions.any(|conversion| conversion.changes(record))
     }
 
+    /// Whether only validators convert the record, so that they understand its stored form.
+    pub fn only_validators_convert(&self, record: &Record) -> bool {
+        let mut conversions = self.layers(record).conversions();
+        conversions.all(|one| !one.validated.is_empty()) && self.converts(record)
+    }
+
     /// Only the entity `plugins` has any.
     pub fn descriptors(&self) -> &Descriptors {
         &self.descriptors

@@ -49,6 +49,7 @@ mod transform;
 pub mod typedef;
 mod validate;
 mod validation_error;
+mod validator_writes;
 mod vault_reference;
 mod warning_code;
 mod websocket;

@@ -194,7 +194,9 @@ impl Registry {
     pub fn convert(&self, entity: &Entity, record: &mut Record, sent: &Sent<'_>) -> Result<(), FieldErrors> {
         let mut errors = FieldErrors::new();
         let mut conversions = entity.layers(record).conversions();
-        if let Err(error) = conversions.try_for_each(|one| one.write(record, sent.fields, sent.stored)) {
+        let written =
+            conversions.try_for_each(|one| one.write(record, sent.fields, sent.stored, sent.before));
+        if let Err(error) = written {
             errors.add_entity_error(error);
         }
         errors.into_result()

@@ -19,11 +19,21 @@ pub struct Sent<'a> {
     pub fields: &'a Record,
     /// The record that is changed; `None` for a new record or a replacement.
     pub stored: Option<&'a Record>,
+    /// The record that is changed or replaced.
+    pub before: Option<&'a Record>,
 }
 
 impl<'a> Sent<'a> {
     pub fn whole(fields: &'a Record) -> Self {
-        Sent { fields, stored: None }
+        Sent::replacing(fields, None)
+    }
+
+    pub fn replacing(fields: &'a Record, before: Option<&'a Record>) -> Self {
+        Sent {
+            fields,
+            stored: None,
+            before,
+        }
     }
 }
 

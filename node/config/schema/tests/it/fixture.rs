@@ -90,6 +90,7 @@ pub fn change(entity: &str, stored: &Record, body: Value) -> Result<Record, Vali
         let sent = Sent {
             fields: &body,
             stored: Some(stored),
+            before: Some(stored),
         };
         registry.validated_as_sent(entity, record, &sent, true, context)
     })
