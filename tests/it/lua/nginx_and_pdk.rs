@@ -51,6 +51,31 @@ fn balancer_data_chooses_the_target_and_the_timeouts() {
 }
 
 #[test]
+fn balancer_data_shows_and_sets_the_hash_key() {
+    let origins = [Origin::start("first"), Origin::start("second")];
+    let scripts = json!({
+        "access": ["ngx.ctx.balancer_data.hash_value = ngx.var.arg_key"],
+        "header_filter": ["ngx.header.x_key = ngx.ctx.balancer_data.hash_value"],
+    });
+    let node = node_with(&[], &origins[0], scripts);
+    let admin = node.admin();
+    admin
+        .post("/upstreams", &json!({"name": "u", "hash_on": "path"}))
+        .expecting(201);
+    for origin in &origins {
+        let target = json!({"target": origin.address().to_string()});
+        admin.post("/upstreams/u/targets", &target).expecting(201);
+    }
+    admin.patch("/services/x", &json!({"host": "u"})).expecting(200);
+    assert_eq!(node.fetch("/x/a").header("X-Key"), Some("/x/a"));
+    for path in 0..8 {
+        let response = node.fetch(&format!("/x/{path}?key=/x/a")).expecting(200);
+        assert_eq!(response.header("X-Key"), Some("/x/a"));
+    }
+    assert!(origins.iter().any(|origin| origin.hits() == 0));
+}
+
+#[test]
 fn a_header_filter_knows_where_the_request_was_sent() {
     let origin = Origin::start("origin");
     let filter = "local data, var = ngx.ctx.balancer_data, ngx.var

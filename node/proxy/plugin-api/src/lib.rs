@@ -23,6 +23,7 @@ pub mod exchange;
 pub mod exit;
 pub mod gateway;
 pub mod handler;
+pub mod hash_value;
 pub mod head;
 pub mod host_names;
 pub mod identity;

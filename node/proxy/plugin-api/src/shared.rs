@@ -4,6 +4,7 @@
 
 use crate::{
     consumer_groups::ConsumerGroups,
+    hash_value::HashValue,
     identity::{Groups, Identity},
     request::RequestEdits,
     subject::Subject,
@@ -36,6 +37,7 @@ pub struct Shared {
 /// The same for all copies of a [`Shared`].
 struct ScriptState {
     own: Rc<dyn Any>,
+    hash_value: HashValue,
     late_identity: RefCell<Option<Option<Identity>>>,
 }
 
@@ -217,6 +219,7 @@ impl Shared {
         let state = self.script_state.get_or_init(|| {
             Rc::new(ScriptState {
                 own: Rc::new(T::default()),
+                hash_value: HashValue::default(),
                 late_identity: RefCell::default(),
             })
         });
@@ -261,6 +264,12 @@ impl Shared {
         ];
         let mut values = self.first.iter().chain(&self.others);
         self.has_script_state() || values.any(|(name, _)| for_scripts.contains(name))
+    }
+
+    /// The key for consistent hashing; `None` without a [script state](Self::script_state).
+    #[inline]
+    pub fn hash_value(&self) -> Option<&HashValue> {
+        self.script_state.get().map(|state| &state.hash_value)
     }
 
     /// Whether a script ran for this request.

@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use troop_balancer::hash_key;
-use troop_plugin_api::{Identity, UriCapture};
+use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue};
 use troop_stdx::ClientAddr;
 use troop_web::{
     cookie,
@@ -38,6 +38,7 @@ enum HashSource {
 /// The parts of a request that can be hashed.
 #[derive(Clone, Copy)]
 pub(crate) struct HashInputs<'a> {
+    pub of_scripts: Option<&'a HashValue>,
     pub identity: Option<&'a Identity>,
     pub address: ClientAddr,
     /// As sent to the upstream.
@@ -98,34 +99,31 @@ impl Affinity {
     }
 
     pub fn hash_key(&self, hash_inputs: &HashInputs<'_>) -> HashKey {
+        let hashed = |key: &[u8], cookie| {
+            if let Some(value) = hash_inputs.of_scripts {
+                value.used.replace(Some(key.to_vec()));
+            }
+            let hash = hash_key(key);
+            HashKey { hash, cookie }
+        };
+        if let Some(value) = hash_inputs.of_scripts
+            && let Some(key) = value.chosen.borrow().as_deref()
+        {
+            return hashed(key, None);
+        }
         let inputs = [&self.first, &self.second];
         if let Some(key) = inputs.into_iter().find_map(|input| input.read(hash_inputs)) {
-            return HashKey {
-                hash: hash_key(&key),
-                cookie: None,
-            };
+            return hashed(&key, None);
         }
-        let new_cookie_for = inputs.into_iter().find_map(|input| match input {
-            HashSource::Cookie { name, path } => Some((name, path)),
-            _ => None,
-        });
-        match new_cookie_for {
-            Some((name, path)) => new_cookie(name, path),
-            None => HashKey {
-                hash: hash_key(b""),
-                cookie: None,
-            },
+        for input in inputs {
+            if let HashSource::Cookie { name, path } = input {
+                let value = Uuid::new_v4().to_string();
+                // Kong: with this spelling of the last but one attribute, which browsers ignore.
+                let line = format!("{name}={value}; Path={path}; Same-Site=Lax; HttpOnly");
+                return hashed(value.as_bytes(), HeaderValue::try_from(line).ok());
+            }
         }
-    }
-}
-
-/// Kong: with this spelling of the last but one attribute, which browsers ignore.
-fn new_cookie(name: &str, path: &str) -> HashKey {
-    let value = Uuid::new_v4().to_string();
-    let line = format!("{name}={value}; Path={path}; Same-Site=Lax; HttpOnly");
-    HashKey {
-        hash: hash_key(value.as_bytes()),
-        cookie: HeaderValue::try_from(line).ok(),
+        hashed(b"", None)
     }
 }
 

@@ -84,6 +84,7 @@ impl<'c> RequestState<'c> {
             },
             own_pool: &self.client.cache.own_pool,
             hash_inputs: HashInputs {
+                of_scripts: self.shared.hash_value(),
                 identity: self.identity.as_ref(),
                 address: self.address,
                 headers,

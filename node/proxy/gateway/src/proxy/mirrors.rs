@@ -266,6 +266,7 @@ impl RequestCopy {
             },
             own_pool: &own_pool,
             hash_inputs: HashInputs {
+                of_scripts: None,
                 identity: None,
                 address: head.address,
                 headers,

@@ -227,6 +227,7 @@ impl StreamSession {
     ) -> Result<(T, Option<ActiveRequest>), StreamError> {
         let headers = HeaderTable::default();
         let hash_inputs = HashInputs {
+            of_scripts: None,
             identity: None,
             address: self.client,
             headers: HeaderOverlay::unedited(&headers),

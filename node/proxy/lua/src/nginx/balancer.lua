@@ -30,6 +30,9 @@ local COMPUTED = {
   try_count = function()
     return #native.tries()
   end,
+  hash_value = function()
+    return native.hash_value() or chosen().hash_value
+  end,
   ip = function()
     return last_try().ip
   end,
@@ -74,6 +77,9 @@ local function set(data, name, value)
   -- Without a service, or once the request has left, a value changes nothing.
   if APPLY[name] and ngx.get_phase() == "access" and not native.times() and kong.router.get_service() then
     APPLY[name](setmetatable({ [name] = value }, { __index = data }))
+  end
+  if name == "hash_value" then
+    native.set_hash_value(value and tostring(value) or nil)
   end
   chosen()[name] = value
 end

@@ -7,12 +7,14 @@ use crate::{
     phase::Phase,
     stage::{Stage, on_record, on_response, state, within},
 };
-use mlua::{Lua, Result, Table};
+use mlua::{Lua, LuaString, Result, Table};
 use troop_plugin_api::{Attempt, Forwarded};
 
 pub(super) fn add_to(lua: &Lua, native: &Table) -> Result<()> {
     let all = |lua: &Lua, ()| tries(lua, &within(Phase::REQUEST, sent)?.attempts);
     native.raw_set("tries", lua.create_function(all)?)?;
+    native.raw_set("hash_value", lua.create_function(hash_value)?)?;
+    native.raw_set("set_hash_value", lua.create_function(set_hash_value)?)?;
     // In milliseconds: when the first and the last attempt began, and how long the last one took.
     let times = |_: &Lua, ()| {
         let attempts = within(Phase::REQUEST, sent)?.attempts;
@@ -21,6 +23,25 @@ pub(super) fn add_to(lua: &Lua, native: &Table) -> Result<()> {
         Ok((attempts.first().map(began), attempts.last().map(began), took))
     };
     native.raw_set("times", lua.create_function(times)?)
+}
+
+fn hash_value(lua: &Lua, (): ()) -> Result<Option<LuaString>> {
+    let used = within(Phase::REQUEST, |stage| {
+        Ok(stage
+            .shared()
+            .hash_value()
+            .and_then(|value| value.used.borrow().clone()))
+    })?;
+    used.map(|key| lua.create_string(key)).transpose()
+}
+
+fn set_hash_value(_: &Lua, key: Option<LuaString>) -> Result<()> {
+    within(Phase::REQUEST, |stage| {
+        if let Some(value) = stage.shared().hash_value() {
+            value.chosen.replace(key.map(|key| key.as_bytes().to_vec()));
+        }
+        Ok(())
+    })
 }
 
 /// The attempts as Kong's log entries have them.

@@ -49,6 +49,7 @@ impl TestRequest {
             }]
         };
         Affinity::of(&record).hash_key(&HashInputs {
+            of_scripts: None,
             identity: self.identity.as_ref(),
             address: ClientAddr::Ip([10, 1, 2, 3].into()),
             headers: HeaderOverlay::unedited(&self.headers),
