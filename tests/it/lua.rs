@@ -16,6 +16,7 @@ mod own_files;
 mod runaway_scripts;
 mod schemas;
 mod slow_scripts;
+mod streams;
 
 use crate::one_route::wait_logged;
 use serde_json::{Value, json};

@@ -75,7 +75,7 @@ impl Plugin for Functions {
         let fields = FIELDS.into_iter().map(|(name, about)| (name, scripts(about)));
         PluginSchema::new(self.name, fields.collect())
             .without_consumer()
-            // Kong: accepted, though no script runs for TCP and UDP.
+            // Kong: accepted, though only `certificate` runs for sessions.
             .protocols(typedef::PROTOCOLS)
             .check(Check::AtLeastOneOf(vec![
                 "config.certificate",

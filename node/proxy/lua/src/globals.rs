@@ -4,6 +4,9 @@ use crate::{modules, nginx, pdk, runtime::Runtime};
 use mlua::{Function, Lua, Result, Table};
 use std::sync::Arc;
 
+/// In the registry: the table through which `session.lua` gets the session.
+pub(crate) const CURRENT_SESSION: &str = "session";
+
 pub(crate) fn install(lua: &Lua, runtime: &Arc<Runtime>) -> Result<()> {
     seed(lua)?;
     let ngx = lua.create_table()?;
@@ -18,6 +21,8 @@ pub(crate) fn install(lua: &Lua, runtime: &Arc<Runtime>) -> Result<()> {
         .load(include_str!("pdk/maximums.lua"))
         .set_name("=kong.maximums");
     maximums.call::<()>((&kong, &ngx))?;
+    let sessions = lua.load(include_str!("session.lua")).set_name("=kong.session");
+    lua.set_named_registry_value(CURRENT_SESSION, sessions.call::<Table>((&kong, &ngx))?)?;
     // Only the parts of the PDK need these.
     ngx.raw_remove("stop")?;
     ngx.raw_remove("any_case")?;

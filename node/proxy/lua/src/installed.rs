@@ -323,6 +323,7 @@ impl Plugin for InstalledPlugin {
             reason,
         })?;
         let code = Code {
+            runs_in_sessions: self.facts.runs_in_sessions,
             installation: Arc::clone(&self.installation),
             configuration: self.installation.configurations.add(setup, values),
         };
@@ -349,6 +350,7 @@ impl Plugin for InstalledPlugin {
 
 /// The functions of an instance.
 struct Code {
+    runs_in_sessions: bool,
     installation: Arc<Installation>,
     configuration: Arc<configurations::Configuration>,
 }
@@ -360,6 +362,10 @@ impl instance::Code for Code {
 
     fn trust(&self) -> Trust {
         self.installation.trust
+    }
+
+    fn runs_in_sessions(&self) -> bool {
+        self.runs_in_sessions
     }
 
     fn waits_in_log(&self) -> bool {

@@ -10,16 +10,18 @@ use crate::{
     phase::Phase,
     route_records,
     runtime::Runtime,
+    session,
     stage::{Origin, state},
     trust::Trust,
     vm::Vm,
 };
 use futures_util::future::LocalBoxFuture;
 use mlua::Function;
+use serde_json::Value as Json;
 use std::{rc::Rc, sync::Arc};
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, Handshake, LogRecord, Phases, PluginError, Response,
-    Session, Shared,
+    Session, SessionRecord, Shared,
 };
 
 /// The code of a plugin with the configuration of one instance.
@@ -30,6 +32,11 @@ pub(crate) trait Code: Send + Sync {
     /// Of the VM in which it runs.
     fn trust(&self) -> Trust {
         Trust::Confined
+    }
+
+    /// Whether it can run for TCP, TLS and UDP sessions.
+    fn runs_in_sessions(&self) -> bool {
+        false
     }
 
     /// Whether its function for `log` waits. It then runs after those of all other plugins.
@@ -79,6 +86,9 @@ impl<C: Code> Instance<C> {
         if own.has_any(FILTERS.and(Phases::LOG)) {
             phases = phases | Phases::PREPARE_FILTERS;
         }
+        if own.has(Phases::LOG) && code.runs_in_sessions() {
+            phases = phases | Phases::SESSION_LOG;
+        }
         Instance {
             runtime: Arc::clone(runtime),
             origin: Arc::clone(origin),
@@ -111,6 +121,20 @@ impl<C: Code> Instance<C> {
     fn collect(&self, shared: &mut Shared) -> Result<(), PluginError> {
         let vm = self.vm()?;
         context::collect(&vm.lua, shared).map_err(|error| call::failed(&vm, &self.origin, &error))
+    }
+
+    fn run_in_session(&self, phase: Phase, facts: &Json, shared: &Shared) -> Result<Action, PluginError> {
+        let vm = self.vm()?;
+        let function = self.function(
+            &vm,
+            if phase == Phase::SESSION_LOG {
+                Phase::LOG
+            } else {
+                phase
+            },
+        )?;
+        session::run(&vm, &function, phase, &self.origin, facts, shared)
+            .map_err(|error| call::failed(&vm, &self.origin, &error))
     }
 
     fn run_early<'a>(&'a self, phase: Phase, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
@@ -147,12 +171,26 @@ impl<C: Code> Handler for Instance<C> {
         self.phases
     }
 
-    /// The code cannot run, and it may be what keeps clients out.
-    fn preread(&self, _session: &Session<'_>) -> Result<Action, PluginError> {
+    fn preread(&self, session: &Session<'_>) -> Result<Action, PluginError> {
+        self.preread_with(session, &Shared::default())
+    }
+
+    fn preread_with(&self, session: &Session<'_>, shared: &Shared) -> Result<Action, PluginError> {
+        if self.code.runs_in_sessions() {
+            return self.run_in_session(Phase::PREREAD, &session::at_start(session), shared);
+        }
+        // The code may be what keeps clients out.
         Err(PluginError::new(format!(
-            "plugin {} has the phase preread, which Lua plugins do not support; remove tcp, tls and udp from its protocols",
+            "plugin {} cannot run its phase preread, because it is in a plugin server or reads ngx.config.subsystem \
+             when it is loaded; remove tcp, tls and udp from its protocols",
             self.origin.plugin
         )))
+    }
+
+    fn session_log_with(&self, record: &SessionRecord<'_>, shared: &Shared) {
+        if let Err(error) = self.run_in_session(Phase::SESSION_LOG, &session::at_end(record), shared) {
+            tracing::error!(%error, "plugin failed");
+        }
     }
 
     fn certificate(&self, handshake: &Handshake<'_>) -> Result<(), PluginError> {

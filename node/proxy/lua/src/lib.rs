@@ -50,6 +50,7 @@ mod route_records;
 mod runtime;
 mod sandbox;
 mod scripts;
+mod session;
 mod shown;
 mod signal;
 mod stage;

@@ -17,6 +17,8 @@ impl Phase {
     pub const BODY_FILTER: Phase = Phase(1 << 6);
     pub const TIMER: Phase = Phase(1 << 7);
     pub const LOG: Phase = Phase(1 << 8);
+    pub const PREREAD: Phase = Phase(1 << 9);
+    pub const SESSION_LOG: Phase = Phase(1 << 10);
 
     /// The request can still be changed.
     pub const EARLY: Phase = Phase::REWRITE.or(Phase::ACCESS);
@@ -37,7 +39,7 @@ impl Phase {
 
     pub const ANY: Phase = Phase(u16::MAX);
 
-    const NAMES: [&str; 9] = [
+    const NAMES: [&str; 11] = [
         "init_worker",
         "certificate",
         "rewrite",
@@ -47,6 +49,8 @@ impl Phase {
         "body_filter",
         "timer",
         "log",
+        "preread",
+        "stream log",
     ];
 
     const fn or(self, other: Phase) -> Phase {
@@ -80,6 +84,7 @@ impl Phase {
     pub fn nginx_name(self) -> &'static str {
         match self {
             Phase::CERTIFICATE => "ssl_cert",
+            Phase::SESSION_LOG => "log",
             // Kong: it runs after its own request to the service, within nginx's `access`.
             Phase::RESPONSE => "access",
             other => other.names().next().unwrap_or("init"),

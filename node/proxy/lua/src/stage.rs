@@ -85,7 +85,7 @@ pub(crate) trait Stage {
 pub(crate) struct BackgroundStage {
     phase: Phase,
     origin: Arc<Origin>,
-    shared: Shared,
+    pub shared: Shared,
 }
 
 impl BackgroundStage {

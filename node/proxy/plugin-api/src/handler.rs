@@ -207,8 +207,8 @@ pub trait Handler: Send + Sync {
     /// Runs after the response has been sent or has failed.
     fn log(&self, _record: &LogRecord<'_>) {}
 
-    /// Runs before a backend is selected for a TCP, TLS or UDP session. `Respond` ends the session without
-    /// sending anything.
+    /// Runs before a backend is selected for a TCP, TLS or UDP session. `Respond` ends the session. A TCP or
+    /// TLS client gets only an exact body with a status below 400.
     ///
     /// # Errors
     /// [`PluginError`]: the session ends.
@@ -218,4 +218,17 @@ pub trait Handler: Send + Sync {
 
     /// Runs when a TCP, TLS or UDP session has ended.
     fn session_log(&self, _record: &SessionRecord<'_>) {}
+
+    /// [`Handler::preread`] for handlers that keep a [script state](Shared::script_state) for the session.
+    ///
+    /// # Errors
+    /// [`PluginError`]: the session ends.
+    fn preread_with(&self, session: &Session<'_>, _shared: &Shared) -> Result<Action, PluginError> {
+        self.preread(session)
+    }
+
+    /// [`Handler::session_log`] with that state.
+    fn session_log_with(&self, record: &SessionRecord<'_>, _shared: &Shared) {
+        self.session_log(record);
+    }
 }

@@ -30,7 +30,7 @@ pub(crate) fn run(
     client: ClientAddr,
     sni: Option<&str>,
 ) -> Option<(HandshakeOptions, Vec<DistinguishedName>)> {
-    let mut options = run_plugins(worker, connection, client, sni)?;
+    let mut options = run_plugins(&global_chain(worker, connection), client, sni)?;
     let authorities = worker
         .config_of(connection)
         .certificate_requests
@@ -39,13 +39,12 @@ pub(crate) fn run(
     Some((options, authorities.unwrap_or_default()))
 }
 
-fn run_plugins(
-    worker: &Worker,
-    connection: u64,
+pub(crate) fn run_plugins(
+    chain: &PluginChain,
     client: ClientAddr,
     sni: Option<&str>,
 ) -> Option<HandshakeOptions> {
-    let (chain, options) = (global_chain(worker, connection), Cell::default());
+    let options = Cell::default();
     if !chain.has(Phases::CERTIFICATE) {
         return Some(options.get());
     }

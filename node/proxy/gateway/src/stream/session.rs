@@ -21,7 +21,7 @@ use crate::{
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
 use troop_balancer::ActiveRequest;
-use troop_plugin_api::{Action, Client, Phases, Scope, Session, UpstreamFailure};
+use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
 
@@ -40,9 +40,9 @@ pub(crate) enum StreamError {
     NoRoute,
     #[error("the route has no service")]
     NoService,
-    /// A plugin rejected it with this status.
-    #[error("rejected by a plugin with status {0}")]
-    Rejected(u16),
+    /// A plugin has ended it.
+    #[error("rejected by a plugin with status {}", .0.status)]
+    Rejected(Box<Reply>),
     #[error("plugin failed: {0}")]
     PluginFailed(String),
     /// There is no backend that could be tried.
@@ -70,7 +70,7 @@ impl StreamError {
             StreamError::NoRoute | StreamError::PluginFailed(_) | StreamError::Handshake(_) => 500,
             StreamError::NoBackend(ProxyError::NoClientCertificate) => 500,
             StreamError::NoService => 503,
-            StreamError::Rejected(status) => *status,
+            StreamError::Rejected(reply) => reply.status,
             StreamError::NoBackend(_) => 503,
             StreamError::ConnectFailed(_) => 502,
         }
@@ -117,6 +117,7 @@ pub(crate) struct RoutedSession {
     pub route: StreamRoute,
     pub protocols: Protocols,
     pub chain: Rc<PluginChain>,
+    pub shared: Shared,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -176,6 +177,7 @@ impl StreamSession {
             route,
             protocols,
             chain: self.worker.session_chains.get(&config.streams.instances, scope),
+            shared: Shared::default(),
         })
     }
 
@@ -193,9 +195,9 @@ impl StreamSession {
             service: routed.route.service.as_deref().map(Service::matched),
         };
         for plugin in routed.chain.of(Phases::PREREAD) {
-            match plugin.handler.preread(&session) {
+            match plugin.handler.preread_with(&session, &routed.shared) {
                 Ok(Action::Continue) => {}
-                Ok(Action::Respond(reply)) => return Err(StreamError::Rejected(reply.status)),
+                Ok(Action::Respond(reply)) => return Err(StreamError::Rejected(reply)),
                 Err(failure) => return Err(StreamError::PluginFailed(failure.to_string())),
             }
         }

@@ -118,7 +118,7 @@ impl StreamSession {
             service: routed.route.service.as_deref().map(Service::matched),
         };
         for plugin in routed.chain.of(Phases::SESSION_LOG) {
-            plugin.handler.session_log(&record);
+            plugin.handler.session_log_with(&record, &routed.shared);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::{
         tls::TlsAcceptor,
         tunnel::{self, EarlyBytes, TunnelBytes},
     },
-    proxy::{client::ClientSource, client_tls::TlsInfo, worker::Worker},
+    proxy::{certificate_phase, client::ClientSource, client_tls::TlsInfo, worker::Worker},
     stream::session::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
     },
@@ -37,8 +37,9 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use tokio::io::AsyncWriteExt as _;
 use troop_api_types::signals::Signal;
-use troop_plugin_api::HandshakeOptions;
+use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_runtime::Socket;
 use troop_stdx::ClientAddr;
@@ -159,16 +160,21 @@ async fn run_session(
         routing.service = route.service.as_ref().map(|own| own.id).unwrap_or_default();
     }
     session.timer.request.begin(&routing);
+    let mut answered = None;
     let outcome = match &routed {
         Ok(routed) => match session.run_preread(routed) {
             Ok(service) => relay(&session, &config, routed, &service, stream, tls, &mut session_end).await,
-            Err(reason) => Err(reason),
+            Err(reason) => {
+                let tls = tls.filter(|_| routed.protocols.tls);
+                answered = Box::pin(send_reply(&session, &reason, stream, tls, &mut session_end)).await;
+                Err(reason)
+            }
         },
         Err(_) => Err(StreamError::NoRoute),
     };
     count_end(&session, &session_end, outcome.as_ref().err());
     session.log_end(routed.as_ref().ok(), &session_end, outcome.as_ref().err());
-    if let Ok(Some(mut client)) = outcome {
+    if let Some(mut client) = outcome.unwrap_or(answered) {
         linger(&session.worker, &mut client).await;
     }
 }
@@ -266,6 +272,34 @@ async fn relay(
     Ok(still_sending)
 }
 
+/// Kong: the client gets the body of a plugin only with a status below 400. Returns the stream if it was sent.
+async fn send_reply(
+    session: &StreamSession,
+    reason: &StreamError,
+    stream: Socket,
+    tls: Option<TlsAcceptor>,
+    session_end: &mut SessionEnd,
+) -> Option<ClientIo> {
+    let StreamError::Rejected(reply) = reason else {
+        return None;
+    };
+    let (..400, ReplyBody::Exact { bytes, .. }) = (reply.status, &reply.body) else {
+        return None;
+    };
+    let mut client = match tls {
+        None => ClientIo::Plain(stream),
+        Some(tls_acceptor) => handshake(session, tls_acceptor, stream).await.ok()?.0,
+    };
+    let sending = async {
+        client.write_all(bytes).await?;
+        client.shutdown().await
+    };
+    let time = session.worker.options.limits.head_timeout;
+    tokio::time::timeout(time, sending).await.ok()?.ok()?;
+    session_end.bytes.sent = bytes.len() as u64;
+    Some(client)
+}
+
 async fn handshake(
     session: &StreamSession,
     tls_acceptor: TlsAcceptor,
@@ -277,8 +311,14 @@ async fn handshake(
             return Err(io::Error::from(io::ErrorKind::TimedOut));
         }
         tls_acceptor
-            .accept_counted(&session.worker, stream, session.number, |_| {
-                Some((HandshakeOptions::default(), Vec::new()))
+            .accept_counted(&session.worker, stream, session.number, |sni| {
+                let config = session.worker.config_of(session.number);
+                let chain = session
+                    .worker
+                    .session_chains
+                    .get(&config.streams.instances, Scope::GLOBAL);
+                let options = certificate_phase::run_plugins(&chain, session.client, sni)?;
+                Some((options, Vec::new()))
             })
             .await
     };

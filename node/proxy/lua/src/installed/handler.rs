@@ -12,6 +12,7 @@ pub(super) struct HandlerFacts {
     pub phases: Phases,
     /// Whether it has functions that run without a request.
     pub starts_with_worker: bool,
+    pub runs_in_sessions: bool,
 }
 
 pub(super) const PHASES: [(&str, Phases); 8] = [
@@ -31,9 +32,14 @@ pub(super) fn module(plugin: &str) -> String {
 
 /// `file` is that of the handler.
 pub(super) fn load(lua: &Lua, plugin: &str, file: &str) -> Result<HandlerFacts> {
-    let handler = files::require(lua, &module(plugin))?;
+    let (handler, reads_subsystem) = require_watched(lua, plugin)?;
     let has = |name: &str| has_function(&handler, name);
-    let mut phases = Phases::NONE;
+    // Kong loads it once more for streams, where it may have a `preread` that it lacks here.
+    let mut phases = if reads_subsystem {
+        Phases::PREREAD
+    } else {
+        Phases::NONE
+    };
     for (name, phase) in PHASES {
         if has(name)? {
             phases = phases | phase;
@@ -49,7 +55,24 @@ pub(super) fn load(lua: &Lua, plugin: &str, file: &str) -> Result<HandlerFacts> 
         version: version(&handler, file)?,
         phases,
         starts_with_worker: has("init_worker")? || has("configure")?,
+        runs_in_sessions: !reads_subsystem,
     })
+}
+
+/// The handler, and whether `ngx.config.subsystem` was read while it was loaded.
+fn require_watched(lua: &Lua, plugin: &str) -> Result<(Table, bool)> {
+    let config: Table = lua.globals().get::<Table>("ngx")?.get("config")?;
+    let put_back = "return { __index = function(config, name)
+      if name == 'subsystem' then config.subsystem = 'http' end
+      return rawget(config, name)
+    end }";
+    config.set_metatable(Some(lua.load(put_back).set_name("=ngx").call::<Table>(())?))?;
+    config.raw_set("subsystem", Value::Nil)?;
+    let handler = files::require(lua, &module(plugin));
+    let was_read = !config.raw_get::<Value>("subsystem")?.is_nil();
+    config.raw_set("subsystem", "http")?;
+    config.set_metatable(None)?;
+    Ok((handler?, was_read))
 }
 
 /// Handlers for older versions of Kong have a constructor.

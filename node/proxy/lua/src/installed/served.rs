@@ -46,6 +46,7 @@ pub(super) fn describe(
         version: version.as_deref().map_or("0.0.0", kept),
         phases,
         starts_with_worker: false,
+        runs_in_sessions: false,
     };
     let (origin, offer) = (Arc::clone(origin), Arc::clone(offer));
     let schema = Definitions::start(runtime, Trust::Confined)?.load(move |vm, definitions| {
