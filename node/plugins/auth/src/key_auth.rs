@@ -7,10 +7,11 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm, run_on_preflight};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Security, Effect::Authenticates).summary("Clients send an API key.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients send an API key.")
+    .fields(&[("key_in_bearer", Meaning::Level5)]);
 
 pub struct KeyAuth;
 
@@ -32,7 +33,7 @@ impl Plugin for KeyAuth {
     }
 }
 
-/// Kong's fields and defaults.
+/// Kong's fields and defaults, and `key_in_bearer`.
 fn schema() -> PluginSchema {
     PluginSchema::new(
         "key-auth",
@@ -58,6 +59,12 @@ fn schema() -> PluginSchema {
                 "key_in_body",
                 flag(false)
                     .describe("Whether a field of the body, a form or a JSON object, may hold the key."),
+            ),
+            (
+                "key_in_bearer",
+                Field::boolean().default(false).unlisted().describe(
+                    "Whether `Authorization: Bearer` may hold the key, if none of `key_names` does.",
+                ),
             ),
             ("run_on_preflight", run_on_preflight()),
             ("realm", realm()),

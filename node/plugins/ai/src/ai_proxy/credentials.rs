@@ -4,7 +4,7 @@
 //! the provider passes.
 
 use crate::model::Model;
-use http::HeaderName;
+use http::{HeaderName, header::AUTHORIZATION};
 use std::borrow::Cow;
 use troop_plugin_api::{Edits, Exchange, is_same_field};
 use troop_web::query::{arguments, decode_lossy, split};
@@ -40,6 +40,15 @@ const MEMBERS: [&str; 2] = ["apikey", "access_token"];
 
 /// Removes the headers that the provider must not get.
 pub(super) fn remove_headers(exchange: &mut Exchange<'_>, model: &Model) {
+    // The gateway's key is none for the provider, also with `allow_override`.
+    let authorization = exchange.request.header("authorization").unwrap_or_default();
+    let authorization = String::from_utf8_lossy(&authorization);
+    if authorization
+        .split_once(' ')
+        .is_some_and(|(_, token)| is_key(token.trim(), exchange))
+    {
+        exchange.request.remove_header(AUTHORIZATION);
+    }
     let is_withheld = |name: &str| {
         let says_so = WORDS.iter().any(|word| name.contains(word)) && !HARMLESS.contains(&name);
         (says_so || is_declared(name, exchange)) && !is_clients_key(name, model)

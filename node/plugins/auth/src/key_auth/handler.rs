@@ -1,12 +1,15 @@
 //! Finds the API key and its owner.
-//! Each configured name is tried in turn: header, then query, then body. The first value found decides. With
-//! `hide_credentials` the key is removed from the request.
+//! Each configured name is tried in turn: header, then query, then body. A bearer token comes last. The first value
+//! found decides. With `hide_credentials` the key is removed from the request.
 
 use crate::{
     authentication::{AuthError, admit_cached, admit_owner, find_credential},
     credential_check::{CredentialCheck, refused},
 };
-use http::{HeaderName, header::InvalidHeaderName};
+use http::{
+    HeaderName,
+    header::{AUTHORIZATION, InvalidHeaderName},
+};
 use serde::Deserialize;
 use troop_plugin_api::Exchange;
 use troop_plugins_shared::{
@@ -23,6 +26,7 @@ pub(super) struct KeyCheck {
     key_in_header: bool,
     key_in_query: bool,
     key_in_body: bool,
+    key_in_bearer: Option<bool>,
     hide_credentials: bool,
 }
 
@@ -44,7 +48,11 @@ impl CredentialCheck for KeyCheck {
     fn secrets(&self) -> Vec<String> {
         let names = self.key_names.iter().map(|name| name.text.clone());
         let other_spellings = self.key_names.iter().filter_map(|name| name.hyphenated.as_ref());
-        names.chain(other_spellings.map(HeaderName::to_string)).collect()
+        let bearer = (self.key_in_bearer == Some(true)).then(|| "authorization".to_owned());
+        names
+            .chain(other_spellings.map(HeaderName::to_string))
+            .chain(bearer)
+            .collect()
     }
 
     /// Whether the first configured name has a key that is cached.
@@ -99,7 +107,7 @@ impl KeyCheck {
         for name in &self.key_names {
             match self.find_key(name, exchange, form.as_ref()) {
                 Field::Absent => {}
-                Field::Several => return Err(refused("Duplicate API key found")),
+                Field::Several => return Err(refused(SEVERAL_KEYS)),
                 Field::Text(key) => {
                     if self.hide_credentials {
                         self.hide(name, exchange, form);
@@ -112,21 +120,26 @@ impl KeyCheck {
                 }
             }
         }
-        Err(refused(NO_KEY))
+        let header = match self.key_in_bearer {
+            Some(true) => in_header(exchange, "authorization"),
+            _ => Field::Absent,
+        };
+        let key = match &header {
+            Field::Absent => None,
+            Field::Several => return Err(refused(SEVERAL_KEYS)),
+            Field::Text(value) => bearer_token(value),
+        };
+        if key.is_some() && self.hide_credentials {
+            exchange.request.remove_header(AUTHORIZATION);
+        }
+        key.map(str::to_owned).ok_or_else(|| refused(NO_KEY))
     }
 
     fn find_key(&self, name: &KeyName, exchange: &Exchange<'_>, form: Option<&FormBody>) -> Field {
-        let mut found = Field::Absent;
-        if self.key_in_header {
-            exchange
-                .request
-                .each_header(name.header_in(exchange), &mut |value| {
-                    found = match found {
-                        Field::Absent => Field::Text(String::from_utf8_lossy(value).into_owned()),
-                        _ => Field::Several,
-                    };
-                });
-        }
+        let mut found = match self.key_in_header {
+            true => in_header(exchange, name.header_in(exchange)),
+            false => Field::Absent,
+        };
         if found == Field::Absent && self.key_in_query {
             found = in_query(exchange.request.query(), &name.text);
         }
@@ -158,6 +171,7 @@ impl KeyCheck {
     }
 }
 
+const SEVERAL_KEYS: &str = "Duplicate API key found";
 const NO_KEY: &str = "No API key found in request";
 
 impl TryFrom<String> for KeyName {
@@ -199,6 +213,24 @@ fn without_needless_escapes(query: &str) -> String {
         }
     }
     plain
+}
+
+fn in_header(exchange: &Exchange<'_>, name: &str) -> Field {
+    let mut found = Field::Absent;
+    exchange.request.each_header(name, &mut |value| {
+        found = match found {
+            Field::Absent => Field::Text(String::from_utf8_lossy(value).into_owned()),
+            _ => Field::Several,
+        };
+    });
+    found
+}
+
+fn bearer_token(header: &str) -> Option<&str> {
+    let (scheme, token) = header.trim().split_once(' ')?;
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then_some(token.trim_start())
 }
 
 /// Kong: a bare name in the query is neither a key nor a duplicate.

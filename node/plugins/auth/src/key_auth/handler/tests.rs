@@ -204,3 +204,29 @@ fn preflight_requests_pass_if_configured() {
             .is_none()
     );
 }
+
+#[test]
+fn a_bearer_token_is_a_key_only_by_configuration_and_after_the_names() {
+    let with = |headers| TestExchange {
+        headers,
+        ..exchange()
+    };
+    let config = || json!({"key_in_bearer": true, "hide_credentials": true});
+    let (bearer, none) = (("authorization", "BEARER  secret"), "No API key found in request");
+    let result = check_admitted(config(), with(vec![bearer]));
+    assert_eq!(result.edit("authorization"), Some(None));
+    let result = check_admitted(
+        config(),
+        with(vec![("apikey", "secret"), ("authorization", "Bearer other")]),
+    );
+    assert_eq!(result.edit("authorization"), None);
+    check_refused(json!({}), with(vec![bearer]), none, "Key");
+    for (headers, message) in [
+        (vec![("authorization", "Basic secret")], none),
+        (vec![("authorization", "Bearer ")], none),
+        (vec![("authorization", "Bearer other")], "Unauthorized"),
+        (vec![bearer, bearer], "Duplicate API key found"),
+    ] {
+        check_refused(config(), with(headers), message, "Key");
+    }
+}
