@@ -5,7 +5,7 @@
 
 mod anthropic;
 mod bedrock;
-mod claude;
+pub(crate) mod claude;
 mod cohere;
 mod gemini;
 mod llama2;

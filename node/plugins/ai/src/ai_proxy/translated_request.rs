@@ -14,9 +14,13 @@ use crate::{
     request::{read_json, refusal},
     tokens::estimated_prompt_tokens,
 };
+use http::HeaderName;
 use serde_json::json;
 use troop_plugin_api::{Exchange, Reply};
 use troop_plugins_shared::{log_fields, stop::Stop};
+
+/// They choose variants of the client's API. Another API may refuse them.
+const VARIANT_HEADERS: [&str; 2] = ["anthropic-beta", "x-openai-internal-codex-responses-lite"];
 
 pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>) -> Result<Prepared, Stop> {
     let model = options.model(exchange)?;
@@ -34,6 +38,11 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
         }
         if path.ends_with("/responses/compact") {
             return Err(refusal("this path below 'responses' is not supported"));
+        }
+        if model.provider != "anthropic" {
+            for name in VARIANT_HEADERS {
+                exchange.request.remove_header(HeaderName::from_static(name));
+            }
         }
         document = api.chat(document, &model).map_err(|reason| refusal(&reason))?;
     }

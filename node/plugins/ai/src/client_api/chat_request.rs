@@ -6,12 +6,17 @@ use crate::{
     members::Members,
     model::Model,
 };
+use indexmap::IndexMap;
 
 pub(super) struct ChatRequest {
-    /// All members but the messages.
+    /// All members but messages and tools.
     pub settings: Json,
+    /// By their names, as agents change them within a chat.
+    pub tools: IndexMap<String, Json>,
     /// Only Claude takes marks for its cache, its signed thoughts, and files in the results of tools.
     pub is_for_claude: bool,
+    /// Most servers refuse a message of the system that is not the first.
+    takes_late_system: bool,
     messages: Vec<Json>,
     /// Of the last results, for other models. They follow the results as a message of the user.
     files: Vec<Json>,
@@ -35,6 +40,8 @@ impl ChatRequest {
         ChatRequest {
             settings,
             is_for_claude: is_on_bedrock || model.format == Format::Anthropic,
+            takes_late_system: matches!(&*model.provider, "openai" | "azure"),
+            tools: IndexMap::new(),
             messages: Vec::new(),
             files: Vec::new(),
         }
@@ -42,6 +49,13 @@ impl ChatRequest {
 
     /// Adds to a list of the last message, or of a new one if another role spoke last.
     pub fn add(&mut self, role: &str, list: &str, item: Json) {
+        if role == "system" && !self.takes_late_system {
+            if self.messages.first().is_none_or(|first| first["role"] != role) {
+                self.messages.insert(0, object! {"role": role});
+            }
+            self.messages[0].entry(list).push(item);
+            return;
+        }
         self.end_results();
         if self.messages.last().is_none_or(|last| last["role"] != role) {
             self.messages.push(object! {"role": role});
@@ -87,6 +101,9 @@ impl ChatRequest {
                     *content = text.into();
                 }
             }
+        }
+        for tool in self.tools.into_values() {
+            self.settings.entry("tools").push(tool);
         }
         // OpenAI refuses them without tools.
         if self.settings["tools"].is_null() {

@@ -6,34 +6,36 @@ use super::{
 };
 use crate::{
     answer::{Outcome, tool_call},
-    formats::Format,
+    formats::{Format, claude::needs_budget},
     json::{Json, object},
     members::{Members, unsupported},
     model::Model,
 };
+use std::collections::HashSet;
 
 /// Anthropic refuses a smaller budget for thoughts.
 const BUDGET_MIN_TOKENS: i64 = 1_024;
 
+/// Claude Code begins its system prompt with a note for Anthropic's servers, which is not meant for the model.
+const BILLING_NOTE: &str = "x-anthropic-billing-header:";
+
 pub(super) fn read(request: &mut Members, chat: &mut ChatRequest, model: &Model) -> Result<(), String> {
+    let is_anthropic = model.provider == "anthropic";
+    let is_note = |text: &str| text.starts_with(BILLING_NOTE) && !text.contains('\n');
     for block in take_parts(request, "system")? {
-        read_block("system", block, chat)?;
-    }
-    for mut message in request.objects("messages")? {
-        let role = message.required_text("role")?;
-        for block in take_parts(&mut message, "content")? {
-            read_block(&role, block, chat)?;
+        if is_anthropic || !block.get("text").as_str().is_some_and(is_note) {
+            read_block("system", block, chat)?;
         }
-        message.finish()?;
     }
     read_tools(request, chat)?;
+    let mut config = request.object("output_config")?;
+    let mut effort = read_messages(request, chat)?.or(config.text("effort")?);
     let names = [
         ("max_tokens", "max_tokens"),
         ("stop_sequences", "stop"),
         ("top_k", "top_k"),
     ];
     chat.settings.put_all(request.renamed(&names));
-    let mut config = request.object("output_config")?;
     for mut format in [request.object("output_format")?, config.object("format")?] {
         format.take_if("type", &"json_schema".into());
         if let schema @ Json::Object(_) = format.take("schema") {
@@ -45,10 +47,21 @@ pub(super) fn read(request: &mut Members, chat: &mut ChatRequest, model: &Model)
         }
         format.finish()?;
     }
-    let (effort, thinking) = (
-        object! {"effort": config.take("effort")},
-        take_thinking(request, model),
-    );
+    let mut thinking = take_thinking(request, model);
+    // An agent that knows only an alias asks for what the newest models take.
+    if thinking["type"] == "adaptive" && model.name.as_deref().is_some_and(needs_budget) {
+        (thinking, effort) = (Json::Null, None);
+    }
+    // It needs Anthropic's header for betas, and clearing thoughts needs `thinking`.
+    let edits = request.get("context_management")["edits"].items();
+    let clears_thoughts = edits
+        .iter()
+        .filter_map(|edit| edit["type"].as_str())
+        .any(|kind| kind.starts_with("clear_thinking"));
+    if !is_anthropic || (clears_thoughts && thinking.is_null()) {
+        request.take("context_management");
+    }
+    let effort = object! {"effort": effort};
     let hints = ["cache_control", "context_management", "metadata", "service_tier"];
     let hints = request.renamed(&hints.map(|name| (name, name)));
     // Other models think as they do by default. Those that cannot would refuse each request of an agent.
@@ -62,6 +75,54 @@ pub(super) fn read(request: &mut Members, chat: &mut ChatRequest, model: &Model)
             .put_all(object! {"additionalModelRequestFields": more, "outputConfig": effort});
     }
     config.finish()
+}
+
+/// Messages of the system may change the tools and the effort. Returns the last effort.
+fn read_messages(request: &mut Members, chat: &mut ChatRequest) -> Result<Option<String>, String> {
+    let (mut effort, mut removed) = (None, HashSet::new());
+    let messages = request.objects("messages")?;
+    let last_of_user = messages
+        .iter()
+        .rposition(|message| *message.get("role") == "user");
+    for (at, mut message) in messages.into_iter().enumerate() {
+        let role = message.required_text("role")?;
+        if message.take("clear_at") == "next_user_message" && Some(at) < last_of_user {
+            continue;
+        }
+        for block in take_parts(&mut message, "content")? {
+            match block.get("type").as_str() {
+                Some("tool_addition" | "tool_removal") => change_tools(block, chat, &mut removed)?,
+                _ => read_block(&role, block, chat)?,
+            }
+        }
+        let mut config = message.object("output_config")?;
+        effort = config.text("effort")?.or(effort);
+        config.finish()?;
+        message.finish()?;
+    }
+    chat.tools.retain(|name, _| !removed.contains(name));
+    Ok(effort)
+}
+
+fn change_tools(
+    mut block: Members,
+    chat: &mut ChatRequest,
+    removed: &mut HashSet<String>,
+) -> Result<(), String> {
+    let mut tool = block.object("tool")?;
+    let name = match &*tool.required_text("type")? {
+        "tool_definition" => read_tool(tool.object("definition")?, chat)?,
+        "tool_reference" => tool.required_text("name")?,
+        other => return Err(unsupported(&format!("{} ({other})", tool.path))),
+    };
+    if block.take("type") == "tool_removal" {
+        removed.insert(name);
+    } else {
+        removed.remove(&name);
+    }
+    block.take("cache_control");
+    tool.finish()?;
+    block.finish()
 }
 
 /// The budget must be below `max_tokens`, which the configuration may lower.
@@ -133,6 +194,8 @@ fn part(mut block: Members) -> Result<Json, String> {
             block.take("parsed_output");
             text_part(block.required_text("text")?)
         }
+        // The result of the client's search for tools. The model gets deferred tools like any other.
+        ("tool_reference", _) => text_part(format!("{} is available.", block.required_text("tool_name")?)),
         ("image", Some("base64")) => {
             object! {"type": "image_url", "image_url": object! {"url": data_url(&data)}}
         }
@@ -150,21 +213,30 @@ fn part(mut block: Members) -> Result<Json, String> {
     block.finish().map(|()| part)
 }
 
+/// Returns its name.
+fn read_tool(mut tool: Members, chat: &mut ChatRequest) -> Result<String, String> {
+    if let Some(kind) = tool.text("type")?.filter(|kind| kind != "custom") {
+        return Err(unsupported(&format!("{} of type {kind}", tool.path)));
+    }
+    let name = tool.required_text("name")?;
+    let function = object! {
+        "name": &*name,
+        "description": tool.take("description"),
+        "strict": tool.take("strict"),
+        "parameters": tool.take("input_schema"),
+    };
+    let own =
+        object! {"type": "function", "function": function, "cache_control": take_cache(&mut tool, chat)};
+    for hint in ["defer_loading", "eager_input_streaming", "input_examples"] {
+        tool.take(hint);
+    }
+    chat.tools.insert(name.clone(), own);
+    tool.finish().map(|()| name)
+}
+
 fn read_tools(request: &mut Members, chat: &mut ChatRequest) -> Result<(), String> {
-    for mut tool in request.objects("tools")? {
-        if let Some(kind) = tool.text("type")?.filter(|kind| kind != "custom") {
-            return Err(unsupported(&format!("{} of type {kind}", tool.path)));
-        }
-        let mut function = tool.renamed(&["name", "description", "strict"].map(|name| (name, name)));
-        function.put("parameters", tool.take("input_schema"));
-        let cache = take_cache(&mut tool, chat);
-        for hint in ["defer_loading", "eager_input_streaming", "input_examples"] {
-            tool.take(hint);
-        }
-        tool.finish()?;
-        chat.settings
-            .entry("tools")
-            .push(object! {"type": "function", "function": function, "cache_control": cache});
+    for tool in request.objects("tools")? {
+        read_tool(tool, chat)?;
     }
     let mut choice = request.object("tool_choice")?;
     let own: Json = match choice.text("type")?.as_deref() {

@@ -67,7 +67,7 @@ impl Thinking {
 }
 
 /// Models before 4.6 take a number of tokens, later ones a level. Names are like `claude-3-7-sonnet-20250219`.
-fn needs_budget(model: &str) -> bool {
+pub(crate) fn needs_budget(model: &str) -> bool {
     let name = model.split_once("claude").map_or("", |(_, name)| name);
     let mut numbers = name
         .split(['-', '.', '@'])

@@ -220,3 +220,34 @@ fn only_what_the_last_release_would_misread_needs_level_5() {
         assert_eq!(needed.is_some(), expected, "{plugin}");
     }
 }
+
+#[test]
+fn claude_code_changes_tools_and_effort_within_a_chat() {
+    let mut request = turn();
+    request["thinking"] = json!({"type": "adaptive", "display": "omitted"});
+    request["context_management"] = json!({"edits": [{"type": "clear_thinking_20251015", "keep": "all"}]});
+    request["system"] = json!([{"type": "text", "text": "x-anthropic-billing-header: cc_version=2;"}]);
+    request["messages"][2]["content"][0]["content"] = json!([{"type": "tool_reference", "tool_name": "g"}]);
+    let late = json!({"role": "system", "output_config": {"effort": "low"}, "content": [
+        {"type": "text", "text": "late"},
+        {"type": "tool_addition", "tool": {"type": "tool_definition", "definition": {"name": "g"}}},
+        {"type": "tool_removal", "tool": {"type": "tool_reference", "name": "f"}},
+    ]});
+    request["messages"].as_array_mut().expect("a list").push(late);
+    let vertex = json!({"gemini": {"api_endpoint": "h", "project_id": "p", "location_id": "l"}});
+    let newer = for_messages("gemini", "claude-opus-4-6", vertex.clone());
+    let older = for_messages("gemini", "claude-haiku-4-5", vertex);
+    let other = for_messages("deepseek", "m", json!({}));
+    for (config, pointer, expected) in [
+        (&openai(), "/messages/3/content", Some("late")),
+        (&other, "/messages/0/content", Some("late")),
+        (&other, "/messages/3/content", Some("Error:\ng is available.")),
+        (&other, "/tools/0/function/name", Some("g")),
+        (&newer, "/output_config/effort", Some("low")),
+        (&newer, "/context_management/edits/0/keep", None),
+        (&older, "/thinking/type", None),
+    ] {
+        let body = sent(&call(config.clone(), "/v1/messages", &request, &[]));
+        assert_eq!(body.pointer(pointer).and_then(Value::as_str), expected, "{body}");
+    }
+}
