@@ -6,6 +6,7 @@
 
 pub(crate) mod api;
 mod chat_request;
+mod client_tools;
 mod messages;
 mod output;
 mod responses;

@@ -12,11 +12,19 @@ pub(crate) fn text_of(content: &Value) -> String {
     match content {
         Value::String(text) => text.clone(),
         Value::Array(parts) => {
-            let texts = parts.iter().filter_map(|part| part.get("text")?.as_str());
+            let texts = parts.iter().filter_map(text_of_part);
             texts.collect::<Vec<_>>().join("\n")
         }
         _ => String::new(),
     }
+}
+
+/// What one agent tells another is called encrypted, but a translation gives it to the model as it is.
+pub(crate) fn text_of_part(part: &Value) -> Option<&str> {
+    let of_agent = part["encrypted_content"]
+        .as_str()
+        .filter(|_| part["type"] == "encrypted_content");
+    part["text"].as_str().or(of_agent)
 }
 
 /// The name of a member as any server might compare it: Google's accept `snake_case` and `camelCase`, and those

@@ -41,6 +41,8 @@ impl From<Option<String>> for ClientFormat {
 /// Who has said a message, or an item of OpenAI's `input`. Calls, their results and thoughts have no role there.
 pub(crate) fn role_of(item: &Value) -> Option<&str> {
     item["role"].as_str().or(match item["type"].as_str() {
+        Some("agent_message") => Some("user"),
+        Some("compaction_trigger") if item["content"].is_null() => Some("system"),
         // A server might take it for a message all the same.
         _ if !item["content"].is_null() && item["type"] != "reasoning" => None,
         Some("reasoning" | "item_reference" | "compaction") => Some("assistant"),
@@ -55,7 +57,7 @@ fn input_message(item: &Value) -> Option<Message> {
     if let Value::String(text) = item {
         return Some(("user".to_owned(), text.clone()));
     }
-    let texts = ["content", "arguments", "output"].map(|name| text_of(&item[name]));
+    let texts = ["content", "arguments", "input", "output"].map(|name| text_of(&item[name]));
     Some((role_of(item)?.to_owned(), texts.concat()))
 }
 

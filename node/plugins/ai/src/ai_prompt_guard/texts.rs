@@ -3,7 +3,7 @@
 //! the lists are as [`folded`] writes them.
 
 use crate::{
-    message::{data_url, folded},
+    message::{data_url, folded, text_of_part},
     native::role_of,
 };
 use base64::Engine as _;
@@ -80,7 +80,7 @@ impl TextSearch<'_> {
             _ if lists(DATA, name) => self.in_data(value),
             Value::Array(parts) => {
                 // Some providers put nothing between the parts of a message.
-                let joined: String = parts.iter().filter_map(|part| part["text"].as_str()).collect();
+                let joined: String = parts.iter().filter_map(text_of_part).collect();
                 self.matches(&joined) || parts.iter().any(|part| self.in_member(name, part))
             }
             Value::Object(members) => members

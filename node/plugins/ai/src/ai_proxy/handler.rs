@@ -10,7 +10,7 @@ use super::{
 use crate::{
     call::model_call,
     call_limits::{self, Demand, Permits, PlannedCall, Spent},
-    client_api::{api::ClientApi, writer::ResponseWriter},
+    client_api::{api::ResponseForm, writer::ResponseWriter},
     formats::Format,
     model_list,
     native::ClientFormat,
@@ -58,7 +58,7 @@ pub(crate) struct ModelProxy {
 struct Call {
     /// A route may have both `ai-proxy` and `ai-proxy-advanced`.
     instance: Uuid,
-    api: Option<ClientApi>,
+    form: Option<ResponseForm>,
     name: String,
     streams: bool,
     asks_for_usage: bool,
@@ -83,7 +83,9 @@ struct Progress {
 
 impl Call {
     fn writer(&self) -> Option<ResponseWriter> {
-        self.api.map(|api| ResponseWriter::new(api, &self.name))
+        self.form
+            .as_ref()
+            .map(|form| ResponseWriter::new(form, &self.name))
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
@@ -155,7 +157,7 @@ impl ModelProxy {
         let call = Call {
             instance: self.id,
             demand: prepared.demand,
-            api: prepared.api,
+            form: prepared.form,
             name: prepared.model_name,
             streams: prepared.streams,
             asks_for_usage: prepared.asks_for_usage,

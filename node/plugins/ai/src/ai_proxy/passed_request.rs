@@ -109,7 +109,7 @@ pub(super) async fn prepare(
     Ok(Prepared {
         request,
         keeps_body: !body.is_changed,
-        api: None,
+        form: None,
         model_name: name,
         streams,
         asks_for_usage: !body.hides_usage,

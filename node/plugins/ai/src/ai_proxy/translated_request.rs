@@ -28,8 +28,8 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
     let (mut document, _charge) = document
         .ok_or_else(|| refusal("content-type header does not match request body, or bad JSON formatting"))?;
     document.retain(|name, value| !credentials::is_in_member(name, value.as_str(), exchange, &model));
-    let api = options.api.or_else(|| ClientApi::of(exchange, &document));
-    if let Some(api) = api {
+    let mut form = None;
+    if let Some(api) = options.api.or_else(|| ClientApi::of(exchange, &document)) {
         let path = exchange.request.raw_path();
         // Few providers can count without running the model.
         if path.ends_with("/count_tokens") || path.ends_with("/input_tokens") {
@@ -44,7 +44,8 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
                 exchange.request.remove_header(HeaderName::from_static(name));
             }
         }
-        document = api.chat(document, &model).map_err(|reason| refusal(&reason))?;
+        let (chat, expected) = api.chat(document, &model).map_err(|reason| refusal(&reason))?;
+        (document, form) = (chat, Some(expected));
     }
     let is_chat = !document["messages"].items().is_empty();
     // OpenAI also takes several prompts, and tokens.
@@ -91,7 +92,7 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
     Ok(Prepared {
         request: request.map_err(|reason| failure(exchange, &reason))?,
         keeps_body: false,
-        api,
+        form,
         model_name: name,
         streams,
         asks_for_usage,

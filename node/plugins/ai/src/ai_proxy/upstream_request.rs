@@ -1,7 +1,7 @@
 //! Turns the client's request into the one for the provider.
 
 use super::credentials;
-use crate::{call_limits::Demand, client_api::api::ClientApi, model::Model, request::error};
+use crate::{call_limits::Demand, client_api::api::ResponseForm, model::Model, request::error};
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use troop_plugin_api::{Destination, Exchange, PluginError};
@@ -13,7 +13,7 @@ pub(super) struct Prepared {
     /// The provider gets the client's body as it arrives, instead of that of `request`.
     pub keeps_body: bool,
     /// Into which the response is translated, if that is no chat.
-    pub api: Option<ClientApi>,
+    pub form: Option<ResponseForm>,
     pub model_name: String,
     pub streams: bool,
     /// Whether the client wants to know what a stream takes. Without translation it does, unless only the gateway asked.

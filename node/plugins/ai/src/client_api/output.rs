@@ -1,10 +1,12 @@
 //! What a model has written so far, as the sequence of blocks that messages and responses both have.
 
+use super::client_tools::ClientTools;
 use crate::{
     answer::{Finish, Outcome, new_call_id},
     formats::openai::REASONS,
     json::Json,
 };
+use std::sync::Arc;
 
 /// The last event of a response repeats all of it. The longest have 128,000 tokens, about half a megabyte.
 const OUTPUT_MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -51,6 +53,7 @@ pub(super) struct Output {
     pub id: String,
     pub model: String,
     pub created_s: u64,
+    pub tools: Arc<ClientTools>,
     pub blocks: Vec<Block>,
     /// The client has got so many blocks whole.
     pub closed: usize,
@@ -139,6 +142,15 @@ impl Output {
         self.bytes += id.len() + name.len();
         // Some servers give all calls one index, and some repeat id and name with each piece.
         let continues = |block: &Block| block.index == index && (name.is_empty() || block.id == id);
+        // The next turn has only the first call, so the model makes the others again if it still needs them.
+        if self.tools.are_serial
+            && self
+                .blocks
+                .iter()
+                .any(|block| block.kind == Kind::Call && !continues(block))
+        {
+            return Ok(());
+        }
         let block = self.append(Kind::Call, &arguments, continues)?;
         if block.name.is_empty() {
             if name.is_empty() {

@@ -2,11 +2,12 @@
 
 use super::{
     chat_request::{ChatRequest, take_parts, text_part},
+    client_tools::{ClientTools, TOOL_SEARCH, ToolKind, function_name},
     messages,
-    output::{Kind, Output, Step},
+    output::{Block, Kind, Output, Step},
 };
 use crate::{
-    answer::Outcome,
+    answer::{Outcome, tool_call},
     json::{Json, object},
     members::{Members, unsupported},
 };
@@ -23,7 +24,12 @@ const HINTS: [&str; 7] = [
     "stream_options",
 ];
 
-pub(super) fn read(request: &mut Members, chat: &mut ChatRequest) -> Result<(), String> {
+pub(super) fn read(
+    request: &mut Members,
+    chat: &mut ChatRequest,
+    tools: &mut ClientTools,
+) -> Result<(), String> {
+    tools.read(request, chat)?;
     if let Some(text) = request.text("instructions")? {
         chat.add("system", "content", text_part(text));
     }
@@ -31,28 +37,24 @@ pub(super) fn read(request: &mut Members, chat: &mut ChatRequest) -> Result<(), 
         chat.add("user", "content", text_part(request.required_text("input")?));
     }
     for item in request.objects("input")? {
-        read_item(item, chat)?;
+        read_item(item, chat, tools)?;
     }
     let settings = &mut chat.settings;
-    for tool in request.objects("tools")? {
-        if *tool.get("type") != "function" {
-            return Err(unsupported(&format!(
-                "{} of type {}",
-                tool.path,
-                tool.get("type")
-            )));
-        }
-        settings.entry("tools").push(nested(tool.into_rest(), "function"));
+    let mut choice = request.take("tool_choice");
+    if let (Some("function" | "custom"), Some(name)) = (choice["type"].as_str(), choice["name"].as_str()) {
+        let name = function_name(choice["namespace"].as_str(), name);
+        choice = object! {"type": "function", "function": object! {"name": name}};
     }
-    settings.put("tool_choice", nested(request.take("tool_choice"), "function"));
+    settings.put("tool_choice", choice);
     settings.put("max_tokens", request.take("max_output_tokens"));
     for name in ["parallel_tool_calls", "safety_identifier", "service_tier", "user"] {
         settings.put(name, request.take(name));
     }
     let (mut text, mut reasoning) = (request.object("text")?, request.object("reasoning")?);
-    settings.put("response_format", nested(text.take("format"), "json_schema"));
+    settings.put("response_format", response_format(text.take("format")));
     settings.put("reasoning_effort", reasoning.take("effort"));
     text.take("verbosity");
+    reasoning.take("context");
     reasoning.take("summary");
     for hint in HINTS {
         request.take(hint);
@@ -63,17 +65,15 @@ pub(super) fn read(request: &mut Members, chat: &mut ChatRequest) -> Result<(), 
     reasoning.finish()
 }
 
-/// A chat has the members of an object of this type below the name of the type.
-fn nested(mut value: Json, kind: &str) -> Json {
-    if value["type"] != kind {
-        return value;
+fn response_format(mut format: Json) -> Json {
+    if format["type"] != "json_schema" {
+        return format;
     }
-    let mut outer = object! {"type": value.take("type")};
-    outer.put(kind, value);
-    outer
+    object! {"type": format.take("type"), "json_schema": format}
 }
 
-fn read_item(mut item: Members, chat: &mut ChatRequest) -> Result<(), String> {
+fn read_item(mut item: Members, chat: &mut ChatRequest, tools: &mut ClientTools) -> Result<(), String> {
+    item.take_if("execution", &"client".into());
     // Notes on an earlier response, which libraries send back with it.
     for note in ["id", "parsed_arguments", "phase", "status"] {
         item.take(note);
@@ -90,12 +90,30 @@ fn read_item(mut item: Members, chat: &mut ChatRequest) -> Result<(), String> {
                 chat.add(role, "content", part(one)?);
             }
         }
-        "function_call" => {
-            let function = object! {"name": item.take("name"), "arguments": item.take("arguments")};
-            let call = object! {"id": item.take("call_id"), "type": "function", "function": function};
-            chat.add("assistant", "tool_calls", call);
+        // From another agent of the client. Its text names both.
+        "agent_message" => {
+            item.take("author");
+            item.take("recipient");
+            for one in take_parts(&mut item, "content")? {
+                chat.add("user", "content", part(one)?);
+            }
         }
-        "function_call_output" => {
+        "additional_tools" => {
+            item.take("role");
+            tools.read(&mut item, chat)?;
+        }
+        kind @ ("function_call" | "custom_tool_call" | "tool_search_call") => {
+            chat.add("assistant", "tool_calls", take_call(kind, &mut item)?);
+        }
+        "tool_search_output" => {
+            let found = format!("Tools found: [{}]", tools.read(&mut item, chat)?.join(", "));
+            chat.add_result(item.required_text("call_id")?, vec![text_part(found)], Json::Null);
+        }
+        // Of a turn that OpenAI has served. What it found is in the message that follows.
+        "web_search_call" => return Ok(()),
+        "function_call_output" | "custom_tool_call_output" => {
+            item.take("name");
+            item.take("namespace");
             let parts: Result<Vec<Json>, String> =
                 take_parts(&mut item, "output")?.into_iter().map(part).collect();
             chat.add_result(item.required_text("call_id")?, parts?, Json::Null);
@@ -117,13 +135,30 @@ fn read_item(mut item: Members, chat: &mut ChatRequest) -> Result<(), String> {
     item.finish()
 }
 
+fn take_call(kind: &str, item: &mut Members) -> Result<Json, String> {
+    let (name, input) = match kind {
+        "tool_search_call" => (TOOL_SEARCH.to_owned(), item.take("arguments")),
+        "custom_tool_call" => (item.required_text("name")?, object! {"input": item.take("input")}),
+        _ => {
+            // A call that was cut stays in the history. Refusing it would refuse all later turns.
+            let text = item.required_text("arguments")?;
+            let input = Json::parse(text.as_bytes()).filter(Json::is_object);
+            let input = input.unwrap_or_else(|| object! {"invalid_json": Json::from(text).or_null()});
+            (item.required_text("name")?, input)
+        }
+    };
+    let name = function_name(item.text("namespace")?.as_deref(), &name);
+    Ok(tool_call(item.text("call_id")?, name.into(), &input))
+}
+
 fn part(mut part: Members) -> Result<Json, String> {
     for note in ["annotations", "logprobs", "parsed"] {
         part.take(note);
     }
     let own = match &*part.required_text("type")? {
         "input_text" | "output_text" | "text" => text_part(part.required_text("text")?),
-        "refusal" => text_part(part.required_text("refusal")?),
+        // Only OpenAI's responses encrypt what one agent tells another. From a chat it is a plain text.
+        kind @ ("refusal" | "encrypted_content") => text_part(part.required_text(kind)?),
         "input_image" => {
             let image = part.renamed(&[("image_url", "url"), ("detail", "detail")]);
             object! {"type": "image_url", "image_url": image}
@@ -190,9 +225,12 @@ pub(super) fn events(step: Step<'_>, output: &Output) -> Vec<Json> {
 
 fn item_events(step: Step<'_>, output: &Output, at: usize) -> Vec<Json> {
     let block = &output.blocks[at];
+    let tool = output.tools.by_function.get(&block.name);
+    let tool_kind = tool.map_or(ToolKind::Function, |tool| tool.kind);
     // The subject of events with its text, their member with all of it, and subject and index of its part.
     let (subject, member, part) = match block.kind {
         Kind::Text => ("output_text", "text", Some(("content_part", "content_index"))),
+        Kind::Call if tool_kind == ToolKind::Custom => ("custom_tool_call_input", "input", None),
         Kind::Call => ("function_call_arguments", "arguments", None),
         _ => (
             "reasoning_summary_text",
@@ -209,7 +247,10 @@ fn item_events(step: Step<'_>, output: &Output, at: usize) -> Vec<Json> {
             }
         }
         event.put("logprobs", (subject == "output_text").then(Vec::<Json>::new));
-        event.put("name", (name == "arguments").then_some(&*block.name));
+        event.put(
+            "name",
+            (name == "arguments").then_some(tool.map_or(&*block.name, |tool| &*tool.name)),
+        );
         event.put(name, value);
         event
     };
@@ -222,9 +263,19 @@ fn item_events(step: Step<'_>, output: &Output, at: usize) -> Vec<Json> {
             events.push(event("output_item", "added", "item", item(output, at, false)));
             events.extend(of_part("added", ""));
         }
+        // Their input is known only when the arguments are whole.
+        Step::Piece(..) if tool_kind != ToolKind::Function => {}
         Step::Piece(_, piece) => events.push(event(subject, "delta", "delta", piece.into())),
         _ => {
-            events.push(event(subject, "done", member, block.text.as_str().into()));
+            match tool_kind {
+                ToolKind::Function => events.push(event(subject, "done", member, block.text.as_str().into())),
+                ToolKind::Custom => {
+                    let input = call_item(output, block, &block.text).take("input");
+                    events.push(event(subject, "delta", "delta", input.clone()));
+                    events.push(event(subject, "done", member, input));
+                }
+                ToolKind::Search => {}
+            }
             events.extend(of_part("done", &block.text));
             events.push(event("output_item", "done", "item", item(output, at, true)));
         }
@@ -254,7 +305,16 @@ fn envelope(output: &Output, status: &str) -> Json {
 fn item_id(output: &Output, at: usize) -> String {
     let prefix = match output.blocks[at].kind {
         Kind::Text => "msg",
-        Kind::Call => "fc",
+        Kind::Call => match output
+            .tools
+            .by_function
+            .get(&output.blocks[at].name)
+            .map(|tool| tool.kind)
+        {
+            Some(ToolKind::Custom) => "ctc",
+            Some(ToolKind::Search) => "tsc",
+            _ => "fc",
+        },
         Kind::Thinking | Kind::RedactedThinking => "rs",
     };
     format!("{prefix}_{}{at}", output.id)
@@ -278,9 +338,11 @@ fn item(output: &Output, at: usize, is_whole: bool) -> Json {
     let parts = Vec::from_iter(is_whole.then(|| item_part(block.kind, text)));
     let mut item = match block.kind {
         Kind::Text => object! {"type": "message", "role": "assistant", "content": parts, "status": status},
-        Kind::Call => object! {
-            "type": "function_call", "call_id": &*block.id, "name": &*block.name, "arguments": text, "status": status,
-        },
+        Kind::Call => {
+            let mut call = call_item(output, block, text);
+            call.put("status", status);
+            call
+        }
         Kind::Thinking | Kind::RedactedThinking => {
             // Clients send it back unchanged, and Claude needs that after a call.
             let signed = is_whole.then(|| BASE64.encode(messages::written(block, true).to_string()));
@@ -289,4 +351,25 @@ fn item(output: &Output, at: usize, is_whole: bool) -> Json {
     };
     item.put("id", item_id(output, at));
     item
+}
+
+/// The call of a function as that of the client's tool.
+fn call_item(output: &Output, block: &Block, arguments: &str) -> Json {
+    let tool = output.tools.by_function.get(&block.name);
+    let name = tool.map_or(&*block.name, |tool| &*tool.name);
+    let parsed = || Json::parse(arguments.as_bytes()).unwrap_or_else(Json::empty);
+    let mut call = match tool.map(|tool| tool.kind) {
+        Some(ToolKind::Custom) => {
+            // Without its input the tool fails, which the model learns in the next turn.
+            let input = parsed().take_text("input").unwrap_or_default();
+            object! {"type": "custom_tool_call", "name": name, "input": input}
+        }
+        Some(ToolKind::Search) => {
+            object! {"type": "tool_search_call", "execution": "client", "arguments": parsed()}
+        }
+        _ => object! {"type": "function_call", "name": name, "arguments": arguments},
+    };
+    call.put("namespace", tool.and_then(|tool| tool.namespace.as_deref()));
+    call.put("call_id", &*block.id);
+    call
 }

@@ -3,7 +3,7 @@
 //! A stream has one open block at a time. A chat may mix the pieces of several calls; the later ones then wait.
 
 use super::{
-    api::ClientApi,
+    api::{ClientApi, ResponseForm},
     messages,
     output::{Kind, Output, Step},
     responses,
@@ -13,6 +13,7 @@ use crate::{
     json::Json,
     stream::events::{Data, EventReader},
 };
+use std::sync::Arc;
 use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
@@ -31,14 +32,15 @@ fn untranslatable(reason: &str) -> Json {
 }
 
 impl ResponseWriter {
-    pub fn new(api: ClientApi, model: &str) -> Self {
+    pub fn new(form: &ResponseForm, model: &str) -> Self {
         ResponseWriter {
-            api,
+            api: form.api,
             reader: EventReader::default(),
             output: Output {
                 id: Uuid::new_v4().simple().to_string(),
                 model: model.to_owned(),
                 created_s: now_s(),
+                tools: Arc::clone(&form.tools),
                 ..Output::default()
             },
             sent: None,

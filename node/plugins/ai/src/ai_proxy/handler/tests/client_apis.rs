@@ -251,3 +251,47 @@ fn claude_code_changes_tools_and_effort_within_a_chat() {
         assert_eq!(body.pointer(pointer).and_then(Value::as_str), expected, "{body}");
     }
 }
+
+#[test]
+fn each_kind_of_codexs_tools_is_called_once_and_comes_back_in_the_next_turn() {
+    let config =
+        json!({"route_type": "llm/v1/responses", "model": {"provider": "gemini", "name": "gemini-2"}});
+    let group = |name: &str, tool: Value| json!({"type": "namespace", "name": name, "tools": [tool]});
+    let custom = group("functions", json!({"type": "custom", "name": "exec"}));
+    let clock = group("clock", json!({"type": "function", "name": "sleep"}));
+    let long = group(&"n".repeat(64), json!({"type": "function", "name": "f"}));
+    let first = json!({
+        "stream": true, "parallel_tool_calls": false, "reasoning": {"effort": "low", "context": "all_turns"},
+        "tools": [{"type": "tool_search", "execution": "client"}, {"type": "web_search"}],
+        "input": [
+            {"type": "additional_tools", "role": "developer", "tools": [custom, clock, long]},
+            {"type": "agent_message", "content": [{"type": "encrypted_content", "encrypted_content": "q"}]},
+        ],
+    });
+    let ask = |request: &Value, answers: &[Value]| call(anthropic(config.clone()), "/", request, answers);
+    let functions = sent(&ask(&first, &[]))["tools"][0]["functionDeclarations"].take();
+    for (at, pointer, expected, result) in [
+        (0_usize, "/arguments/input", "x", "tool_search_output"),
+        (1, "/input", "x", "custom_tool_call_output"),
+        (2, "/namespace", "clock", "function_call_output"),
+        (3, "/name", "f", "function_call_output"),
+    ] {
+        let name = functions[at]["name"].as_str().expect("a name");
+        assert!(name.len() <= 64, "{name}");
+        let part = json!({"functionCall": {"name": name, "args": {"input": "x"}}});
+        let answer = json!({"candidates": [{"content": {"parts": [part, part]}, "finishReason": "STOP"}]});
+        let last = events(&ask(&first, &[answer])).pop().expect("an event");
+        let output = &last["response"]["output"];
+        assert_eq!(output[0].pointer(pointer), Some(&json!(expected)), "{last}");
+        assert!(output[1].is_null(), "{last}");
+        let mut second = first.clone();
+        let items = [
+            output[0].clone(),
+            json!({"type": result, "call_id": output[0]["call_id"]}),
+        ];
+        second["input"].as_array_mut().expect("a list").extend(items);
+        assert_eq!(sent(&ask(&second, &[]))["contents"][1]["parts"][0], part);
+    }
+    let only_search = json!({"input": "q", "tools": [{"type": "web_search"}]});
+    assert!(ask(&only_search, &[]).refused().is_some());
+}
