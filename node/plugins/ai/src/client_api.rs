@@ -7,7 +7,7 @@
 pub(crate) mod api;
 mod chat_request;
 mod client_tools;
-mod messages;
+pub(crate) mod messages;
 mod output;
 mod responses;
 pub(crate) mod writer;

@@ -10,7 +10,10 @@ use super::{
 use crate::{
     call::model_call,
     call_limits::{self, Demand, Permits, PlannedCall, Spent},
-    client_api::{api::ResponseForm, writer::ResponseWriter},
+    client_api::{
+        api::{ClientApi, ResponseForm},
+        writer::ResponseWriter,
+    },
     formats::Format,
     model_list,
     native::ClientFormat,
@@ -244,14 +247,18 @@ impl ModelProxy {
         let (model, is_ok) = (&self.options.caller.model, response.status() == 200);
         let content_type = response.arrived().first("content-type");
         let has_events = content_type.is_some_and(|own| own.starts_with(b"text/event-stream"));
+        let is_for_messages = call
+            .form
+            .as_ref()
+            .is_some_and(|form| form.api == ClientApi::Messages);
         match (self.translates(), model.format) {
             (false, _) if is_ok && has_events && !call.asks_for_usage => {
                 BodyFilter::Relay(RelayedStream::new(false))
             }
             (false, _) if is_ok && call.has_prompt => BodyFilter::counting(response, meter),
             (false, _) => BodyFilter::Pass,
-            (true, Format::OpenAi) if !is_ok => BodyFilter::Pass,
-            (true, _) if !is_ok => BodyFilter::of_error(response),
+            (true, Format::OpenAi) if !is_ok && !is_for_messages => BodyFilter::Pass,
+            (true, _) if !is_ok => BodyFilter::of_error(response, is_for_messages),
             // It was too large to be read whole.
             (true, _) if !call.streams => BodyFilter::counting(response, meter),
             (true, Format::OpenAi) => BodyFilter::Relay(RelayedStream::new(call.asks_for_usage)),

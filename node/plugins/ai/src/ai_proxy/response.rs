@@ -2,7 +2,7 @@
 
 use crate::{
     answer::{Finish, error as provider_error, error_in},
-    client_api::writer::ResponseWriter,
+    client_api::{messages, writer::ResponseWriter},
     formats::{Format, openai::Envelope},
     json::{Json, object},
     model::Model,
@@ -30,8 +30,8 @@ pub(super) enum BodyFilter {
     Count(EventReader),
     Relay(RelayedStream),
     Translate(TranslatedStream),
-    /// An error of the provider, with its kind if a header has that.
-    Error(Vec<u8>, Option<String>),
+    /// An error of the provider, with its kind if a header has that, and with its status for a client of messages.
+    Error(Vec<u8>, Option<String>, Option<u16>),
 }
 
 impl BodyFilter {
@@ -56,7 +56,7 @@ impl BodyFilter {
     }
 
     /// For a response with another status than 200, to a request that was translated.
-    pub fn of_error(response: &Response<'_>) -> Self {
+    pub fn of_error(response: &Response<'_>, is_for_messages: bool) -> Self {
         let kind = response
             .arrived()
             .first("x-amzn-errortype")
@@ -64,6 +64,7 @@ impl BodyFilter {
         BodyFilter::Error(
             Vec::new(),
             kind.and_then(|kind| kind.split(':').next().map(str::to_owned)),
+            is_for_messages.then(|| response.status()),
         )
     }
 
@@ -91,13 +92,16 @@ impl BodyFilter {
             }
             BodyFilter::Relay(stream) => stream.push(&chunk.data, chunk.last, meter),
             BodyFilter::Translate(stream) => stream.push(&chunk.data, chunk.last, meter),
-            BodyFilter::Error(body, kind) => {
+            BodyFilter::Error(body, kind, status) => {
                 body.extend_from_slice(&chunk.data);
                 if !chunk.last && body.len() <= ERROR_MAX_BYTES {
                     chunk.data = Bytes::new();
                     return;
                 }
                 let body = with_error_member(std::mem::take(body), kind.as_deref());
+                let body = status
+                    .and_then(|status| messages::error_body(&body, status))
+                    .unwrap_or(body);
                 *self = BodyFilter::Pass;
                 (body, chunk.last)
             }
