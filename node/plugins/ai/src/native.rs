@@ -42,9 +42,9 @@ impl From<Option<String>> for ClientFormat {
 pub(crate) fn role_of(item: &Value) -> Option<&str> {
     item["role"].as_str().or(match item["type"].as_str() {
         Some("agent_message") => Some("user"),
-        Some("compaction_trigger") if item["content"].is_null() => Some("system"),
         // A server might take it for a message all the same.
         _ if !item["content"].is_null() && item["type"] != "reasoning" => None,
+        Some("compaction_trigger" | "configuration_update") => Some("system"),
         Some("reasoning" | "item_reference" | "compaction") => Some("assistant"),
         Some(kind) if kind.ends_with("_call") => Some("assistant"),
         Some(kind) if kind.ends_with("_output") || kind.starts_with("mcp_") => Some("tool"),

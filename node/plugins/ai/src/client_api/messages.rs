@@ -86,7 +86,7 @@ fn read_messages(request: &mut Members, chat: &mut ChatRequest) -> Result<Option
         .rposition(|message| *message.get("role") == "user");
     for (at, mut message) in messages.into_iter().enumerate() {
         let role = message.required_text("role")?;
-        if message.take("clear_at") == "next_user_message" && Some(at) < last_of_user {
+        if role == "system" && message.take("clear_at") == "next_user_message" && Some(at) < last_of_user {
             continue;
         }
         for block in take_parts(&mut message, "content")? {

@@ -52,7 +52,10 @@ pub(super) fn read(
     }
     let (mut text, mut reasoning) = (request.object("text")?, request.object("reasoning")?);
     settings.put("response_format", response_format(text.take("format")));
-    settings.put("reasoning_effort", reasoning.take("effort"));
+    let effort = settings
+        .take_text("reasoning_effort")
+        .or(reasoning.text("effort")?);
+    settings.put("reasoning_effort", effort);
     text.take("verbosity");
     reasoning.take("context");
     reasoning.take("summary");
@@ -97,6 +100,11 @@ fn read_item(mut item: Members, chat: &mut ChatRequest, tools: &mut ClientTools)
             for one in take_parts(&mut item, "content")? {
                 chat.add("user", "content", part(one)?);
             }
+        }
+        "configuration_update" => {
+            let mut reasoning = item.object("reasoning")?;
+            chat.settings.put("reasoning_effort", reasoning.text("effort")?);
+            reasoning.finish()?;
         }
         "additional_tools" => {
             item.take("role");
