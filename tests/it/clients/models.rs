@@ -4,10 +4,11 @@
 use super::{file, python_of, run};
 use troop_tests::node::Node;
 
-fn passes(module: &str) {
+fn passes(modules: &str) {
     let mut node = Node::single(&[]);
     let mut tests = python_of("TROOP_MODELS_PYTHON", "models");
-    tests.current_dir(file("models")).args(["-m", "unittest", module]);
+    tests.current_dir(file("models")).args(["-m", "unittest"]);
+    tests.args(modules.split(' '));
     // The libraries compile slowly, and nothing may be written into the source tree.
     tests.env(
         "PYTHONPYCACHEPREFIX",
@@ -41,7 +42,7 @@ fn preserved_requests_stay_as_they_are_and_are_counted() {
 #[test]
 #[ignore = "needs the libraries of model providers"]
 fn libraries_see_no_failover_and_understand_limits_and_budgets() {
-    passes("test_limits");
+    passes("test_limits test_sessions");
 }
 
 #[test]
