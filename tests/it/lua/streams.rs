@@ -25,17 +25,20 @@ const GUARD: &str = r"return { PRIORITY = 1, VERSION = '1.0.0',
 const HIDDEN: &str = "return { PRIORITY = 2, VERSION = '1.0.0',
   preread = ngx.config.subsystem == 'stream' and function() ngx.exit(403) end or nil }";
 
+const HARMLESS: &str = "return { PRIORITY = 3, VERSION = '1.0.0',
+  log = ngx.config.subsystem == 'http' and function() end or nil }";
+
 #[test]
 fn a_session_passes_only_if_preread_has_run_to_its_end() {
     let (root, origin, address) = (TempDir::new().unwrap(), Origin::start("origin"), ports::free());
-    for (name, handler) in [("guard", GUARD), ("hidden", HIDDEN)] {
+    for (name, handler) in [("guard", GUARD), ("hidden", HIDDEN), ("harmless", HARMLESS)] {
         write_files(
             &root.path().join("kong/plugins").join(name),
             &[("handler.lua", handler), ("schema.lua", EMPTY_SCHEMA)],
         );
     }
     let node = Node::single(&[
-        ("plugins", "guard,hidden"),
+        ("plugins", "guard,hidden,harmless"),
         ("lua_package_path", &root.path().to_string_lossy()),
         ("stream_listen", &address.to_string()),
     ]);
@@ -56,6 +59,7 @@ fn a_session_passes_only_if_preread_has_run_to_its_end() {
             .ok()
     };
     enable("guard");
+    enable("harmless");
     for (name, expected, logged) in [
         ("answer", Some(201), 200),
         ("deny", None, 403),

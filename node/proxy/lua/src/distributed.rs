@@ -69,6 +69,10 @@ impl Texts {
         Texts { prefix, modules }
     }
 
+    pub fn mention(&self, word: &str) -> bool {
+        self.modules.values().any(|source| source.text.contains(word))
+    }
+
     /// The file of a module.
     ///
     /// # Errors

@@ -143,3 +143,12 @@ pub(super) fn texts_in(directory: &Path) -> PluginFiles {
     }
     texts
 }
+
+/// Whether a word is in the files of the plugin with this handler, or they cannot be read.
+pub(super) fn may_mention(lua: &Lua, handler_file: &str, word: &str) -> bool {
+    if let Some(texts) = Texts::of(lua) {
+        return texts.mention(word);
+    }
+    let texts = Path::new(handler_file).parent().map(texts_in).unwrap_or_default();
+    !texts.contains_key("handler.lua") || texts.values().any(|text| text.contains(word))
+}

@@ -35,7 +35,7 @@ pub(super) fn load(lua: &Lua, plugin: &str, file: &str) -> Result<HandlerFacts> 
     let (handler, reads_subsystem) = require_watched(lua, plugin)?;
     let has = |name: &str| has_function(&handler, name);
     // Kong loads it once more for streams, where it may have a `preread` that it lacks here.
-    let mut phases = if reads_subsystem {
+    let mut phases = if reads_subsystem && files::may_mention(lua, file, "preread") {
         Phases::PREREAD
     } else {
         Phases::NONE
