@@ -4,6 +4,7 @@
 : "${cache:?}" "${target:?}"
 
 cargo_deb_version=3.8.0
+coredns_version=1.8.4
 kubernetes_version=1.34.3
 minio_version=2025.01.20.14.49.07
 moto_version=5.2.7
@@ -35,6 +36,7 @@ provide() { # NAME
         'pebble and the Go programs') provide pebble && install_go_programs ;;
         Postgres) compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || need_packages postgresql ;;
         Kubernetes) install_kubernetes ;;
+        'a kubelet') provide Kubernetes && install_node ;;
         Traefik) install_from_conda_forge TRAEFIK traefik traefik "$traefik_version" ;;
         MinIO) install_from_conda_forge MINIO minio minio-server "$minio_version" ;;
         Vault) install_from_conda_forge VAULT vault vault "$vault_version" ;;
@@ -92,6 +94,18 @@ install_kubernetes() {
     source=$(go -C tests/conformance list -m -f '{{.Dir}}' "$module") || return
     export GATEWAY_API_CRDS=$source/config/crd/experimental
     CGO_ENABLED=0 go -C tests/kubernetes build -o "$TEST_CLUSTER" . >&2
+}
+
+# What a real node needs besides. containerd is only unpacked: its package would enable a service, and replace Docker's.
+install_node() {
+    local root=$cache/containerd
+    install_container_tools && make_image_base || return
+    install_from_conda_forge COREDNS coredns coredns "$coredns_version" || return
+    export PATH=$root/usr/bin:$PATH CNI_BIN=$root/usr/lib/cni
+    [ -x "$CNI_BIN/ptp" ] || (
+        mkdir -p "$root" && cd "$root" && apt-get download -qq containerd containernetworking-plugins &&
+            dpkg --extract containerd_*.deb . && dpkg --extract containernetworking-plugins_*.deb . && rm ./*.deb
+    ) >&2 || missing containerd "run apt-get update"
 }
 
 # It imitates AWS.

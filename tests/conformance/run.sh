@@ -57,9 +57,9 @@ print_profiles() {
 }
 
 mkdir -p "$out"
-rm -f "$out/report.yaml" "$out/suite.log" "$out"/troop_*
+rm -rf "$out/report.yaml" "$out/suite.log" "$out"/troop_*
 # The logs of the nodes.
-trap 'cp "$TEST_CLUSTER_DIRECTORY"/node/logs/troop_* "$out"' EXIT
+trap 'cp -r "$TEST_CLUSTER_DIRECTORY"/var/log/pods/troop_* "$out"' EXIT
 install_chart
 echo "running the suite; its output goes to $out/suite.log"
 status=0

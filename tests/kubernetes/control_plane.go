@@ -40,7 +40,7 @@ func startControlPlane(directory string) (*controlPlane, error) {
 	}
 	p.faults = newFaultProxy(p.files, p.api.http.Transport)
 	// Installing the CRDs costs as much as all the rest, so the first start keeps a snapshot for later ones.
-	inputs := sha256.Sum256([]byte(os.Getenv("KUBERNETES_BIN") + os.Getenv("GATEWAY_API_CRDS")))
+	inputs := sha256.Sum256(fmt.Append(nil, os.Getenv("KUBERNETES_BIN"), os.Getenv("GATEWAY_API_CRDS"), hasRealNode()))
 	prepared := fmt.Sprintf("%s-%x.db", ownPath(), inputs[:6])
 	if _, err := os.Stat(prepared); err == nil {
 		return p, p.restore(prepared)
@@ -86,10 +86,14 @@ func (p *controlPlane) start() (err error) {
 	if err := p.startAPIServer(); err != nil || p.controllers.isRunning() {
 		return err
 	}
+	controllers := "deployment,replicaset,endpointslice,endpointslicemirroring,namespace,garbagecollector,serviceaccount"
+	if hasRealNode() {
+		controllers = "*"
+	}
 	p.controllers, err = p.launch("kube-controller-manager",
 		"--kubeconfig="+p.files.path("kubeconfig"), "--leader-elect=false", "--secure-port=0",
 		"--kube-api-qps=1000", "--kube-api-burst=1000",
-		"--controllers=deployment,replicaset,statefulset,endpointslice,endpointslicemirroring,namespace,garbagecollector,serviceaccount")
+		"--controllers="+controllers, "--root-ca-file="+p.files.path("ca.crt"), "--flex-volume-plugin-dir="+p.files.path("plugins"))
 	if err != nil {
 		return err
 	}
@@ -113,16 +117,20 @@ func (p *controlPlane) startAPIServer() (err error) {
 		return nil
 	}
 	key := p.files.path("server.key")
-	p.apiServer, err = p.launch("kube-apiserver", "--etcd-servers="+etcdURL,
-		"--bind-address=127.0.0.1", "--secure-port=6443", "--advertise-address="+nodeAddress,
-		"--endpoint-reconciler-type=none", "--service-cluster-ip-range="+serviceRange,
-		"--tls-cert-file="+p.files.path("server.crt"), "--tls-private-key-file="+key,
-		"--token-auth-file="+p.files.path("tokens.csv"), "--authorization-mode=RBAC",
-		"--service-account-key-file="+key, "--service-account-signing-key-file="+key,
+	arguments := []string{"--etcd-servers=" + etcdURL,
+		"--secure-port=6443", "--advertise-address=" + nodeAddress, "--service-cluster-ip-range=" + serviceRange,
+		"--tls-cert-file=" + p.files.path("server.crt"), "--tls-private-key-file=" + key,
+		"--token-auth-file=" + p.files.path("tokens.csv"), "--authorization-mode=RBAC",
+		"--service-account-key-file=" + key, "--service-account-signing-key-file=" + key,
 		"--service-account-issuer=https://kubernetes.default.svc", "--kubelet-preferred-address-types=InternalIP",
 		"--enable-priority-and-fairness=false", "--feature-gates=APIServerIdentity=false", "--profiling=false",
-		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,LimitRanger,"+
-			"ResourceQuota,ValidatingAdmissionPolicy,MutatingAdmissionPolicy,ValidatingAdmissionWebhook,MutatingAdmissionWebhook")
+	}
+	if !hasRealNode() {
+		arguments = append(arguments, "--bind-address=127.0.0.1", "--endpoint-reconciler-type=none",
+			"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,LimitRanger,"+
+				"ResourceQuota,ValidatingAdmissionPolicy,MutatingAdmissionPolicy,ValidatingAdmissionWebhook,MutatingAdmissionWebhook")
+	}
+	p.apiServer, err = p.launch("kube-apiserver", arguments...)
 	if err != nil {
 		return err
 	}
@@ -167,8 +175,8 @@ func (p *controlPlane) installCRDs() error {
 func (p *controlPlane) launch(name string, arguments ...string) (*process, error) {
 	command := exec.Command(tool(name), arguments...)
 	// With the default of 100, collecting garbage is a third of the start.
-	command.Env = []string{"GOGC=400"}
-	output, err := os.Create(p.files.path(name + ".log"))
+	command.Env = []string{"GOGC=400", "PATH=" + os.Getenv("PATH")}
+	output, err := os.Create(p.files.path(filepath.Base(name) + ".log"))
 	if err != nil {
 		return nil, err
 	}
@@ -177,4 +185,10 @@ func (p *controlPlane) launch(name string, arguments ...string) (*process, error
 	return startProcess(command, output.Name())
 }
 
-func tool(name string) string { return filepath.Join(os.Getenv("KUBERNETES_BIN"), name) }
+// tool looks in KUBERNETES_BIN before the PATH.
+func tool(name string) string {
+	if path, err := exec.LookPath(filepath.Join(os.Getenv("KUBERNETES_BIN"), name)); err == nil {
+		return path
+	}
+	return name
+}

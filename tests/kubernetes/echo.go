@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -12,16 +11,10 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 )
 
 func serveEcho() error {
-	delay, err := time.ParseDuration(cmp.Or(os.Getenv("SHUTDOWN_DELAY"), "0s"))
-	if err != nil {
-		return err
-	}
-	namespace, _ := os.ReadFile("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
-	server := &http.Server{Addr: ":" + cmp.Or(os.Getenv("PORT"), "8080")}
+	server := &http.Server{Addr: ":8080"}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		headers := map[string]string{"host": r.Host}
 		for name, values := range r.Header {
@@ -30,7 +23,7 @@ func serveEcho() error {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(object{
-			"pod": os.Getenv("HOSTNAME"), "namespace": string(namespace),
+			"pod":    os.Getenv("HOSTNAME"),
 			"method": r.Method, "target": r.RequestURI, "headers": headers, "body": string(body),
 		})
 	})
@@ -42,7 +35,6 @@ func serveEcho() error {
 	case err := <-failed:
 		return err
 	case <-terminated.Done():
-		time.Sleep(delay)
 		return server.Shutdown(context.Background())
 	}
 }

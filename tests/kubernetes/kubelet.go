@@ -1,4 +1,5 @@
 // The stand-in for the scheduler and the kubelet: it binds every pod to the one node, runs it, and reports its status.
+// Its only image is `echo`, as a process with a network of its own.
 
 package main
 
@@ -8,8 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
+	"os/exec"
 	"slices"
 	"sync"
 	"syscall"
@@ -28,16 +28,15 @@ const (
 )
 
 type kubelet struct {
-	api       *client
-	directory string
-	pods      *collection[pod]
+	api  *client
+	pods *collection[pod]
 	// By the id of the pod.
 	workers sync.Map
 }
 
-func startKubelet(api *client, directory string) (*kubelet, error) {
+func (k *kubelet) start() error {
 	changed := make(chan struct{}, 1)
-	k := &kubelet{api: api, directory: filepath.Join(directory, "node"), pods: watch[pod](api, "/api/v1/pods", changed)}
+	k.pods = watch[pod](k.api, "/api/v1/pods", changed)
 	go func() {
 		for range changed {
 			for _, p := range k.pods.list() {
@@ -47,21 +46,16 @@ func startKubelet(api *client, directory string) (*kubelet, error) {
 			}
 		}
 	}()
-	return k, k.register()
-}
-
-func (k *kubelet) register() error {
 	return k.api.call("POST", "/api/v1/nodes", object{
 		"metadata": object{"name": nodeName},
 		"status": object{
-			"addresses":       []object{{"type": "InternalIP", "address": nodeAddress}},
-			"daemonEndpoints": object{"kubeletEndpoint": object{"Port": logsPort}},
-			"conditions":      []object{{"type": "Ready", "status": "True"}},
+			"addresses":  []object{{"type": "InternalIP", "address": nodeAddress}},
+			"conditions": []object{{"type": "Ready", "status": "True"}},
 		},
 	}, nil)
 }
 
-// clear waits until all pods have ended, and removes their volumes and logs.
+// clear waits until all pods have ended.
 func (k *kubelet) clear() error {
 	for until := time.Now().Add(startTimeout); time.Now().Before(until); time.Sleep(stepInterval) {
 		isIdle := true
@@ -69,7 +63,7 @@ func (k *kubelet) clear() error {
 			isIdle = false
 		}
 		if isIdle {
-			return os.RemoveAll(k.directory)
+			return nil
 		}
 	}
 	return errors.New("pods do not end")
@@ -138,27 +132,20 @@ func (w *podWorker) address() string {
 }
 
 func (w *podWorker) start() (err error) {
+	if w.pod.Spec.Containers[0].Image != "echo" {
+		return errors.New("other images than echo need a real node")
+	}
 	if w.sandbox == nil {
 		if w.sandbox, err = newSandbox(); err != nil {
 			return err
 		}
 	}
-	command, err := w.containerCommand()
-	if err != nil {
-		return err
-	}
-	output, err := openLog(w.logPath(w.pod.Metadata.Namespace, w.pod.Metadata.Name))
-	if err != nil {
-		return err
-	}
-	command.Stdout, command.Stderr = output, output
+	command := &exec.Cmd{Path: ownPath(), Args: []string{"echo"}, Env: []string{"HOSTNAME=" + w.pod.Metadata.Name}}
 	return w.sandbox.do(func() error {
-		if w.process, err = startProcess(command, ""); err != nil {
-			return errors.Join(err, output.Close())
+		if w.process, err = startProcess(command, ""); err == nil {
+			w.starts++
 		}
-		w.starts++
-		go func(ended chan struct{}) { <-ended; output.Close() }(w.process.ended)
-		return nil
+		return err
 	})
 }
 
@@ -191,13 +178,7 @@ func (w *podWorker) passes(probe *probe) bool {
 		w.message = "only httpGet and tcpSocket probes are supported"
 		return false
 	}
-	port := target.Port
-	for _, declared := range w.pod.Spec.Containers[0].Ports {
-		if declared.Name == port {
-			port = declared.ContainerPort
-		}
-	}
-	address := net.JoinHostPort(cmp.Or(target.Host, w.address()), fmt.Sprint(port))
+	address := net.JoinHostPort(cmp.Or(target.Host, w.address()), fmt.Sprint(target.Port))
 	if probe.TCPSocket != nil {
 		connection, err := net.DialTimeout("tcp", address, probeTimeout)
 		return err == nil && connection.Close() == nil

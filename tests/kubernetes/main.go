@@ -1,5 +1,5 @@
 // test-cluster runs a Kubernetes cluster for tests, in network and process namespaces of its own. The control plane
-// is real. Stand-ins do the work of the scheduler, the kubelet, kube-proxy, a load balancer and the cluster's DNS.
+// is real. So is the node, if it is given images. Otherwise stand-ins do its work, which start sooner.
 package main
 
 import (
@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"runtime"
 	"syscall"
+	"time"
 )
 
 const usage = `usage: test-cluster run COMMAND...   runs the command in the network of a new cluster
@@ -21,8 +23,11 @@ const usage = `usage: test-cluster run COMMAND...   runs the command in the netw
 
 KUBERNETES_BIN    the directory of etcd, etcdctl, kube-apiserver, kube-controller-manager, kubectl and helm
 GATEWAY_API_CRDS  the directory of the CRDs to install
-TROOP_BIN         the program of pods with the image troop
-ECHO_BASIC_BIN    the program of pods with the image echo-basic`
+
+For a real node, with containerd, ctr, runc and iptables on the PATH:
+NODE_IMAGES       a directory with its images, as *.tar
+CNI_BIN           the directory of the CNI plugins
+COREDNS           that program`
 
 // Other threads enter the networks of pods. The first one must stay, because it stands for the process.
 func init() { runtime.LockOSThread() }
@@ -42,7 +47,10 @@ func dispatch(arguments []string) error {
 	switch name := filepath.Base(arguments[0]); {
 	case name == "echo":
 		return serveEcho()
+	case name == "pause":
+		time.Sleep(math.MaxInt64)
 	case name == "coredns":
+		// For the conformance suite, which would have the real one forward to public servers.
 		return serveNames(":53", func(string) ([]string, bool) { return nil, true })
 	case len(arguments) > 2 && arguments[1] == "run":
 		return withCluster(func(pid int, directory string) error { return runInside(pid, directory, arguments[2:]) })
@@ -54,14 +62,12 @@ func dispatch(arguments []string) error {
 		})
 	case len(arguments) == 3 && arguments[1] == "init":
 		return runCluster(arguments[2])
-	case len(arguments) == 3 && arguments[1] == "container":
-		return enterContainer(arguments[2])
 	}
 	return errors.New(usage)
 }
 
 // withCluster starts the first process of the cluster. When that one is killed, the kernel ends all others.
-func withCluster(use func(pid int, directory string) error) error {
+func withCluster(use func(pid int, directory string) error) (err error) {
 	if os.Getenv("KUBERNETES_BIN") == "" || os.Getenv("GATEWAY_API_CRDS") == "" {
 		return errors.New(usage)
 	}
@@ -73,11 +79,17 @@ func withCluster(use func(pid int, directory string) error) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 
-	first := exec.Command(ownPath(), "init", directory)
+	first, namespaces := exec.Command(ownPath(), "init", directory), uintptr(syscall.CLONE_NEWNET|syscall.CLONE_NEWPID)
+	if hasRealNode() {
+		// The shell waits until it is in its cgroups, and stays to reap what containerd leaves.
+		first = exec.Command("sh", append([]string{"-c", `read -r _ && unshare --cgroup "$@"; exit`, "sh"}, first.Args...)...)
+		namespaces |= syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC
+	}
 	first.Stderr = os.Stderr
-	first.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID,
-		Pdeathsig:  syscall.SIGKILL,
+	first.SysProcAttr = &syscall.SysProcAttr{Cloneflags: namespaces, Pdeathsig: syscall.SIGKILL}
+	input, err := first.StdinPipe()
+	if err != nil {
+		return err
 	}
 	output, err := first.StdoutPipe()
 	if err != nil {
@@ -86,8 +98,20 @@ func withCluster(use func(pid int, directory string) error) error {
 	if err := first.Start(); err != nil {
 		return fmt.Errorf("cannot make namespaces, which needs root: %w", err)
 	}
-	defer first.Wait()
-	defer first.Process.Kill()
+	groups := cgroups{name: filepath.Base(directory)}
+	defer func() {
+		_ = first.Process.Kill()
+		_ = first.Wait()
+		if left := groups.remove(); left != nil {
+			err = errors.Join(err, left)
+		}
+	}()
+	if hasRealNode() {
+		if err := groups.createFor(first.Process.Pid); err != nil {
+			return fmt.Errorf("cannot make cgroups: %w", err)
+		}
+		fmt.Fprintln(input)
+	}
 
 	done := make(chan error, 1)
 	go func() {
@@ -123,6 +147,11 @@ func runInside(pid int, directory string, arguments []string) error {
 
 // runCluster is the first process of the cluster. It prints a line when everything is ready.
 func runCluster(directory string) error {
+	if hasRealNode() {
+		if err := mountNode(files(directory)); err != nil {
+			return err
+		}
+	}
 	if err := setUpNetwork(); err != nil {
 		return err
 	}
@@ -130,18 +159,19 @@ func runCluster(directory string) error {
 	if err != nil {
 		return err
 	}
-	kubelet, err := startKubelet(plane.api, directory)
+	failures := make(chan error)
+	services := startServices(plane.api)
+	standIn := &kubelet{api: plane.api}
+	if hasRealNode() {
+		err = startNode(plane, failures)
+	} else {
+		go func() { failures <- serveNames(nameServer+":53", services.lookUp) }()
+		err = errors.Join(standIn.start(), plane.markFresh())
+	}
 	if err != nil {
 		return err
 	}
-	services := startServices(plane.api)
-	if err := plane.markFresh(); err != nil {
-		return err
-	}
-	failures := make(chan error)
-	go func() { failures <- serveNames(nameServer+":53", services.lookUp) }()
-	go func() { failures <- kubelet.serveLogs(plane.files) }()
-	if err := serveControl(plane, kubelet); err != nil {
+	if err := serveControl(plane, standIn); err != nil {
 		return err
 	}
 	fmt.Println("ready")

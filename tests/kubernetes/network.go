@@ -18,6 +18,8 @@ const (
 	serviceRange = "10.96.0.0/16"
 	apiService   = "10.96.0.1"
 	nameServer   = "10.96.0.10"
+	// Of a real node.
+	podRange = "10.246.0.0/16"
 	// For servers that a test runs itself. EndpointSlices refuse loopback addresses.
 	hostRange     = "10.245.0.0/16"
 	balancerRange = "192.0.2.0/24"

@@ -23,11 +23,8 @@ func (r resource) path(plural, name string) string {
 type pod struct {
 	resource
 	Spec struct {
-		NodeName, Hostname, ServiceAccountName, RestartPolicy string
-		AutomountServiceAccountToken                          *bool
-		SecurityContext                                       securityContext
-		Containers, InitContainers                            []container
-		Volumes                                               []volume
+		NodeName, RestartPolicy string
+		Containers              []container
 	}
 	Status struct {
 		PodIP, Message string
@@ -36,59 +33,14 @@ type pod struct {
 }
 
 type container struct {
-	Name, Image   string
-	Command, Args []string
-	Env           []variable
-	EnvFrom       []struct {
-		Prefix                  string
-		SecretRef, ConfigMapRef *reference
-	}
-	Ports []struct {
-		Name          string
-		ContainerPort int
-	}
-	VolumeMounts []struct {
-		Name, MountPath, SubPath string
-		ReadOnly                 bool
-	}
-	ReadinessProbe  *probe
-	SecurityContext securityContext
+	Name, Image    string
+	ReadinessProbe *probe
 }
-
-type securityContext struct {
-	RunAsUser, RunAsGroup  *int
-	ReadOnlyRootFilesystem bool
-}
-
-type variable struct {
-	Name, Value string
-	ValueFrom   *struct {
-		FieldRef                      *struct{ FieldPath string }
-		SecretKeyRef, ConfigMapKeyRef *reference
-	}
-}
-
-// A reference names a Secret or a ConfigMap, or keys in one.
-type reference struct {
-	Name, SecretName, Key string
-	Optional              bool
-	Items                 []struct{ Key, Path string }
-}
-
-type volume struct {
-	Name string
-	volumeSource
-	Projected             *struct{ Sources []volumeSource }
-	PersistentVolumeClaim *struct{ ClaimName string }
-	EmptyDir              *struct{}
-}
-
-type volumeSource struct{ Secret, ConfigMap *reference }
 
 type probe struct {
 	HTTPGet, TCPSocket *struct {
 		Host, Path string
-		// A number or a name.
+		// A name is accepted, and never passes.
 		Port any
 	}
 	PeriodSeconds, FailureThreshold int

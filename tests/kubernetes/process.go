@@ -55,8 +55,13 @@ func (p *process) waitUntil(check func() error) error {
 			return nil
 		}
 		if !p.isRunning() || time.Now().After(until) {
-			output, _ := os.ReadFile(p.logPath)
-			return fmt.Errorf("%s is not ready: %w\n%s", p.command.Path, err, output[max(0, len(output)-4000):])
+			return p.failure(err)
 		}
 	}
+}
+
+// failure adds the end of the log.
+func (p *process) failure(err error) error {
+	output, _ := os.ReadFile(p.logPath)
+	return fmt.Errorf("%s is not ready: %w\n%s", p.command.Path, err, output[max(0, len(output)-4000):])
 }

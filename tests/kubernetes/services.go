@@ -1,4 +1,5 @@
 // The stand-in for kube-proxy and a cloud's load balancers: the addresses of Services lead to their ready endpoints.
+// Beside a real node it only assigns the addresses of load balancers.
 
 package main
 
@@ -40,7 +41,9 @@ func startServices(api *client) *services {
 		for range changed {
 			all := s.services.list()
 			s.assignAddresses(all)
-			s.forward(all)
+			if !hasRealNode() {
+				s.forward(all)
+			}
 			if s.report(all) != nil {
 				time.AfterFunc(time.Second, func() { notify(changed) })
 			}

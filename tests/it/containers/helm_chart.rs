@@ -86,14 +86,12 @@ impl Pod {
             network: &self.network,
             name,
             image: image(),
-            aliases: Vec::new(),
             environment: self.environment.iter().map(own).collect(),
             mounts: vec![
                 (self.prefix.path(), "/kong_prefix/"),
                 (self.tmp.path(), "/tmp"),
                 (self.dbless.path(), "/kong_dbless/"),
             ],
-            entrypoint: None,
         }
     }
 

@@ -4,7 +4,7 @@
 use std::{
     fs,
     net::{IpAddr, SocketAddr},
-    os::unix::fs::{PermissionsExt, chown},
+    os::unix::fs::PermissionsExt,
     path::Path,
 };
 use tempfile::TempDir;
@@ -73,13 +73,9 @@ pub(super) struct PodContainer<'a> {
     pub(super) network: &'a Network,
     pub(super) name: &'a str,
     pub(super) image: &'a str,
-    /// Names in addition to its own.
-    pub(super) aliases: Vec<String>,
     pub(super) environment: Vec<(String, String)>,
     /// Directories of this machine, and their paths in the container.
     pub(super) mounts: Vec<(&'a Path, &'a str)>,
-    /// In place of the image's entrypoint.
-    pub(super) entrypoint: Option<String>,
 }
 
 impl PodContainer<'_> {
@@ -102,17 +98,11 @@ impl PodContainer<'_> {
         run.arg(format!("--user={USER}:{USER}"));
         run.args(["--name", &self.network.container(self.name)]);
         run.args(["--hostname", self.name, "--network", &self.network.name]);
-        for alias in &self.aliases {
-            run.args(["--network-alias", alias]);
-        }
         for (name, value) in &self.environment {
             run.arg("--env").arg(format!("{name}={value}"));
         }
         for (directory, path) in &self.mounts {
             run.arg("--volume").arg(format!("{}:{path}", directory.display()));
-        }
-        if let Some(entrypoint) = &self.entrypoint {
-            run.args(["--entrypoint", entrypoint]);
         }
         run.args(options).arg(self.image).args(arguments);
         finish_within(run, TIMEOUT)
@@ -121,18 +111,8 @@ impl PodContainer<'_> {
 
 /// A new volume of type `emptyDir`.
 pub(super) fn empty_dir() -> TempDir {
-    directory(0o777, 0)
-}
-
-/// A new persistent volume, for a pod whose `fsGroup` is this one.
-pub(super) fn persistent_volume(group: u32) -> TempDir {
-    directory(0o2775, group)
-}
-
-fn directory(mode: u32, group: u32) -> TempDir {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    chown(directory.path(), Some(0), Some(group)).expect("these tests run as root");
-    let mode = fs::Permissions::from_mode(mode);
+    let mode = fs::Permissions::from_mode(0o777);
     fs::set_permissions(directory.path(), mode).expect("our own directory");
     directory
 }

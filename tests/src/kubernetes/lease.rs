@@ -7,20 +7,17 @@ use crate::wire::{self, Request};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::{
     env,
-    fs::{self, File},
+    fs::File,
     io::{BufRead as _, BufReader},
     net::{Ipv4Addr, SocketAddr, SocketAddrV4},
     os::fd::AsFd as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{Mutex, MutexGuard, PoisonError},
-    thread,
 };
 
 /// Plain HTTP to the API server, and the commands below `/test/`.
 pub const CONTROL: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 6080));
-/// Log lines of each pod that a failing test prints.
-const LAST_LINES: usize = 30;
 
 static SHARED: Mutex<Option<TestCluster>> = Mutex::new(None);
 
@@ -48,27 +45,10 @@ impl Lease {
     pub fn directory(&self) -> &Path {
         &self.directory
     }
-
-    #[allow(
-        clippy::print_stderr,
-        reason = "the test runner shows it with the test that failed"
-    )]
-    fn print_logs_of_pods(&self) {
-        let logs = fs::read_dir(self.directory.join("node/logs"));
-        for log in logs.into_iter().flatten().flatten() {
-            let text = fs::read_to_string(log.path()).unwrap_or_default();
-            let lines: Vec<&str> = text.lines().collect();
-            let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
-            eprintln!("---- pod {}:\n{}", log.file_name().display(), last.join("\n"));
-        }
-    }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if thread::panicking() {
-            self.print_logs_of_pods();
-        }
         let reset = wire::send(CONTROL, &Request::new("POST", "/test/reset"));
         enter(&self.former_network);
         // The test has changed what the cluster started with. The next one gets a new cluster.
@@ -96,7 +76,6 @@ impl TestCluster {
         let program = env::var_os("TEST_CLUSTER").expect("TEST_CLUSTER is set, as by `./ci test --all`");
         let mut process = Command::new(program)
             .arg("serve")
-            .env("TROOP_BIN", crate::program::program())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
