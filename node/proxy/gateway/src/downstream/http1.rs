@@ -40,7 +40,7 @@ pub(crate) async fn serve_connection(client: Rc<Client>, stream: ClientIo) {
             Err(reason) => break reason,
         }
     };
-    Box::pin(close(connection, reason)).await;
+    close(connection, reason).await;
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Copies bytes both ways: for WebSockets and for TCP sessions.
+//! Copies bytes both ways: for WebSockets and for TCP sessions. A tunnel holds only the bytes that a side did not accept.
 //!
 //! Either side may be quiet for as long as the service's read timeout. If one side closes its half, the other
 //! half is closed too. If one breaks, the other still gets all that it had sent.
@@ -12,43 +12,35 @@ use crate::{
     },
     timer::{ConnectionState, ConnectionTimer},
 };
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use std::{
     cell::Cell,
-    future::{Future, poll_fn},
-    io,
-    pin::{Pin, pin},
+    future::poll_fn,
+    mem::MaybeUninit,
+    pin::Pin,
+    rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, copy_bidirectional};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use troop_balancer::ActiveRequest;
 
-/// Counts the bytes read; each read extends the deadline, unless the bytes are dropped.
-///
-/// The copying ends with the first error and drops what it has not written yet. So it learns of one only when
-/// nothing is left to deliver.
-struct TimedStream<'a, S> {
-    stream: S,
-    /// Received before the tunnel started.
-    early: Bytes,
-    timer: &'a ConnectionTimer,
-    idle_timeout: Duration,
-    read_bytes: &'a Cell<u64>,
-    own: &'a Side,
-    other: &'a Side,
-}
+/// One TLS record, or one frame of HTTP/2.
+const READ_BYTES: usize = 16 * 1024;
 
-/// What both directions know of one side.
-#[derive(Default)]
-struct Side {
+struct Side<'a, S> {
+    stream: S,
+    /// What it sent and the other side has not accepted yet. Nothing more is read until then.
+    backlog: Bytes,
+    read_bytes: &'a Cell<u64>,
+    needs_flush: bool,
     /// Reading from it or writing to it failed. What it sent before is still delivered; what the other side sends is
     /// dropped.
-    is_broken: Cell<bool>,
+    is_broken: bool,
     /// It sends nothing more.
-    has_ended: Cell<bool>,
+    has_ended: bool,
     /// The other side got all that it sent, or is broken.
-    is_delivered: Cell<bool>,
+    is_delivered: bool,
 }
 
 /// What the sides sent before the tunnel started.
@@ -94,14 +86,14 @@ impl Tunnel {
 /// Returns when both sides have closed or both are quiet for too long. `early` is what the client has sent
 /// already.
 pub(crate) async fn run<S: AsyncRead + AsyncWrite + Unpin>(
-    client: &Client,
+    client: Rc<Client>,
     stream: S,
     early: Bytes,
     tunnel: Tunnel,
 ) {
     client.tunnel_started();
     let exchange = TunneledExchange {
-        client,
+        client: &client,
         exchange_log: tunnel.exchange_log,
         _active_request: tunnel.active_request,
         read_bytes: TunnelBytes::default(),
@@ -122,7 +114,8 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     // It is over and is logged now.
     drop((exchange, tunnel.share));
     if let Some(mut stream) = still_sending {
-        linger(&client.worker, &mut stream).await;
+        // Boxed, so that an open tunnel has no room for its timers.
+        Box::pin(linger(&client.worker, &mut stream)).await;
     }
 }
 
@@ -141,114 +134,100 @@ where
     F: AsyncRead + AsyncWrite + Unpin,
 {
     timer.wait(ConnectionState::Response, idle_timeout);
-    let (client_side, upstream_side) = (Side::default(), Side::default());
-    let mut downstream = TimedStream {
-        stream: downstream,
-        early: early.from_client,
-        timer,
-        idle_timeout,
-        read_bytes: &read_bytes.from_client,
-        own: &client_side,
-        other: &upstream_side,
-    };
-    let mut upstream = TimedStream {
-        stream: upstream,
-        early: early.from_upstream,
-        timer,
-        idle_timeout,
-        read_bytes: &read_bytes.from_upstream,
-        own: &upstream_side,
-        other: &client_side,
-    };
-    {
-        let mut passing = pin!(copy_bidirectional(&mut upstream, &mut downstream));
-        poll_fn(|cx| {
-            timer.register_waker(cx);
-            match passing.as_mut().poll(cx) {
-                Poll::Ready(_) => Poll::Ready(()),
-                Poll::Pending if timer.is_tunnel_over() => Poll::Ready(()),
-                Poll::Pending => Poll::Pending,
-            }
-        })
-        .await;
-    }
-    let may_be_sending = !client_side.has_ended.get() && !client_side.is_broken.get();
+    let mut client = Side::new(downstream, early.from_client, &read_bytes.from_client);
+    let mut upstream = Side::new(upstream, early.from_upstream, &read_bytes.from_upstream);
+    poll_fn(|cx| {
+        timer.register_waker(cx);
+        let extend = || timer.extend(idle_timeout);
+        let is_downloaded = upstream.poll_copy(&mut client, extend, cx).is_ready();
+        let is_uploaded = client.poll_copy(&mut upstream, extend, cx).is_ready();
+        let is_over =
+            (is_downloaded && (is_uploaded || upstream.is_broken)) || (is_uploaded && client.is_broken);
+        if is_over || timer.is_tunnel_over() {
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    })
+    .await;
+    let may_be_sending = !client.has_ended && !client.is_broken;
     // A client that got nothing loses nothing, and learns at once that nobody takes what it sends.
-    let has_bytes_to_read = upstream_side.is_delivered.get() && read_bytes.from_upstream.get() > 0;
-    (upstream_side.is_broken.get() && may_be_sending && has_bytes_to_read).then_some(downstream.stream)
+    let has_bytes_to_read = upstream.is_delivered && read_bytes.from_upstream.get() > 0;
+    (upstream.is_broken && may_be_sending && has_bytes_to_read).then_some(client.stream)
 }
 
-impl<S> TimedStream<'_, S> {
-    fn record_read(&self, count: usize) {
-        self.read_bytes.set(self.read_bytes.get() + count as u64);
-        if !self.other.is_broken.get() {
-            self.timer.extend(self.idle_timeout);
+impl<'a, S: AsyncRead + AsyncWrite + Unpin> Side<'a, S> {
+    fn new(stream: S, early: Bytes, read_bytes: &'a Cell<u64>) -> Self {
+        read_bytes.set(read_bytes.get() + early.len() as u64);
+        Side {
+            stream,
+            backlog: early,
+            read_bytes,
+            needs_flush: false,
+            is_broken: false,
+            has_ended: false,
+            is_delivered: false,
         }
     }
 
-    /// An error if this side has nothing left to deliver.
-    fn break_off(&self, error: io::Error) -> io::Result<()> {
-        self.own.is_broken.set(true);
-        if self.own.is_delivered.get() {
-            return Err(error);
+    /// Ready when all is delivered, with the end of the stream. Each read extends the deadline, unless its bytes are
+    /// dropped.
+    fn poll_copy<T: AsyncRead + AsyncWrite + Unpin>(
+        &mut self,
+        to: &mut Side<'_, T>,
+        extend_deadline: impl Fn(),
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        ready!(to.poll_write_all(&mut self.backlog, cx));
+        // An empty part still keeps its buffer.
+        self.backlog = Bytes::new();
+        let mut buffer = [MaybeUninit::<u8>::uninit(); READ_BYTES];
+        while !self.has_ended {
+            if to.is_broken && to.is_delivered {
+                // The tunnel is over.
+                return Poll::Pending;
+            }
+            let mut input = ReadBuf::uninit(&mut buffer);
+            let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut input) else {
+                ready!(to.poll_flush(cx));
+                return Poll::Pending;
+            };
+            let mut data = input.filled();
+            self.is_broken |= read.is_err();
+            self.has_ended = data.is_empty();
+            self.read_bytes.set(self.read_bytes.get() + data.len() as u64);
+            if !to.is_broken {
+                extend_deadline();
+            }
+            if to.poll_write_all(&mut data, cx).is_pending() {
+                self.backlog = Bytes::copy_from_slice(data);
+                return Poll::Pending;
+            }
         }
-        Ok(())
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for TimedStream<'_, S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        if !this.early.is_empty() {
-            let count = this.early.len().min(buf.remaining());
-            buf.put_slice(&this.early.split_to(count));
-            this.record_read(count);
-            return Poll::Ready(Ok(()));
+        ready!(to.poll_flush(cx));
+        if !self.is_delivered && !to.is_broken {
+            to.is_broken = ready!(Pin::new(&mut to.stream).poll_shutdown(cx)).is_err();
         }
-        let before = buf.filled().len();
-        if ready!(Pin::new(&mut this.stream).poll_read(cx, buf)).is_err() {
-            this.own.is_broken.set(true);
-        }
-        let count = buf.filled().len() - before;
-        if count == 0 {
-            this.own.has_ended.set(true);
-        }
-        this.record_read(count);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<'_, S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        if this.own.is_broken.get() {
-            return Poll::Ready(Ok(buf.len()));
-        }
-        let written = ready!(Pin::new(&mut this.stream).poll_write(cx, buf));
-        Poll::Ready(written.or_else(|error| this.break_off(error).map(|()| buf.len())))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        if this.own.is_broken.get() {
-            return Poll::Ready(Ok(()));
-        }
-        let flushed = ready!(Pin::new(&mut this.stream).poll_flush(cx));
-        Poll::Ready(flushed.or_else(|error| this.break_off(error)))
+        self.is_delivered = true;
+        Poll::Ready(())
     }
 
-    /// Follows the last byte of the other side.
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        if !this.own.is_broken.get() && ready!(Pin::new(&mut this.stream).poll_shutdown(cx)).is_err() {
-            this.own.is_broken.set(true);
+    fn poll_write_all(&mut self, data: &mut impl Buf, cx: &mut Context<'_>) -> Poll<()> {
+        while data.has_remaining() && !self.is_broken {
+            match ready!(Pin::new(&mut self.stream).poll_write(cx, data.chunk())) {
+                Ok(0) | Err(_) => self.is_broken = true,
+                Ok(count) => data.advance(count),
+            }
+            self.needs_flush = true;
         }
-        this.other.is_delivered.set(true);
-        Poll::Ready(if this.other.is_broken.get() {
-            Err(io::ErrorKind::ConnectionReset.into())
-        } else {
-            Ok(())
-        })
+        Poll::Ready(())
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.needs_flush && !self.is_broken {
+            self.is_broken = ready!(Pin::new(&mut self.stream).poll_flush(cx)).is_err();
+            self.needs_flush = false;
+        }
+        Poll::Ready(())
     }
 }
 
@@ -256,6 +235,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<'_, S> {
 mod tests {
     use super::*;
     use crate::timer::Timers;
+    use std::{io, pin::pin};
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
     /// More than one piece of the copying, so that writing may fail before the end is read.
@@ -345,6 +325,31 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[tokio::test]
+    async fn an_idle_tunnel_keeps_no_buffer_of_its_handshake() {
+        let timer = Timers::new().register();
+        let read_bytes = TunnelBytes::default();
+        let buffer = Bytes::from(vec![0; 1024]);
+        let mut used = buffer.clone();
+        used.advance(1024);
+        let early = EarlyBytes {
+            from_client: buffer.slice(..5),
+            from_upstream: used,
+        };
+        let timeout = Duration::from_secs(60);
+        let ((downstream, _client), (upstream, _backend)) = (duplex(64), duplex(64));
+        let mut copying = pin!(copy_both_ways(
+            &timer,
+            downstream,
+            upstream,
+            timeout,
+            early,
+            &read_bytes
+        ));
+        assert!(futures_util::poll!(&mut copying).is_pending());
+        assert!(buffer.is_unique());
     }
 
     #[tokio::test]

@@ -42,7 +42,7 @@ impl WebSocketUpgrade {
         };
         tokio::task::spawn_local(async move {
             match self.0.await {
-                Ok(upgraded) => tunnel::run(&stream, TokioIo::new(upgraded), Bytes::new(), tunnel).await,
+                Ok(upgraded) => tunnel::run(stream, TokioIo::new(upgraded), Bytes::new(), tunnel).await,
                 Err(_) => tunnel.give_up(&stream),
             }
             drop(guard);

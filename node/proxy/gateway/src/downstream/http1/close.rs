@@ -19,25 +19,31 @@ use crate::{
         response_headers::{AfterResponse, ResponseOrigin, add_gateway_headers, into_parts},
     },
 };
+use futures_util::future::LocalBoxFuture;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::io::AsyncWriteExt;
 
 /// How long a client may take to read the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn close(connection: Rc<Http1Connection>, reason: CloseReason) {
+/// Each kind of end has a future of its own size, because a tunnel keeps it for long.
+pub(super) fn close(connection: Rc<Http1Connection>, reason: CloseReason) -> LocalBoxFuture<'static, ()> {
     let client = Rc::clone(connection.client());
     let has_unread_body = connection.has_unread_body();
     // Nothing else holds the connection: the bodies that did were dropped with their exchange.
-    let Some(mut io) = Rc::into_inner(connection).map(Http1Connection::into_io) else {
-        return;
+    let Some(io) = Rc::into_inner(connection).map(Http1Connection::into_io) else {
+        return Box::pin(async {});
     };
     if let Some(tunnel) = client.tunnel.take() {
         if let CloseReason::Done = reason {
-            return tunnel::run(&client, io.stream, io.input.freeze(), tunnel).await;
+            return Box::pin(tunnel::run(client, io.stream, io.input.freeze(), tunnel));
         }
         tunnel.give_up(&client);
     }
+    Box::pin(shut_down(client, io, reason, has_unread_body))
+}
+
+async fn shut_down(client: Rc<Client>, mut io: Http1Io, reason: CloseReason, has_unread_body: bool) {
     let error = match reason {
         CloseReason::Stalled | CloseReason::Aborted => return io.stream.reset_on_drop(),
         CloseReason::Gone => return,
