@@ -280,7 +280,7 @@ impl IdleConnections {
             Duration::ZERO => idle_max,
             own_timeout => own_timeout.min(idle_max),
         };
-        connection.shrink();
+        connection.shrink(now_ms);
         let mut list = self.list.borrow_mut();
         if list.len() >= self.options.pool_size {
             list.remove(0);

@@ -1,8 +1,11 @@
 //! One HTTP/1.1 connection to a backend, with its read and write buffers.
+//!
+//! A busy connection keeps them. One that waits within a body (an event stream), or is seldom used (long polling), has none.
 
 use crate::upstream::io::UpstreamIo;
 use bytes::{Buf, Bytes, BytesMut};
 use std::{
+    cell::RefCell,
     future::Future,
     io,
     pin::{Pin, pin},
@@ -19,6 +22,19 @@ const READ_BUFFER_MAX_BYTES: usize = 64 * 1024;
 
 /// Bodies up to this size are copied behind the head, to leave in one system call.
 const INLINE_MAX_BYTES: usize = 16 * 1024;
+
+/// First size of the write buffer: most heads.
+const WRITE_BUFFER_MIN_BYTES: usize = 1024;
+
+/// With so much time between two responses, getting buffers again costs nothing that matters.
+const SELDOM_MS: u64 = 1_000;
+
+/// Spare read buffers of a worker. A connection mostly returns its buffer before the next one takes it.
+const SPARE_MAX: usize = 8;
+
+thread_local! {
+    static SPARE: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
+}
 
 /// How to check an idle connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +62,8 @@ pub(crate) struct UpstreamConnection {
     pub request_sent: bool,
     /// Some of what was queued has not left yet.
     has_unsent: bool,
+    /// When its last response ended.
+    used_ms: u64,
 }
 
 impl UpstreamConnection {
@@ -54,19 +72,21 @@ impl UpstreamConnection {
             stream,
             read_buffer: BytesMut::new(),
             read_size: READ_BUFFER_MIN_BYTES,
-            write_buffer: Vec::with_capacity(1024),
+            write_buffer: Vec::new(),
             written: 0,
             large_chunk: Bytes::new(),
             large_chunk_end: b"",
             requests: 0,
             request_sent: false,
             has_unsent: false,
+            used_ms: 0,
         }
     }
 
     /// Starts a new request. The caller writes its head into the returned buffer.
     pub fn begin_request(&mut self) -> &mut Vec<u8> {
         self.write_buffer.clear();
+        self.write_buffer.reserve(WRITE_BUFFER_MIN_BYTES);
         self.written = 0;
         self.large_chunk = Bytes::new();
         self.large_chunk_end = b"";
@@ -151,6 +171,45 @@ impl UpstreamConnection {
     /// Reads more; 0 is the end of the stream.
     #[inline(always)]
     pub fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.read_buffer.capacity() == 0 {
+            return self.poll_fill_or_release(cx);
+        }
+        self.poll_read(cx)
+    }
+
+    /// Like [`poll_fill`](Self::poll_fill), but keeps no empty buffer while it waits.
+    #[inline(never)]
+    pub fn poll_fill_or_release(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // One that was used to its last byte has no capacity either.
+        if self.read_buffer.capacity() == 0 && !self.read_buffer.try_reclaim(self.read_size) {
+            let spare = SPARE.try_with(|spare| spare.borrow_mut().pop());
+            self.read_buffer = spare.ok().flatten().unwrap_or_default();
+        }
+        let read = self.poll_read(cx);
+        if read.is_pending() {
+            self.release_empty_buffers();
+        }
+        read
+    }
+
+    fn release_empty_buffers(&mut self) {
+        if self.write_buffer.is_empty() {
+            self.write_buffer = Vec::new();
+        }
+        if self.read_buffer.is_empty() {
+            let buffer = std::mem::take(&mut self.read_buffer);
+            // At the end of the thread there is no place to keep it.
+            let _ = SPARE.try_with(|spare| {
+                let mut spare = spare.borrow_mut();
+                if spare.len() < SPARE_MAX {
+                    spare.push(buffer);
+                }
+            });
+        }
+    }
+
+    #[inline(always)]
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.read_buffer.reserve(self.read_size);
         let room = self.read_buffer.capacity() - self.read_buffer.len();
         let read = pin!(self.stream.read_buf(&mut self.read_buffer));
@@ -173,8 +232,11 @@ impl UpstreamConnection {
             || (check == LivenessCheck::Thorough && self.stream.has_event())
     }
 
-    /// Releases large buffers of an idle connection.
-    pub fn shrink(&mut self) {
+    /// Releases large buffers of an idle connection, and all of one that is seldom used.
+    pub fn shrink(&mut self, now_ms: u64) {
+        if now_ms >= std::mem::replace(&mut self.used_ms, now_ms) + SELDOM_MS {
+            self.release_empty_buffers();
+        }
         self.read_size = READ_BUFFER_MIN_BYTES;
         if self.read_buffer.capacity() > READ_BUFFER_MIN_BYTES {
             self.read_buffer = BytesMut::new();

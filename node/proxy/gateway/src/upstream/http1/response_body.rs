@@ -232,7 +232,7 @@ impl Http1ResponseBody {
             if matches!(self.remaining, Remaining::Nothing(_)) {
                 return Poll::Ready(Ok(None));
             }
-            let count = ready!(connection.poll_fill(cx)).map_err(ResponseBodyError::Broken)?;
+            let count = ready!(connection.poll_fill_or_release(cx)).map_err(ResponseBodyError::Broken)?;
             if count == 0 {
                 return Poll::Ready(match self.remaining {
                     Remaining::UntilClose => {
@@ -371,6 +371,39 @@ mod tests {
             timeouts,
             Timers::new().register(),
         )
+    }
+
+    #[tokio::test]
+    async fn no_read_buffer_is_kept_between_events() {
+        let (connection, mut backend, _) = partly_sent_request().await;
+        let pool = Http1Pool::new(KeepaliveOptions::default());
+        let mut body = response_body(connection, &pool, Framing::Chunked);
+        for _ in 0..2 {
+            backend.write_all(b"2\r\nok\r\n").expect("a gateway");
+            let event = poll_fn(|cx| body.poll_chunk(cx)).await;
+            assert_eq!(event.expect("an event").expect("data"), "ok");
+            assert!(
+                body.poll_chunk(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
+            );
+            let connection = body.connection.as_ref().expect("a connection");
+            assert_eq!(connection.read_buffer.capacity(), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_is_seldom_used_waits_without_a_read_buffer() {
+        let (mut connection, _backend, _) = partly_sent_request().await;
+        connection.read_buffer.reserve(1);
+        for (now_ms, keeps) in [(900, true), (1_800, true), (30_000, false)] {
+            connection.shrink(now_ms);
+            assert!(
+                connection
+                    .poll_fill(&mut Context::from_waker(Waker::noop()))
+                    .is_pending()
+            );
+            assert_eq!(connection.read_buffer.capacity() > 0, keeps, "{now_ms}");
+        }
     }
 
     #[tokio::test]
