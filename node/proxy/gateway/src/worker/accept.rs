@@ -215,9 +215,10 @@ async fn handshake(
             return Box::pin(tcp::serve(worker, stream, source, listener, inbound, number)).await;
         }
     }
-    let Some((stream, tls_session)) =
-        accept_tls(&worker, stream, source.address.into(), tls, None, number).await
-    else {
+    let address = source.address.into();
+    // Boxed, so that the connection does not keep the memory of its handshake.
+    let accepting = Box::pin(accept_tls(&worker, stream, address, tls, None, number));
+    let Some((stream, tls_session)) = accepting.await else {
         return;
     };
     let http2 = tls_session.http2;

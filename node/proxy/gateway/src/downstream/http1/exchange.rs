@@ -1,14 +1,14 @@
 //! One request with its response.
 //!
-//! This takes some kilobytes of memory. An idle connection does not hold them, and a worker uses them again for
-//! the next request instead of allocating and freeing them.
+//! This takes some kilobytes of memory. Neither an idle connection nor a response body that has to wait holds them, and
+//! a worker uses them again for the next request instead of allocating and freeing them.
 
 use crate::{
     downstream::http1::{
         close_reason::CloseReason, connection::Http1Connection, request::ParsedRequest,
-        response::send_response,
+        response::ResponseSender,
     },
-    proxy::{self, response_headers::AfterResponse},
+    proxy::{self, response_body::ResponseBody, response_headers::AfterResponse},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -16,7 +16,7 @@ use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
     rc::Rc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 /// Spare places of a worker: as many as it has requests at once under high load.
@@ -29,8 +29,22 @@ thread_local! {
 type ExchangeResult = Result<AfterResponse, CloseReason>;
 
 pub(super) struct Exchange {
-    /// `None` at the end.
+    /// Until the response has begun.
     place: Option<Place>,
+    rest: Option<Box<PendingBody>>,
+}
+
+/// All that is kept of an exchange while its response body waits for the upstream or the client.
+struct PendingBody {
+    body: ResponseBody,
+    sender: ResponseSender,
+    connection: Rc<Http1Connection>,
+}
+
+enum Outcome {
+    Ended(ExchangeResult),
+    /// It has been polled, so the task will be woken.
+    Pending(Box<PendingBody>),
 }
 
 /// The memory of one exchange after the other.
@@ -43,7 +57,7 @@ struct Place {
 #[derive(Default)]
 struct Slot {
     request: Cell<Option<(Rc<Http1Connection>, ParsedRequest)>>,
-    result: Cell<Option<ExchangeResult>>,
+    result: Cell<Option<Outcome>>,
 }
 
 impl Exchange {
@@ -51,7 +65,20 @@ impl Exchange {
         let spare = SPARE.try_with(|spare| spare.borrow_mut().pop()).ok().flatten();
         let place = spare.unwrap_or_else(Place::new);
         place.slot.request.set(Some((Rc::clone(connection), request)));
-        Exchange { place: Some(place) }
+        Exchange {
+            place: Some(place),
+            rest: None,
+        }
+    }
+
+    #[inline(never)]
+    fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<ExchangeResult> {
+        let Some(rest) = self.rest.as_deref_mut() else {
+            return Poll::Pending;
+        };
+        let result = ready!(rest.sender.poll(&rest.connection, &mut rest.body, cx));
+        self.rest = None;
+        Poll::Ready(result)
     }
 }
 
@@ -60,7 +87,7 @@ impl Future for Exchange {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<ExchangeResult> {
         let Some(place) = &mut self.place else {
-            return Poll::Pending;
+            return self.poll_rest(cx);
         };
         // Always pending: in the end it waits for another request.
         let _ = place.exchanges.as_mut().poll(cx);
@@ -70,7 +97,13 @@ impl Future for Exchange {
         if let Some(place) = self.place.take() {
             place.keep();
         }
-        Poll::Ready(result)
+        match result {
+            Outcome::Ended(result) => Poll::Ready(result),
+            Outcome::Pending(rest) => {
+                self.rest = Some(rest);
+                Poll::Pending
+            }
+        }
     }
 }
 
@@ -105,20 +138,33 @@ async fn serve_requests(slot: Rc<Slot>) -> Infallible {
     }
 }
 
-async fn exchange(connection: &Rc<Http1Connection>, request: ParsedRequest) -> ExchangeResult {
-    let mut response = None;
-    {
-        let body = connection.start_body(&request);
-        let mut serving = pin!(proxy::serve(connection.client(), request.head, body));
-        poll_fn(|cx| match serving.as_mut().poll(cx) {
-            Poll::Ready(ready) => {
-                response = Some(ready);
-                Poll::Ready(Ok(()))
-            }
-            Poll::Pending => connection.poll_while_waiting(cx).map(Err),
+async fn exchange(connection: &Rc<Http1Connection>, request: ParsedRequest) -> Outcome {
+    let body = connection.start_body(&request);
+    let mut serving = pin!(proxy::serve(connection.client(), request.head, body));
+    poll_fn(|cx| {
+        let Poll::Ready(mut response) = serving.as_mut().poll(cx) else {
+            let reason = ready!(connection.poll_while_waiting(cx));
+            return Poll::Ready(Outcome::Ended(Err(reason)));
+        };
+        let mut sender = ResponseSender::start(connection, &mut response);
+        Poll::Ready(match sender.poll(connection, &mut response.body, cx) {
+            Poll::Ready(result) => Outcome::Ended(result),
+            Poll::Pending => Outcome::Pending(Box::new(PendingBody {
+                body: response.body,
+                sender,
+                connection: Rc::clone(connection),
+            })),
         })
-        .await?;
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_event_stream_holds_no_memory_for_requests() {
+        assert!(size_of::<PendingBody>() <= 512, "{}", size_of::<PendingBody>());
     }
-    let response = response.as_mut().expect("invariant: set when it was ready");
-    send_response(connection, response).await
 }

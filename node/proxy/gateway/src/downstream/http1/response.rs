@@ -13,10 +13,7 @@ use crate::{
     upstream::http1::response_head::Framing,
 };
 use http::StatusCode;
-use std::{
-    future::poll_fn,
-    task::{Context, Poll, ready},
-};
+use std::task::{Context, Poll, ready};
 
 /// Up to this size, copying costs less than a vector of buffers.
 const COPY_MAX_BYTES: usize = 4 * 1024;
@@ -24,44 +21,8 @@ const COPY_MAX_BYTES: usize = 4 * 1024;
 /// So much is collected before it is written.
 const COLLECTED_MAX_BYTES: usize = 16 * 1024;
 
-pub(super) async fn send_response(
-    connection: &Http1Connection,
-    response: &mut ClientResponse,
-) -> Result<AfterResponse, CloseReason> {
-    start(connection, response);
-    if response.framing == Framing::Exactly(0) {
-        response.body.end_empty();
-    }
-    let mut sender = BodySender {
-        connection,
-        headers: &response.headers,
-        body: &mut response.body,
-        is_chunked: response.framing == Framing::Chunked,
-        left: match response.framing {
-            Framing::Empty | Framing::Tunnel => 0,
-            Framing::Exactly(length) => length,
-            Framing::Chunked | Framing::UntilClose => u64::MAX,
-        },
-        chunk_left: 0,
-        is_broken: false,
-        is_last: response.after == AfterResponse::Close,
-    };
-    poll_fn(|cx| match sender.poll(cx) {
-        Poll::Ready(sent) => Poll::Ready(sent),
-        Poll::Pending => sender.poll_timeout(),
-    })
-    .await?;
-    if !sender.is_broken {
-        return Ok(response.after);
-    }
-    Err(match response.framing {
-        Framing::UntilClose => CloseReason::Aborted,
-        _ => CloseReason::Done,
-    })
-}
-
 /// Writes the head into the output.
-fn start(connection: &Http1Connection, response: &mut ClientResponse) {
+fn queue_head(connection: &Http1Connection, response: &mut ClientResponse) {
     set_framing(&mut response.headers, response.status, response.framing);
     connection.cancel_continue();
     let mut io = connection.io();
@@ -120,10 +81,12 @@ pub(crate) fn write_head(out: &mut Vec<u8>, status: StatusCode, reason: &[u8], h
     out.extend_from_slice(b"\r\n");
 }
 
-struct BodySender<'a> {
-    connection: &'a Http1Connection,
-    headers: &'a HeaderTable,
-    body: &'a mut ResponseBody,
+/// How far a response has been sent.
+pub(super) struct ResponseSender {
+    /// The headers, if they announce trailers.
+    announcing: Option<HeaderTable>,
+    after: AfterResponse,
+    is_until_close: bool,
     is_chunked: bool,
     /// How much of the body is still to come, at most.
     left: u64,
@@ -135,106 +98,154 @@ struct BodySender<'a> {
     is_last: bool,
 }
 
-impl BodySender<'_> {
+impl ResponseSender {
+    /// Afterwards only the body of `response` is needed.
+    #[inline]
+    pub fn start(connection: &Http1Connection, response: &mut ClientResponse) -> Self {
+        queue_head(connection, response);
+        if response.framing == Framing::Exactly(0) {
+            response.body.end_empty();
+        }
+        let is_chunked = response.framing == Framing::Chunked;
+        let announces_trailers = is_chunked && response.headers.contains(KnownHeader::Trailer);
+        ResponseSender {
+            announcing: announces_trailers.then(|| response.headers.clone()),
+            after: response.after,
+            is_until_close: response.framing == Framing::UntilClose,
+            is_chunked,
+            left: match response.framing {
+                Framing::Empty | Framing::Tunnel => 0,
+                Framing::Exactly(length) => length,
+                Framing::Chunked | Framing::UntilClose => u64::MAX,
+            },
+            chunk_left: 0,
+            is_broken: false,
+            is_last: response.after == AfterResponse::Close,
+        }
+    }
+
+    pub fn poll(
+        &mut self,
+        connection: &Http1Connection,
+        body: &mut ResponseBody,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<AfterResponse, CloseReason>> {
+        Poll::Ready(match self.poll_body(connection, body, cx)? {
+            Poll::Ready(()) if !self.is_broken => Ok(self.after),
+            Poll::Ready(()) if self.is_until_close => Err(CloseReason::Aborted),
+            Poll::Ready(()) => Err(CloseReason::Done),
+            Poll::Pending if is_stalled(connection) => Err(CloseReason::Stalled),
+            Poll::Pending => return Poll::Pending,
+        })
+    }
+
     /// Sends the output and the body behind it.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
+    fn poll_body(
+        &mut self,
+        connection: &Http1Connection,
+        body: &mut ResponseBody,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), CloseReason>> {
         while self.left > 0 {
-            match self.body.poll_data(cx) {
-                Poll::Ready(Some(Ok(count))) => ready!(self.poll_send(count, cx))?,
+            match body.poll_data(cx) {
+                Poll::Ready(Some(Ok(count))) => ready!(self.poll_send(connection, body, count, cx))?,
                 Poll::Ready(Some(Err(error))) => {
                     // The client gets what came before, and sees that the rest is missing.
-                    self.body.start_last_write(&error);
+                    body.start_last_write(&error);
                     self.left = 0;
                     self.is_broken = true;
                 }
-                Poll::Ready(None) => self.end(),
+                Poll::Ready(None) => self.end(connection, body),
                 Poll::Pending => {
-                    if self.connection.has_client_left(cx) {
+                    if connection.has_client_left(cx) {
                         return Poll::Ready(Err(CloseReason::Gone));
                     }
-                    return match self.poll_flush(cx) {
-                        Poll::Ready(Err(reason)) => Poll::Ready(Err(reason)),
-                        _ => Poll::Pending,
-                    };
+                    ready!(poll_flush(connection, cx))?;
+                    return Poll::Pending;
                 }
             }
         }
         // A body that broke off must not seem complete to a client that reads until the end.
         if self.is_last && !self.is_broken {
             self.is_last = false;
-            let mut io = self.connection.io();
+            let mut io = connection.io();
             if io.has_output() {
-                io.write_last(self.connection.client());
+                io.write_last(connection.client());
             }
         }
-        ready!(self.poll_flush(cx))?;
-        self.connection.io().release_output();
-        Poll::Ready(Ok(()))
+        poll_flush(connection, cx)
     }
 
     /// Sends `count` bytes of data, or some of them.
-    fn poll_send(&mut self, count: usize, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
-        let mut io = self.connection.io();
+    fn poll_send(
+        &mut self,
+        connection: &Http1Connection,
+        body: &mut ResponseBody,
+        count: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), CloseReason>> {
+        let mut io = connection.io();
         let out = io.output();
         if self.chunk_left == 0 {
             if self.is_chunked {
                 write_size(out, count);
             }
             if count <= COPY_MAX_BYTES && out.len() + count <= COLLECTED_MAX_BYTES {
-                out.extend_from_slice(self.body.data());
+                out.extend_from_slice(body.data());
                 if self.is_chunked {
                     out.extend_from_slice(b"\r\n");
                 }
                 drop(io);
-                self.consume(count);
+                self.consume(body, count);
                 return Poll::Ready(Ok(()));
             }
             self.chunk_left = count;
         }
-        let data = &self.body.data()[..self.chunk_left];
-        let written = ready!(io.poll_write(self.connection.client(), data, cx));
+        let data = &body.data()[..self.chunk_left];
+        let written = ready!(io.poll_write(connection.client(), data, cx));
         let written = written.map_err(|_| CloseReason::Gone)?;
         self.chunk_left -= written;
         if self.is_chunked && self.chunk_left == 0 {
             io.output().extend_from_slice(b"\r\n");
         }
         drop(io);
-        self.consume(written);
+        self.consume(body, written);
         Poll::Ready(Ok(()))
     }
 
-    fn consume(&mut self, count: usize) {
-        self.body.consume(count);
+    fn consume(&mut self, body: &mut ResponseBody, count: usize) {
+        body.consume(count);
         self.left = self.left.saturating_sub(count as u64);
     }
 
-    fn end(&mut self) {
+    fn end(&mut self, connection: &Http1Connection, body: &mut ResponseBody) {
         self.left = 0;
         if !self.is_chunked {
             return;
         }
         // RFC 9110 §6.5.1: a client gets the trailers that the head announces. It announces some only to clients
         // that sent `TE: trailers`.
-        let mut trailers = self.body.take_trailers();
-        if let Some(trailers) = &mut trailers {
-            trailers.retain_announced(self.headers.all("trailer"));
+        let mut trailers = body.take_trailers().filter(|_| self.announcing.is_some());
+        if let (Some(trailers), Some(headers)) = (&mut trailers, &self.announcing) {
+            trailers.retain_announced(headers.all("trailer"));
         }
-        write_end(self.connection.io().output(), trailers.as_deref());
+        write_end(connection.io().output(), trailers.as_deref());
     }
+}
 
-    fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
-        let flushed = self.connection.io().poll_flush(self.connection.client(), cx);
-        flushed.map_err(|_| CloseReason::Gone)
-    }
+/// Writes all output, and returns its buffer.
+#[inline]
+fn poll_flush(connection: &Http1Connection, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
+    let mut io = connection.io();
+    ready!(io.poll_flush(connection.client(), cx)).map_err(|_| CloseReason::Gone)?;
+    io.release_output();
+    Poll::Ready(Ok(()))
+}
 
-    /// The body checks the time of the upstream, this the time of the client.
-    fn poll_timeout(&self) -> Poll<Result<(), CloseReason>> {
-        let timer = &self.connection.client().timer;
-        if timer.is_stalled() || (timer.state() == ConnectionState::Response && timer.is_overdue()) {
-            return Poll::Ready(Err(CloseReason::Stalled));
-        }
-        Poll::Pending
-    }
+/// The body checks the time of the upstream, this the time of the client.
+fn is_stalled(connection: &Http1Connection) -> bool {
+    let timer = &connection.client().timer;
+    timer.is_stalled() || (timer.state() == ConnectionState::Response && timer.is_overdue())
 }
 
 #[cfg(test)]
