@@ -61,6 +61,10 @@ pub enum Subject {
     Compression(RoundsArgs),
     /// Memory of idle client connections
     Connections(ConnectionsArgs),
+    /// Memory of idle WebSockets, event streams and HTTP/2 connections
+    Idle,
+    /// Instructions and system calls of a request over HTTP/2, compared with HAProxy
+    Http2,
     /// Writes, reads and the loss of the leader, compared with etcd. The variable ETCD names its program
     Etcd(EtcdArgs),
     /// Three nodes: a fourth one that receives a large snapshot, and the writes meanwhile

@@ -99,7 +99,9 @@ fn total(dump: &str) -> Result<u64> {
         line.strip_prefix("totals:")
             .or_else(|| line.strip_prefix("summary:"))
     });
-    let number = line.context("the dump has no total")?.trim();
+    // Other events may follow the instructions.
+    let number = line.and_then(|line| line.split_whitespace().next());
+    let number = number.context("the dump has no total")?;
     number
         .parse()
         .with_context(|| format!("{number:?} is not a total"))

@@ -6,8 +6,8 @@ use crate::{
     args::{CompareArgs, Subject},
     cache, churn, compression, connections, distance, document, edges, etcd,
     figure::Report,
-    growth, handshakes, hashing, instructions, kubernetes, large_inputs, memory, plugins, proxy, snapshot,
-    workers, writes,
+    growth, handshakes, hashing, http2, idle, instructions, kubernetes, large_inputs, memory, plugins, proxy,
+    snapshot, workers, writes,
 };
 use anyhow::Result;
 use std::path::Path;
@@ -49,6 +49,8 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
         Subject::Connections(args) => part(report, "connections", |report| {
             connections::measure(troop, *args, report)
         }),
+        Subject::Idle => part(report, "idle", |report| idle::measure(troop, report)),
+        Subject::Http2 => part(report, "HTTP/2", |report| http2::measure(troop, report)),
         Subject::Etcd(args) => part(report, "etcd", |report| etcd::measure(troop, args, report)),
         Subject::Snapshot(args) => part(report, "snapshot", |report| {
             snapshot::measure(troop, *args, report)
@@ -73,6 +75,8 @@ fn everything(troop: &Path, args: &CompareArgs, report: &mut Report) {
         Subject::Compression(args.proxy.rounds),
         Subject::Churn(args.churn),
         Subject::Connections(args.connections),
+        Subject::Idle,
+        Subject::Http2,
         Subject::Memory(args.memory),
         Subject::Writes(args.writes),
         Subject::Distance(args.distance.clone()),

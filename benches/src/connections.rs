@@ -76,7 +76,7 @@ fn is_alive(stream: &TcpStream) -> bool {
 
 /// The possible number of connections with the limit of open files. The node inherits the limit and reserves
 /// half of it for upstream connections.
-fn affordable(wanted: usize) -> Result<usize> {
+pub fn affordable(wanted: usize) -> Result<usize> {
     let given = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: given.maximum,

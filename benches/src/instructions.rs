@@ -155,7 +155,7 @@ fn tell_where(dump: &Dump, requests: usize, file_name: &str) -> Result<()> {
     Ok(())
 }
 
-fn once_and_twice(
+pub fn once_and_twice(
     callgrind: &mut Callgrind,
     pid: u32,
     proxy: SocketAddr,
