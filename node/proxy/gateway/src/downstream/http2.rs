@@ -83,10 +83,14 @@ impl Drop for ConnectionHold {
     }
 }
 
-pub(crate) async fn serve_connection(mut client: Client, stream: ClientIo) {
+/// Not `async`: the future would keep room for `client`.
+pub(crate) fn serve_connection(mut client: Client, stream: ClientIo) -> impl Future<Output = ()> {
     let flushed = Rc::new(FlushTracker::default());
     client.flushed = Some(Rc::clone(&flushed));
-    let client = Rc::new(client);
+    serve(Rc::new(client), stream, flushed)
+}
+
+async fn serve(client: Rc<Client>, stream: ClientIo, flushed: Rc<FlushTracker>) {
     let connection = Rc::new(Http2Connection {
         client: Rc::clone(&client),
         open: Cell::new(0),

@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::{Buf, Bytes, BytesMut};
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     io::{self, IoSlice},
     pin::Pin,
     rc::Rc,
@@ -22,6 +22,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const GATHERED_MAX_BYTES: usize = 32 << 10;
 /// Larger writes are parts of large bodies, which fill their packets anyway.
 const SMALL_WRITE_MAX_BYTES: usize = 12 << 10;
+
+thread_local! {
+    /// One buffer serves all connections of a worker whose sockets accept what was gathered.
+    static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
+}
 
 /// The codec has one, and the task that polls the codec a clone.
 #[derive(Clone)]
@@ -58,7 +63,7 @@ impl Http2Io {
             ready!(socket.poll_flush(cx))?;
             socket.owes_flush = false;
             // An idle connection keeps no buffer.
-            socket.gathered = BytesMut::new();
+            SPARE.set(Some(std::mem::take(&mut socket.gathered)));
         }
         Poll::Ready(Ok(()))
     }
@@ -91,6 +96,9 @@ impl Http2Socket {
     }
 
     fn gather(&mut self, bytes: &[u8]) {
+        if !self.owes_flush {
+            self.gathered = SPARE.take().unwrap_or_default();
+        }
         if self.gathered.is_empty() {
             self.gathered.reserve(GATHERED_MAX_BYTES);
         }
