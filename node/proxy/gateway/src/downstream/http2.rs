@@ -8,6 +8,7 @@ use crate::{
     downstream::{client_io::ClientIo, http2_io::Http2Io, websocket_over_http2},
     http::{
         client_request::ClientRequest,
+        known_header::KnownHeader,
         optional_body::OptionalBody,
         request_body::{ClientConnection, RequestBody},
     },
@@ -183,8 +184,8 @@ impl Http2Connection {
             .map(|websocket| (websocket, ConnectionHold::new(self)));
         // The codec's head is freed at once, so the next request finds its memory in the processor's cache.
         let (parts, body) = request.into_parts();
-        let expects_continue = parts.headers.contains_key(header::EXPECT);
         let head = ClientRequest::from_http2(&parts);
+        let expects_continue = head.headers.contains(KnownHeader::Expect);
         // On the heap: the codec moves this future several times, and it has some kilobytes.
         boxed(|| async move {
             let client: Rc<dyn ClientConnection> = Rc::clone(&stream) as _;
@@ -264,6 +265,9 @@ fn for_http2(mut response: ClientResponse) -> Response<ResponseBody> {
 /// RFC 9113 §8.2.3: a client may send each cookie in a field of its own; origins behind HTTP/1.1 expect one.
 fn join_cookies(request: &mut Request<Incoming>) {
     let headers = request.headers_mut();
+    if headers.len() == headers.keys_len() {
+        return;
+    }
     let mut cookies = headers.get_all(header::COOKIE).iter();
     let (Some(_), Some(_)) = (cookies.next(), cookies.next()) else {
         return;

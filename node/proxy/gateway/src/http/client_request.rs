@@ -98,17 +98,14 @@ impl ClientRequest {
     }
 
     fn from_target_parts(method: Method, version: Version, target: &TargetParts<'_>) -> Self {
-        let (headers, target_length) = if target.host.is_empty() {
-            (HeaderTable::with_start(target.rest.as_bytes()), target.rest.len())
-        } else {
-            // RFC 9112 §3.2.2: a URL may end with its host.
-            let slash = if target.rest.starts_with('/') { "" } else { "/" };
-            let start = [target.host, slash, target.rest].concat();
-            (
-                HeaderTable::with_start(start.as_bytes()),
-                start.len() - target.host.len(),
-            )
-        };
+        // RFC 9112 §3.2.2: a URL may end with its host.
+        let lacks_slash = !target.host.is_empty() && !target.rest.starts_with('/');
+        let mut headers = HeaderTable::with_start(target.host.as_bytes());
+        if lacks_slash {
+            headers.extend_start(b"/");
+        }
+        headers.extend_start(target.rest.as_bytes());
+        let target_length = usize::from(lacks_slash) + target.rest.len();
         ClientRequest {
             method,
             version,

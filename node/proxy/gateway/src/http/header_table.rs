@@ -156,6 +156,11 @@ impl HeaderTable {
         table
     }
 
+    /// Appends to that text, before there are lines.
+    pub fn extend_start(&mut self, text: &[u8]) {
+        self.bytes.extend_from_slice(text);
+    }
+
     /// The first `length` bytes of the text that the table was created with.
     pub fn start(&self, length: usize) -> &[u8] {
         &self.bytes[..length]
