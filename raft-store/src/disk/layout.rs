@@ -5,6 +5,7 @@
 //! RocksDB's own locks are per database and would come too late.
 
 use crate::failpoints::{Failpoint, Timing, hit};
+use rocksdb::{ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,
@@ -212,6 +213,15 @@ pub(crate) fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) 
 pub(super) fn bound_own_log(options: &mut rocksdb::Options) {
     options.set_max_log_file_size(1 << 20);
     options.set_keep_log_file_num(4);
+}
+
+/// Adds the column family that every database has, and that stays empty here. RocksDB preallocates a write-ahead log
+/// as large as the largest write buffer, and this family's would have 64 MiB.
+pub(super) fn with_default_family(mut families: Vec<ColumnFamilyDescriptor>) -> Vec<ColumnFamilyDescriptor> {
+    let mut options = rocksdb::Options::default();
+    options.set_write_buffer_size(1 << 20);
+    families.push(ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options));
+    families
 }
 
 /// Converts an error of RocksDB. Corruption becomes [`DiskError::Damaged`], whose message says what to do.

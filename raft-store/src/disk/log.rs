@@ -332,9 +332,8 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         options.set_write_buffer_size(buffer);
         ColumnFamilyDescriptor::new(name, options)
     };
-    [(LOG, LOG_BUFFER_BYTES), (META, META_BUFFER_BYTES)]
-        .map(describe)
-        .into()
+    let used = [(LOG, LOG_BUFFER_BYTES), (META, META_BUFFER_BYTES)];
+    layout::with_default_family(used.map(describe).into())
 }
 
 fn index_of(key: &[u8]) -> u64 {

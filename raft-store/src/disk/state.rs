@@ -6,7 +6,7 @@
 //! directory is removed with the last reference.
 
 use super::{
-    layout::{DiskError, Layout, bound_own_log, database, file},
+    layout::{DiskError, Layout, bound_own_log, database, file, with_default_family},
     snapshot::SnapshotDir,
     watchdog::Watchdog,
 };
@@ -477,7 +477,7 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
         ColumnFamilyDescriptor::new(name_of(table), options)
     };
-    Table::ALL.map(describe).into()
+    with_default_family(Table::ALL.map(describe).into())
 }
 
 fn name_of(table: Table) -> &'static str {

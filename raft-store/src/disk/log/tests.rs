@@ -3,6 +3,7 @@
 use super::*;
 use crate::types::{CommittedLeaderId, Packed, Payload};
 use futures_util::TryStreamExt;
+use std::{fs, os::unix::fs::MetadataExt};
 use tempfile::TempDir;
 
 fn log_id(term: u64, index: u64) -> LogId {
@@ -92,4 +93,14 @@ async fn a_large_transaction_is_not_held_in_memory_before_it_is_applied() {
     assert_eq!(ahead[1].payload, Payload::Normal(Packed(Bytes::new())));
     reader.fill_in(&mut ahead[1]).unwrap();
     assert_eq!(ahead[1].payload, whole[1].payload);
+}
+
+#[test]
+fn the_first_write_preallocates_about_one_buffer() {
+    let (log, _dir) = open();
+    log.begin_after(log_id(1, 0)).unwrap();
+    let files = fs::read_dir(&log.path).unwrap().flatten();
+    let files = files.filter_map(|file| file.metadata().ok());
+    let bytes: u64 = files.map(|file| file.blocks() * 512).sum();
+    assert!(bytes < 2 * LOG_BUFFER_BYTES as u64, "{bytes}");
 }
