@@ -12,7 +12,7 @@ use futures_util::{
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    time::{Interval, MissedTickBehavior, interval, timeout},
+    time::{Instant, Interval, interval, timeout},
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use troop_proto::peer::{self as wire, edges_server, follow_reply, follow_request};
@@ -23,6 +23,8 @@ use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 /// How often an edge learns whether there is a quorum: several times within the time that a leader is trusted
 /// without a message.
 pub(crate) const STATUS_INTERVAL: Duration = Duration::from_millis(400);
+/// Statuses are sent at multiples of this time, so that an idle node does not wake for each of its edges.
+const STATUS_STEP: Duration = Duration::from_millis(100);
 /// Longest wait for the first message of a stream.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest a call waits for edges; callers with more time call again.
@@ -34,6 +36,7 @@ pub struct EdgeService {
     cluster: Arc<Cluster>,
     cluster_check: Arc<dyn ClusterCheck>,
     snapshots: Arc<Semaphore>,
+    started: Instant,
 }
 
 impl EdgeService {
@@ -45,6 +48,7 @@ impl EdgeService {
             cluster,
             cluster_check,
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+            started: Instant::now(),
         })
         .max_encoding_message_size(MESSAGE_MAX_BYTES)
     }
@@ -147,8 +151,6 @@ impl edges_server::Edges for EdgeService {
         let mut awaited = self.cluster.edges.awaited();
         // Somebody may wait already.
         awaited.mark_changed();
-        let mut status_due = interval(STATUS_INTERVAL);
-        status_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let following = Following {
             lease: Lease {
                 cluster: Arc::clone(&self.cluster),
@@ -160,7 +162,8 @@ impl edges_server::Edges for EdgeService {
             requests,
             follower,
             awaited,
-            status_due,
+            status_due: interval(STATUS_INTERVAL),
+            steps_from: self.started,
         };
         let replies = stream::unfold(Some(following), move |following| async move {
             let mut following = following?;
@@ -214,6 +217,12 @@ fn refusal(error: &FeedError) -> Status {
     }
 }
 
+/// The last step within [`STATUS_INTERVAL`] from now.
+fn next_status(steps_from: Instant, now: Instant) -> Instant {
+    let past_step = (now - steps_from).as_nanos() % STATUS_STEP.as_nanos();
+    now + STATUS_INTERVAL.saturating_sub(Duration::from_nanos(past_step as u64))
+}
+
 /// The reports of an edge count until its stream ends.
 struct Lease {
     cluster: Arc<Cluster>,
@@ -237,6 +246,8 @@ struct Following {
     follower: Follower,
     awaited: watch::Receiver<u64>,
     status_due: Interval,
+    /// The same for all streams.
+    steps_from: Instant,
 }
 
 impl Following {
@@ -259,6 +270,7 @@ impl Following {
                     Some(_) => return Err(Status::invalid_argument("a later message has no reports")),
                 },
                 _ = self.status_due.tick() => {
+                    self.status_due.reset_at(next_status(self.steps_from, Instant::now()));
                     // What was true when the stream was opened may have changed.
                     self.cluster_check.authenticate(&self.connection)?;
                     let raft = cluster.store.status();
@@ -287,5 +299,17 @@ impl Following {
                 },
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statuses_are_due_together_and_within_their_interval() {
+        let start = Instant::now();
+        let next = |ms| (next_status(start, start + Duration::from_millis(ms)) - start).as_millis();
+        assert_eq!([0, 1, 99, 100, 401].map(next), [400, 400, 400, 500, 800]);
     }
 }
