@@ -1,5 +1,5 @@
 //! One member with more and more edges: the time from the response to a write until the last edge serves it, and the CPU
-//! time of the idle leader. With more members, the edges would follow those and spare the leader.
+//! time of the idle leader and of a write. With more members, the edges would follow those and spare the leader.
 
 use crate::{
     admin::Connection,
@@ -31,6 +31,8 @@ const WRITING_MAX: Duration = Duration::from_secs(6);
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests without a pause would take a core from the edges.
 const POLL_PAUSE: Duration = Duration::from_millis(1);
+/// No edge is started with less free space: far more than an edge takes, and than a leader needs to accept writes.
+const FREE_MIN_BYTES: u64 = 4 << 30;
 
 /// They are killed at the end: hundreds of clean stops, one after the other, take a minute.
 struct Edges(Vec<Node>);
@@ -60,6 +62,11 @@ pub fn measure(troop: &Path, args: &EdgesArgs, report: &mut Report) -> Result<()
     for &wanted in &args.counts {
         let before = edges.0.len();
         while edges.0.len() < wanted && started.elapsed().as_secs() < args.seconds {
+            let disk = rustix::fs::statvfs(dir.path())?;
+            if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_MIN_BYTES {
+                program::progress(&format!("the disk has no room for {wanted} edges"));
+                break;
+            }
             let start = |attempt: u8| {
                 Node::join_as_edge(
                     &setup,
@@ -79,7 +86,11 @@ pub fn measure(troop: &Path, args: &EdgesArgs, report: &mut Report) -> Result<()
             costs.push((edges.0.len(), measure_count(&leader, &edges.0, report)?));
         }
     }
-    ensure!(!costs.is_empty(), "no edge was started within --seconds");
+    ensure!(
+        !costs.is_empty(),
+        "no edge was started: --seconds are over, or the disk has less than {} GiB free",
+        FREE_MIN_BYTES >> 30
+    );
     if let [(few, first), .., (many, last)] = costs[..] {
         for (what, ratio) in [
             ("time to the last edge", last.0 / first.0),
@@ -90,7 +101,7 @@ pub fn measure(troop: &Path, args: &EdgesArgs, report: &mut Report) -> Result<()
                 ratio * few as f64 / many as f64,
                 "times",
                 "edges_growth_ratio",
-                format!("1 is linear; {many} of {most} edges were started in time"),
+                format!("1 is linear; {many} of {most} edges fit the time and the disk"),
             );
         }
     }
@@ -100,15 +111,14 @@ pub fn measure(troop: &Path, args: &EdgesArgs, report: &mut Report) -> Result<()
 /// Returns the milliseconds to the last edge, and the leader's percent of a core.
 fn measure_count(leader: &Node, edges: &[Node], report: &mut Report) -> Result<(f64, f64)> {
     let count = edges.len();
-    let of_edges = || -> Result<Duration> { edges.iter().map(|edge| edge.program.cpu_clock()).sum() };
     thread::sleep(SETTLE_TIME);
-    let (edges_before, before, since) = (of_edges()?, leader.program.cpu_clock()?, Instant::now());
+    let (edges_before, before, since) = (cpu_clock_of(edges)?, leader.program.cpu_clock()?, Instant::now());
     thread::sleep(IDLE_TIME);
     let percent = |used: Duration| 100.0 * used.as_secs_f64() / since.elapsed().as_secs_f64();
     let idle = percent(leader.program.cpu_clock()? - before);
     let note = format!(
         "the edges together take {:.0} %",
-        percent(of_edges()? - edges_before)
+        percent(cpu_clock_of(edges)? - edges_before)
     );
     report.time(
         format!("idle leader with {count} edges"),
@@ -117,18 +127,33 @@ fn measure_count(leader: &Node, edges: &[Node], report: &mut Report) -> Result<(
         "",
         note,
     );
+    Ok((measure_writes(leader, edges, report)?, idle))
+}
 
+fn cpu_clock_of(edges: &[Node]) -> Result<Duration> {
+    edges.iter().map(|edge| edge.program.cpu_clock()).sum()
+}
+
+/// Returns the milliseconds from the response to the last edge.
+fn measure_writes(leader: &Node, edges: &[Node], report: &mut Report) -> Result<f64> {
+    let count = edges.len();
     let proxies = edges.iter().map(|edge| Connection::open(edge.proxy));
     let mut proxies = proxies.collect::<Result<Vec<_>>>()?;
     // The first round opens the connections to the origin.
     until_served(&mut proxies, "/bench")?;
     let asking = until_served(&mut proxies, "/bench")?;
     let (mut admin, mut times, since) = (leader.admin()?, Vec::new(), Instant::now());
+    let mut from_request = Vec::new();
+    let (edges_before, before) = (cpu_clock_of(edges)?, leader.program.cpu_clock()?);
     while times.len() < WRITES && since.elapsed() < WRITING_MAX {
         let path = format!("/edges-{count}-{}/", times.len());
+        let sent = Instant::now();
         admin.post("/services/bench/routes", &json!({"paths": [path]}))?;
         times.push(until_served(&mut proxies, &path)?);
+        from_request.push(sent.elapsed());
     }
+    let of_leader = leader.program.cpu_clock()? - before;
+    let of_edge = (cpu_clock_of(edges)? - edges_before).div_f64(count as f64);
     let times = Spread::of_millis(times);
     let note = format!(
         "slowest of {}: {:.1} ms; a request to each edge alone takes {asking:.1?}",
@@ -142,7 +167,31 @@ fn measure_count(leader: &Node, edges: &[Node], report: &mut Report) -> Result<(
         "",
         note,
     );
-    Ok((times.median(), idle))
+    let from_request = Spread::of_millis(from_request);
+    report.time(
+        format!("write sent to served by the last of {count} edges, p50"),
+        from_request.median(),
+        "ms",
+        "",
+        from_request.quartiles(),
+    );
+    for (who, used, note) in [
+        ("the leader", of_leader, "includes its idle work"),
+        (
+            "an edge",
+            of_edge,
+            "includes its idle work and the requests for the route",
+        ),
+    ] {
+        report.time(
+            format!("CPU time of {who} per write with {count} edges"),
+            used.as_secs_f64() * 1e3 / times.count() as f64,
+            "ms",
+            "",
+            note,
+        );
+    }
+    Ok(times.median())
 }
 
 /// Asks one edge after the other until it has the route.
