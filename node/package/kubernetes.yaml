@@ -80,6 +80,8 @@ spec:
         - name: troop
           image: localhost/troop
           command: [troop, start]
+          resources:
+            requests: { cpu: 250m }
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
