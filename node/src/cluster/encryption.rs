@@ -27,8 +27,10 @@ pub fn start(
         writer: Writer::new(Arc::clone(&store), format!("node {}", cluster.node_id())),
     });
     let rewriter = Rewriter::new(node, Arc::clone(&store), Arc::clone(&keys));
-    let leading = Arc::clone(&rewriter).lead();
-    tasks.spawn("encryption", shutdown.clone().run_until_stopped(leading));
+    if !cluster.is_edge() {
+        let leading = Arc::clone(&rewriter).lead();
+        tasks.spawn("encryption", shutdown.clone().run_until_stopped(leading));
+    }
     (rewriter, EncryptedStore::new(store, keys))
 }
 

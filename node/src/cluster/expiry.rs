@@ -19,8 +19,11 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 /// Who made these changes, in the history.
 const ACTOR: &str = "troop";
 
-/// Runs until Raft stops.
+/// Runs until Raft stops. Returns at once on an edge, which never leads.
 pub async fn remove_expired(cluster: Arc<Cluster>, store: Arc<dyn Store>, catalog: CurrentCatalog) {
+    if cluster.is_edge() {
+        return;
+    }
     let client: u128 = uuid::Uuid::new_v4().as_u128();
     let mut deleted = 0;
     for sequence in 0.. {

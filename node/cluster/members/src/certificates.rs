@@ -7,6 +7,7 @@
 use crate::{
     authority::{Authority, AuthorityError, NodeKey},
     authority_records::{self, Authorities, Replacement},
+    beat,
     cluster::{CALL_TIMEOUT, Cluster, within},
     data_dir::DataDirError,
     feature_levels::{LEVEL_CHANGED, SECOND_LEVEL},
@@ -105,7 +106,7 @@ impl Cluster {
                 );
             }
             last_error = error;
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            beat::wait(CHECK_INTERVAL).await;
         }
     }
 

@@ -25,6 +25,7 @@ mod announce;
 pub mod authority;
 pub mod authority_records;
 pub mod backup_duty;
+mod beat;
 pub mod bootstrap;
 mod callers;
 mod catch_up;

@@ -3,7 +3,7 @@
 //! A node without a leader checks whether it was removed.
 
 use crate::{
-    absent_edges,
+    absent_edges, beat,
     cluster::Cluster,
     dead_nodes::DeadNodes,
     exclusion, former_members,
@@ -25,7 +25,9 @@ use troop_store::read;
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// It must stay caught up for this long: long enough to tell a node that keeps up from one that does so only
+/// The same on an edge while it knows a leader. It wakes so often anyway, for [`state_log`].
+const EDGE_INTERVAL: Duration = Duration::from_millis(200);
+/// A learner must stay caught up for this long: long enough to tell a node that keeps up from one that does so only
 /// for a moment.
 const CAUGHT_UP_FOR: Duration = Duration::from_millis(300);
 /// A learner is told why it gets no vote after this time. Until then it may just not be measured yet.
@@ -75,12 +77,20 @@ async fn maintain(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
         dead_nodes: DeadNodes::new(dead_node_timeout),
         silent_since: HashMap::new(),
     };
+    let mut is_led_edge = false;
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        if is_led_edge {
+            // The longer pause counts as time without a leader, so a removal is found no later.
+            maintenance.no_leader_since = Some(Instant::now());
+            beat::wait(EDGE_INTERVAL).await;
+        } else {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
         let status = maintenance.cluster.store.status();
         if status.stopped.is_some() || maintenance.cluster.has_departed() {
             return;
         }
+        is_led_edge = maintenance.cluster.is_edge() && status.leader.is_some();
         match status.leader {
             Some(leader) if leader == maintenance.cluster.node_id() => {
                 maintenance.lead(status.last_log_index).await;

@@ -19,10 +19,10 @@ const ENTRIES_PER_CHECK: usize = 8;
 
 const NOT_LIMITED: &str = "the history cannot be limited";
 
-/// Runs until Raft stops.
+/// Runs until Raft stops. Returns at once on an edge, which never leads.
 pub async fn run(cluster: Arc<Cluster>, catalog: CurrentCatalog, retention: Retention) {
     let (mut compactor, mut is_behind) = (Compactor::default(), false);
-    loop {
+    while !cluster.is_edge() {
         let pause = if is_behind { BUSY_INTERVAL } else { CHECK_INTERVAL };
         tokio::time::sleep(pause).await;
         let status = cluster.store.status();

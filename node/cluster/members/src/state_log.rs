@@ -1,13 +1,14 @@
 //! Tells the log who leads the cluster, that nobody does, and that the disk is nearly full.
 
-use crate::cluster::Cluster;
+use crate::{beat, cluster::Cluster};
 use std::time::Duration;
 use tokio::time::Instant;
 use troop_raft_store::DiskSpace;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// An election takes less than a second. The log does not tell of shorter times without a leader.
-const OUTAGE_AFTER: Duration = Duration::from_secs(2);
+/// It lies between two checks, so that the one after two seconds reports it despite jitter.
+const OUTAGE_AFTER: Duration = Duration::from_millis(1_900);
 /// A disk fills in minutes.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the log repeats that the disk is nearly full.
@@ -18,7 +19,7 @@ pub(crate) async fn run(cluster: &Cluster) {
     let mut leadership = Leadership::default();
     let mut disk_check_due = Instant::now();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        beat::wait(CHECK_INTERVAL).await;
         let status = cluster.store.status();
         if status.stopped.is_some() || cluster.has_departed() {
             return;

@@ -1,6 +1,7 @@
 //! Each member asks all others for their reports, once a second. Edges do not: there may be thousands.
 
 use crate::{
+    beat,
     cluster::Cluster,
     cluster_time::{self, Comparison},
     reports,
@@ -24,10 +25,11 @@ pub(crate) async fn run(cluster: &Cluster) {
     while !cluster.has_departed() {
         if !cluster.is_edge() && cluster.exclusion().is_none() {
             cluster.ask_members().await;
+            tokio::time::sleep(ROUND_PAUSE).await;
         } else {
             cluster.time.adjust();
+            beat::wait(ROUND_PAUSE).await;
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
     }
 }
 
