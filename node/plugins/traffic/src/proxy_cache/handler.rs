@@ -425,7 +425,7 @@ impl CacheHandler {
             content_type: None,
             is_filtered: false,
             body: bytes::Bytes::new(),
-            varies_by: varies_by(response, &wanted.forwarded, by_credentials)?,
+            varies_by: varies_by(response, wanted, by_credentials)?,
             is_edited_later: wanted.is_edited_later,
             stored_at_ms: now_ms,
             initial_age_s: age_s(head),
@@ -520,10 +520,14 @@ fn is_too_long_to_wait_for(head: &dyn Head) -> bool {
 /// request can get the same response.
 fn varies_by(
     response: &Response<'_>,
-    forwarded: &Forwarded,
+    wanted: &Wanted,
     by_credentials: bool,
 ) -> Option<Vec<(String, Vec<u8>)>> {
     let mut names = Vec::from_iter(by_credentials.then(|| "authorization".to_owned()));
+    // The body is still the one that was made for these headers, even if the 304 names fewer.
+    if let (Some(stale), Revalidation::Confirmed) = (&wanted.stale, wanted.revalidation) {
+        names.extend(stale.varies_by.iter().map(|(name, _)| name.clone()));
+    }
     response.each_header("vary", &mut |value| {
         let list = String::from_utf8_lossy(value).to_ascii_lowercase();
         let list = list.split(',').map(str::trim).filter(|name| !name.is_empty());
@@ -537,7 +541,7 @@ fn varies_by(
     }
     names.sort_unstable();
     names.dedup();
-    let with_value = |name: String| (forwarded.header(&response.edited_request(), &name), name);
+    let with_value = |name: String| (wanted.forwarded.header(&response.edited_request(), &name), name);
     let pairs = names.into_iter().map(with_value);
     Some(pairs.map(|(value, name)| (name, value)).collect())
 }

@@ -6,7 +6,10 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
-use troop_plugin_api::{AdminRequest, Credential, Handler, Identity, Plugin as _, ReplyBody};
+use troop_plugin_api::{
+    AccessResult, AdminRequest, Credential, Exchange, Handler, Head, Identity, Phases, Plugin as _,
+    PluginError, ReplyBody, Response, Shared,
+};
 use troop_plugins_testing::{TOO_LARGE, TestExchange, TestResult, configured, consumer};
 use troop_schema::Record;
 use uuid::Uuid;
@@ -435,4 +438,45 @@ async fn a_write_invalidates_its_url_for_all_callers_and_for_responses_on_their_
         check(&cache, &get("/x"), expected);
     }
     check(&cache, &get("/y"), "Hit");
+}
+
+/// The cache before a service that responds with 304.
+struct Unmodified(Arc<dyn Handler>);
+
+impl Handler for Unmodified {
+    fn phases(&self) -> Phases {
+        self.0.phases()
+    }
+
+    fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        self.0.access(exchange)
+    }
+
+    fn before_forward<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        self.0.before_forward(exchange)
+    }
+
+    fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {
+        assert!(self.0.replace_response(shared, Some((304, head))).is_some());
+        self.0.read_unfiltered_head(shared, status, head);
+    }
+
+    fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
+        self.0.header_filter(shared, response)
+    }
+}
+
+#[test]
+fn a_304_with_a_shorter_vary_does_not_give_the_body_to_others() {
+    let cache = cache(&ProxyCache::default(), json!({"cache_control": true}));
+    let unmodified: Arc<dyn Handler> = Arc::new(Unmodified(Arc::clone(&cache)));
+    let get = |cookie, vary, control| {
+        let response = vec![("etag", "\"a\""), ("vary", vary), ("cache-control", control)];
+        exchange("/x", vec![("cookie", cookie)], response)
+    };
+    let (expired, fresh) = ("max-age=0, stale-if-error=3600", "max-age=3600");
+    check(&cache, &get("user=a", "origin, cookie", expired), "Miss");
+    check(&unmodified, &get("user=a", "origin", fresh), "Refresh");
+    check(&cache, &get("user=a", "origin, cookie", fresh), "Hit");
+    check(&cache, &get("user=b", "origin, cookie", fresh), "Miss");
 }
