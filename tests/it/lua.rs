@@ -16,6 +16,7 @@ mod own_files;
 mod runaway_scripts;
 mod schemas;
 mod slow_scripts;
+mod stale_responses;
 mod streams;
 
 use crate::one_route::wait_logged;

@@ -313,7 +313,8 @@ impl CacheHandler {
         Some(reply)
     }
 
-    /// The stored response, if it may stand in for a failure and was not purged meanwhile.
+    /// The stored response, if it may stand in for a failure and was not purged meanwhile. It is a hit, so the phase
+    /// `response` does not run for it.
     fn instead_of_failure(&self, shared: &mut Shared, wanted: Wanted) -> Option<Reply> {
         let now_ms = now_ms();
         let found = self

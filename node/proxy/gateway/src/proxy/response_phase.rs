@@ -19,7 +19,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use std::{future::poll_fn, rc::Rc, time::Instant};
-use troop_plugin_api::{BodyCheck, Phases, Response};
+use troop_plugin_api::{BodyCheck, Phases, Response, ScriptValue, Shared};
 
 impl RequestState<'_> {
     /// Reads the response and runs the phase, or else reads only its first chunk. An upgraded connection has no response
@@ -69,7 +69,9 @@ impl RequestState<'_> {
         reads_whole: bool,
         memory: &mut BodyMemory,
     ) -> ProxyOutcome {
-        if parts.tunnel.is_none() {
+        // A stored response has the changes of this phase already.
+        let is_stored = self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some();
+        if parts.tunnel.is_none() && !is_stored {
             if reads_whole && let Err(outcome) = self.run_response_phase(request, &mut parts).await {
                 return outcome;
             }
