@@ -122,9 +122,18 @@ pub(super) async fn prepare(
 fn counts_tokens(path: &str) -> bool {
     const ENDS: &str =
         "/count_tokens /input_tokens :countTokens /count-tokens /count-tokens:rawPredict /tokenize";
+    const CALLS: &str = "completions embeddings generate generations generateContent streamGenerateContent \
+        converse converse-stream invoke invoke-with-response-stream";
     // Names on Bedrock have these escapes. Any other might hide the end of the path from a server.
     let plain = path.replace("%3A", ":").replace("%2F", "/");
-    !plain.contains([';', '%']) && ENDS.split(' ').any(|end| path.ends_with(end))
+    // A server that routes by prefix, such as another gateway, runs the model for any path below that of a call.
+    let has_call = |start: &str| {
+        start
+            .split(['/', ':'])
+            .any(|part| CALLS.split(' ').any(|call| call == part))
+    };
+    let start = ENDS.split(' ').find_map(|end| path.strip_suffix(end));
+    !plain.contains([';', '%']) && start.is_some_and(|start| !has_call(start))
 }
 
 /// Model and operation in the paths of Gemini and Bedrock.

@@ -72,6 +72,8 @@ fn counting_tokens_is_free() {
         ("anthropic", "/v1/messages/count_tokens", true),
         ("openai", "/v1/responses/input_tokens", true),
         ("gemini", "/v1beta/models/m:countTokens", true),
+        ("openai", "/v1/chat/completions/tokenize", false),
+        ("gemini", "/v1beta/models/m:generateContent/count_tokens", false),
         ("anthropic", "/v1/messages;/count_tokens", false),
         ("anthropic", "/v1/messages%3F/count_tokens", false),
     ] {
