@@ -298,7 +298,9 @@ fn of_json(
         // The other APIs always tell the usage, and refuse the option.
         let has_option = (has("messages") && !path.ends_with("/messages"))
             || (has("prompt") && path.contains("/completions"));
-        let can_ask = has_option && model.format == Format::OpenAi && model.knows_stream_options();
+        // Providers with a format of their own serve OpenAI's chats too.
+        let is_openai = path.contains("/chat/completions") || (has_option && model.format == Format::OpenAi);
+        let can_ask = is_openai && model.knows_stream_options();
         if body.streams && can_ask && call_limits::apply_to(&exchange.shared) {
             let mut asked = document["stream_options"].clone();
             body.hides_usage = !asked["include_usage"].is_true();

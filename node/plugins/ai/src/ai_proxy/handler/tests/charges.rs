@@ -85,10 +85,16 @@ fn counting_tokens_is_free() {
 #[test]
 fn a_preserved_stream_costs_the_usage_that_only_the_gateway_asked_for() {
     let event = json!({"choices": [], "usage": {"prompt_tokens": 10, "completion_tokens": 2}});
-    let (cost, result) = charged("openai", "preserve", "/v1/chat/completions", &event);
-    assert_eq!(cost, 60);
-    assert_eq!(result.pieces.concat(), "data: [DONE]\n\n");
-    assert!(result.body.unwrap().contains(r#"{"include_usage":true}"#));
+    for (provider, path) in [
+        ("openai", "/v1/chat/completions"),
+        ("anthropic", "/v1/chat/completions"),
+        ("gemini", "/v1beta/openai/chat/completions"),
+    ] {
+        let (cost, result) = charged(provider, "preserve", path, &event);
+        assert_eq!(cost, 60);
+        assert_eq!(result.pieces.concat(), "data: [DONE]\n\n");
+        assert!(result.body.unwrap().contains(r#"{"include_usage":true}"#));
+    }
 }
 
 #[test]
