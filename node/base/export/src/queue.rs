@@ -346,7 +346,7 @@ impl<D: Delivery> BatchSender<D> {
     /// Runs until the queue is closed and empty. Returns how many entries it gave up.
     async fn work(mut self) -> u64 {
         let (mut entries, mut given_up) = (Vec::new(), 0);
-        let mut catch_up_from = Instant::now();
+        let mut history = catch_up::History::default();
         while self.gather(&mut entries).await {
             let count = entries.len() as u64;
             let bytes: usize = entries.iter().map(Queued::size_bytes).sum();
@@ -363,7 +363,7 @@ impl<D: Delivery> BatchSender<D> {
                 && self.deliver(&batch, count).await
             {
                 drop(in_batch);
-                self.catch_up(&mut catch_up_from).await;
+                self.catch_up(&mut history).await;
             }
         }
         given_up

@@ -14,20 +14,38 @@ use tokio::time::Instant;
 
 /// Waiting entries from which a queue is behind. A smaller burst keeps its order.
 const BACKLOG_MIN: usize = 64;
-/// After an error while catching up. The server may be one that serves a single connection.
+/// After an error while catching up.
 const PAUSE: Duration = Duration::from_secs(60);
+/// After only one of two requests was accepted. A server with a single connection stops the queue for a timeout each time.
+const SERIAL_PAUSE: Duration = Duration::from_secs(600);
+
+/// What earlier attempts have shown.
+#[derive(Default)]
+pub(super) struct History {
+    not_before: Option<Instant>,
+    /// The server has accepted two requests at a time, and has not failed a catch-up since.
+    is_concurrent: bool,
+}
 
 impl<D: Delivery> BatchSender<D> {
     /// Called after the server has accepted an entry.
-    pub(super) async fn catch_up(&mut self, not_before: &mut Instant) {
+    pub(super) async fn catch_up(&mut self, history: &mut History) {
         let is_behind = self.options.catch_up_senders > 0
             && self
                 .inbox
                 .entries
                 .try_lock()
                 .is_ok_and(|entries| entries.len() >= BACKLOG_MIN);
-        if !is_behind || Instant::now() < *not_before {
+        if !is_behind || history.not_before.is_some_and(|at| Instant::now() < at) {
             return;
+        }
+        if !history.is_concurrent {
+            let accepted = self.send_pair().await;
+            if accepted < 2 {
+                let pause = if accepted == 1 { SERIAL_PAUSE } else { PAUSE };
+                history.not_before = Some(Instant::now() + pause);
+                return;
+            }
         }
         let is_over = Arc::new(AtomicBool::new(false));
         let mut senders = Vec::new();
@@ -36,9 +54,28 @@ impl<D: Delivery> BatchSender<D> {
                 senders.push(sender.drain(Arc::clone(&is_over)).boxed());
             }
         }
-        if join_all(senders).await.contains(&false) {
-            *not_before = Instant::now() + PAUSE;
+        history.is_concurrent = !join_all(senders).await.contains(&false);
+        if !history.is_concurrent {
+            history.not_before = Some(Instant::now() + PAUSE);
         }
+    }
+
+    /// Returns how many were accepted. Both are prepared first, so that they cannot take turns on one connection.
+    async fn send_pair(&mut self) -> usize {
+        let mut requests = Vec::new();
+        while requests.len() < 2 {
+            let Some(mut sender) = self.another() else { break };
+            let Some(entry) = self.next_waiting() else { break };
+            let in_batch = self.waiting.split(Queued::size_bytes(&entry));
+            let batch = self.delivery.prepare(vec![entry]).await;
+            let Some(batch) = batch else { continue };
+            let request = async move {
+                let _in_batch = in_batch;
+                usize::from(sender.deliver(&batch, 1).await)
+            };
+            requests.push(request.boxed());
+        }
+        join_all(requests).await.into_iter().sum()
     }
 
     fn another(&self) -> Option<Self> {
@@ -140,7 +177,10 @@ mod tests {
             (50, 50, 0..=0),
             (500, 500, 400..=499),
             (500, 0, 0..=0),
-            (500, 1, 7..=7),
+            // Both of the first pair must be accepted.
+            (500, 1, 1..=1),
+            (500, 2, 1..=1),
+            (500, 3, 8..=8),
         ] {
             let options = QueueOptions {
                 catch_up_senders: 8,
