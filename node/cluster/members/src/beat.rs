@@ -8,7 +8,12 @@ static FIRST_BEAT: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Waits for the next multiple of `interval`. That may be at once, so it is no pause between calls to other nodes.
 pub(crate) async fn wait(interval: Duration) {
-    sleep_until(next(*FIRST_BEAT, Instant::now(), interval)).await;
+    sleep_until(last_within(interval, interval)).await;
+}
+
+/// The last multiple of `step` within `interval` from now, which is itself such a multiple.
+pub(crate) fn last_within(interval: Duration, step: Duration) -> Instant {
+    next(*FIRST_BEAT, Instant::now(), step) + interval.saturating_sub(step)
 }
 
 fn next(first: Instant, now: Instant, interval: Duration) -> Instant {

@@ -4,7 +4,7 @@
 //! limits of [`troop_raft_store::log_holds`]. One that was removed, or whose certificate is of a former authority,
 //! is refused within [`STATUS_INTERVAL`], also on an open stream.
 
-use crate::{cluster::Cluster, edges::RELAYS_MAX};
+use crate::{beat, cluster::Cluster, edges::RELAYS_MAX};
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
@@ -12,7 +12,7 @@ use futures_util::{
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    time::{Instant, Interval, interval, timeout},
+    time::{Interval, interval, timeout},
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use troop_proto::peer::{self as wire, edges_server, follow_reply, follow_request};
@@ -36,7 +36,6 @@ pub struct EdgeService {
     cluster: Arc<Cluster>,
     cluster_check: Arc<dyn ClusterCheck>,
     snapshots: Arc<Semaphore>,
-    started: Instant,
 }
 
 impl EdgeService {
@@ -48,7 +47,6 @@ impl EdgeService {
             cluster,
             cluster_check,
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
-            started: Instant::now(),
         })
         .max_encoding_message_size(MESSAGE_MAX_BYTES)
     }
@@ -163,7 +161,6 @@ impl edges_server::Edges for EdgeService {
             follower,
             awaited,
             status_due: interval(STATUS_INTERVAL),
-            steps_from: self.started,
         };
         let replies = stream::unfold(Some(following), move |following| async move {
             let mut following = following?;
@@ -217,12 +214,6 @@ fn refusal(error: &FeedError) -> Status {
     }
 }
 
-/// The last step within [`STATUS_INTERVAL`] from now.
-fn next_status(steps_from: Instant, now: Instant) -> Instant {
-    let past_step = (now - steps_from).as_nanos() % STATUS_STEP.as_nanos();
-    now + STATUS_INTERVAL.saturating_sub(Duration::from_nanos(past_step as u64))
-}
-
 /// The reports of an edge count until its stream ends.
 struct Lease {
     cluster: Arc<Cluster>,
@@ -246,8 +237,6 @@ struct Following {
     follower: Follower,
     awaited: watch::Receiver<u64>,
     status_due: Interval,
-    /// The same for all streams.
-    steps_from: Instant,
 }
 
 impl Following {
@@ -270,7 +259,7 @@ impl Following {
                     Some(_) => return Err(Status::invalid_argument("a later message has no reports")),
                 },
                 _ = self.status_due.tick() => {
-                    self.status_due.reset_at(next_status(self.steps_from, Instant::now()));
+                    self.status_due.reset_at(beat::last_within(STATUS_INTERVAL, STATUS_STEP));
                     // What was true when the stream was opened may have changed.
                     self.cluster_check.authenticate(&self.connection)?;
                     let raft = cluster.store.status();
@@ -299,17 +288,5 @@ impl Following {
                 },
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn statuses_are_due_together_and_within_their_interval() {
-        let start = Instant::now();
-        let next = |ms| (next_status(start, start + Duration::from_millis(ms)) - start).as_millis();
-        assert_eq!([0, 1, 99, 100, 401].map(next), [400, 400, 400, 500, 800]);
     }
 }
