@@ -58,6 +58,8 @@ struct State {
     pause: Option<(Waiter, Pin<Box<Sleep>>)>,
     /// The sum of the pauses. Time in which the process does not run is not counted.
     waited: Duration,
+    /// By how much the pauses have ended late. It refuses no body, but counts towards the report.
+    late: Duration,
 }
 
 impl BodyMemory {
@@ -83,6 +85,7 @@ impl BodyMemory {
         loop {
             if let Some((_, pause)) = &mut state.pause {
                 ready!(pause.as_mut().poll(cx));
+                state.late += pause.deadline().elapsed();
                 state.pause = None;
                 state.waited += PAUSE;
             }
@@ -90,7 +93,7 @@ impl BodyMemory {
                 return Poll::Ready(true);
             }
             let waiter = state.charge.waiter().filter(|_| state.waited < demand.wait_max);
-            if waiter.is_none() || state.waited >= WAIT_MAX {
+            if waiter.is_none() || state.waited + state.late >= WAIT_MAX {
                 state.charge.report_shortage();
             }
             match waiter {
@@ -137,6 +140,7 @@ impl BodyMemory {
                 charge: self.source.charge(),
                 pause: None,
                 waited: Duration::ZERO,
+                late: Duration::ZERO,
             })
         })
     }
@@ -164,7 +168,26 @@ pub(crate) fn length_up_to(length: Option<u64>, max_bytes: usize) -> Option<usiz
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{sync::mpsc::channel, task::Waker};
     use troop_stdx::budget::Budget;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_on_a_busy_worker_is_reported_in_time() {
+        let (report, reports) = channel();
+        let budget = Budget::new(1 << 20, Box::new(move |_, owner| report.send(owner).unwrap()));
+        let mut memory = BodyMemory::new(Rc::new(budget.charge(7)));
+        let demand = Demand {
+            bytes: 0,
+            length: Some(2 << 20),
+            copies: 1,
+            wait_max: WAIT_MAX,
+        };
+        for expected in [None, None, Some(7)] {
+            let polled = memory.poll_reserve(&mut Context::from_waker(Waker::noop()), demand);
+            assert_eq!((polled, reports.try_recv().ok()), (Poll::Pending, expected));
+            sleep(Duration::from_secs(3)).await;
+        }
+    }
 
     #[test]
     fn bodies_of_unknown_length_that_grow_together_all_reach_their_end() {
