@@ -124,7 +124,9 @@ impl Responses {
 
     fn of(&self, request: &[u8]) -> Result<&str> {
         let target = request.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
-        let Some(query) = target.split(|byte| *byte == b'?').nth(1) else {
+        let query = target.split(|byte| *byte == b'?').nth(1);
+        // Parameters are for the router.
+        let Some(query) = query.filter(|query| !query.contains(&b'=')) else {
             return Ok(&self.0[0].1);
         };
         let found = self.0.iter().find(|(size, _)| size.as_bytes() == query);
