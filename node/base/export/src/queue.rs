@@ -342,11 +342,19 @@ struct BatchSender<D: Delivery> {
     failing_since: Option<Instant>,
 }
 
+/// What earlier attempts have shown.
+#[derive(Default)]
+struct CatchUpHistory {
+    not_before: Option<Instant>,
+    /// The server has accepted two requests at a time, and has not failed a catch-up since.
+    is_concurrent: bool,
+}
+
 impl<D: Delivery> BatchSender<D> {
     /// Runs until the queue is closed and empty. Returns how many entries it gave up.
     async fn work(mut self) -> u64 {
         let (mut entries, mut given_up) = (Vec::new(), 0);
-        let mut history = catch_up::History::default();
+        let mut history = CatchUpHistory::default();
         while self.gather(&mut entries).await {
             let count = entries.len() as u64;
             let bytes: usize = entries.iter().map(Queued::size_bytes).sum();

@@ -1,7 +1,7 @@
 //! A queue that sends entries one by one, and falls behind a server that accepts them, sends several at a time until it
 //! is empty. A server that fails gets no more than before: the first error ends that.
 
-use super::{BatchSender, Delivery, Queued};
+use super::{BatchSender, CatchUpHistory, Delivery, Queued};
 use futures_util::{FutureExt as _, future::join_all};
 use std::{
     sync::{
@@ -19,17 +19,9 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// After only one of two requests was accepted. A server with a single connection stops the queue for a timeout each time.
 const SERIAL_PAUSE: Duration = Duration::from_secs(600);
 
-/// What earlier attempts have shown.
-#[derive(Default)]
-pub(super) struct History {
-    not_before: Option<Instant>,
-    /// The server has accepted two requests at a time, and has not failed a catch-up since.
-    is_concurrent: bool,
-}
-
 impl<D: Delivery> BatchSender<D> {
     /// Called after the server has accepted an entry.
-    pub(super) async fn catch_up(&mut self, history: &mut History) {
+    pub(super) async fn catch_up(&mut self, history: &mut CatchUpHistory) {
         let is_behind = self.options.catch_up_senders > 0
             && self
                 .inbox
