@@ -101,11 +101,15 @@ pub fn is_of_node(name: &str) -> bool {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_loopback() || ip.is_unspecified() || ip.is_unicast_link_local(),
     };
+    // The system's resolver also reads `127.1` and `0x7f000001` as addresses. Such spellings count whatever they mean.
+    let is_number = |label: &str| label.starts_with("0x") || label.parse::<u64>().is_ok();
     name == "localhost"
         || [".localhost", ".troop.internal"]
             .iter()
             .any(|end| name.ends_with(end))
-        || name.parse().is_ok_and(is_local)
+        || name
+            .parse()
+            .map_or_else(|_| name.split('.').all(is_number), is_local)
 }
 
 #[cfg(test)]
@@ -120,5 +124,20 @@ mod tests {
         let plugins = Descriptors::from_iter([("code", code)]);
         let refused = confine("shop", &mut json!({ "name": "code", "config": {} }), &plugins).unwrap_err();
         assert!(refused.contains("runs code"), "{refused}");
+    }
+
+    #[test]
+    fn every_spelling_of_a_loopback_address_is_of_the_node() {
+        for (host, expected) in [
+            ("127.1", true),
+            ("2130706433", true),
+            ("0X7f000001", true),
+            ("0177.0.0.1", true),
+            ("192.0.2.1", false),
+            ("1.example.test", false),
+        ] {
+            let config = serde_json::json!({"url": format!("http://{host}:8001/")});
+            assert_eq!(field_calling_node(&config).is_some(), expected, "{host}");
+        }
     }
 }
