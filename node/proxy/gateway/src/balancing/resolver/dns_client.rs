@@ -1,10 +1,9 @@
 //! DNS queries without a cache: which names and which types of records are asked for, and in which order.
 //!
 //! The hosts file goes first. A name that may be incomplete is also looked up in the search domains of the machine.
-//! Name servers are asked one after the other: a public one, listed as a reserve, says that internal names do not
-//! exist.
 
 mod resolv_conf;
+pub(super) mod servers;
 
 use crate::{
     balancing::{resolver::echo::Echo, shortage},
@@ -12,19 +11,18 @@ use crate::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use hickory_resolver::{
-    Hosts, Name, ResolveError, TokioResolver,
-    config::{NameServerConfig, ResolverConfig, ResolverOpts, ServerOrderingStrategy},
+    Hosts,
+    config::{ResolverConfig, ResolverOpts},
     lookup::Lookup,
-    name_server::TokioConnectionProvider,
+    net::NetError,
     proto::{
-        ProtoErrorKind,
-        op::{Query, ResponseCode},
-        rr::{RData, RecordType},
-        xfer::Protocol,
+        op::Query,
+        rr::{Name, RData, RecordType},
     },
 };
+use servers::{Servers, server_at};
 use std::{
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
@@ -46,7 +44,10 @@ const CONSUL_DOMAIN: &str = ".consul";
 const ADDRESS_TYPES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
 
 pub(crate) struct DnsClient {
-    resolver: TokioResolver,
+    servers: Servers,
+    search_domains: Vec<Name>,
+    /// A name with so many dots is first looked up as it is.
+    dots: usize,
     hosts: Hosts,
     order: Vec<DnsRecord>,
 }
@@ -63,8 +64,8 @@ pub(crate) struct Answer {
 #[derive(Default)]
 struct Failures {
     /// A name server failed, which says nothing about the name.
-    failed: Option<ResolveError>,
-    not_found: Option<ResolveError>,
+    failed: Option<NetError>,
+    not_found: Option<NetError>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,46 +94,40 @@ impl DnsClient {
     /// Asks the name servers of `options` or, if it names none, those of this machine. `timeout` is for one query.
     pub fn new(options: &DnsOptions, timeout: Duration) -> Self {
         let needs_servers = options.name_servers.is_empty();
-        let (machine, mut resolver_options) = resolv_conf::read(needs_servers).unwrap_or_else(|error| {
+        let (mut config, mut resolver_options) = resolv_conf::read(needs_servers).unwrap_or_else(|error| {
             if needs_servers {
                 tracing::warn!(%error, "no name servers configured; using only the hosts file");
             }
-            (ResolverConfig::new(), ResolverOpts::default())
+            let mut defaults = ResolverOpts::default();
+            // As with a file that does not ask for it.
+            defaults.edns0 = false;
+            (ResolverConfig::default(), defaults)
         });
         // The machine may be told to ask the next name server earlier.
         resolver_options.timeout = resolver_options.timeout.min(timeout);
-        let config = if needs_servers {
-            machine
-        } else {
-            let servers = options.name_servers.iter();
-            let servers = servers.flat_map(|address| {
-                [Protocol::Udp, Protocol::Tcp].map(|protocol| name_server(*address, protocol))
-            });
-            let servers: Vec<NameServerConfig> = servers.collect();
-            ResolverConfig::from_parts(machine.domain().cloned(), machine.search().to_vec(), servers)
-        };
+        if !needs_servers {
+            config.name_servers = options.name_servers.iter().copied().map(server_at).collect();
+        }
         DnsClient::with_config(config, resolver_options, options.order.clone())
     }
 
     pub fn with_config(
         config: ResolverConfig,
-        mut resolver_options: ResolverOpts,
+        resolver_options: ResolverOpts,
         order: Vec<DnsRecord>,
     ) -> Self {
-        resolver_options.num_concurrent_reqs = 1;
-        resolver_options.server_ordering_strategy = ServerOrderingStrategy::UserProvidedOrder;
-        // The callers have a cache, because it must keep expired answers.
-        resolver_options.cache_size = 0;
-        let builder = TokioResolver::builder_with_config(config, TokioConnectionProvider::default());
+        let own_domain = config.domain().filter(|_| config.search().is_empty());
         DnsClient {
-            resolver: builder.with_options(resolver_options).build(),
+            search_domains: config.search().iter().chain(own_domain).cloned().collect(),
+            dots: resolver_options.ndots,
+            servers: Servers::new(config.name_servers(), resolver_options),
             hosts: Hosts::from_system().unwrap_or_default(),
             order,
         }
     }
 
     /// The addresses of a host, or the hosts of a service.
-    pub async fn find(&self, host: &str) -> Result<Answer, ResolveError> {
+    pub async fn find(&self, host: &str) -> Result<Answer, NetError> {
         // Accepts underscores, which containers have in their names and internationalised names may not have.
         let name = Name::from_str_relaxed(host.to_ascii_lowercase())?;
         if let Some(answer) = self.find_in_hosts_file(&name) {
@@ -169,13 +164,11 @@ impl DnsClient {
         if name.is_fqdn() {
             return vec![as_it_is];
         }
-        let config = self.resolver.config();
-        let own_domain = config.domain().filter(|_| config.search().is_empty());
-        let domains = config.search().iter().chain(own_domain);
+        let domains = self.search_domains.iter();
         let mut names: Vec<Name> = domains
             .filter_map(|domain| name.clone().append_domain(domain).ok())
             .collect();
-        let has_dots = usize::from(name.num_labels()) > self.resolver.options().ndots;
+        let has_dots = usize::from(name.num_labels()) > self.dots;
         let at = if has_dots || name.is_localhost() {
             0
         } else {
@@ -203,12 +196,12 @@ impl DnsClient {
         record_types
     }
 
-    async fn query(&self, name: &Name, record_type: RecordType) -> Result<Answer, ResolveError> {
-        let found = self.resolver.lookup(name.clone(), record_type).await?;
+    async fn query(&self, name: &Name, record_type: RecordType) -> Result<Answer, NetError> {
+        let found = self.servers.lookup(name, record_type).await?;
         Ok(Answer::of(&found))
     }
 
-    async fn find_host(&self, name: &Name) -> Result<Answer, ResolveError> {
+    async fn find_host(&self, name: &Name) -> Result<Answer, NetError> {
         // Kong: an `SRV` record may name an address. The record's own TTL then applies.
         if let Ok(ip) = name.to_utf8().trim_end_matches('.').parse::<IpAddr>() {
             return Ok(Answer {
@@ -228,22 +221,26 @@ impl DnsClient {
 
     /// The hosts of a service. Kong: those of the first priority only. A host without address is left out,
     /// and so is one without an answer in time while others are known; it is looked up again soon.
-    async fn find_service(&self, name: &Name) -> Result<Answer, ResolveError> {
-        let found = self.resolver.srv_lookup(name.clone()).await?;
-        let mut ttl = ttl_of(found.as_lookup());
-        let first = found.iter().map(|record| record.priority()).min();
-        let wanted = found.iter().filter(|record| Some(record.priority()) == first);
+    async fn find_service(&self, name: &Name) -> Result<Answer, NetError> {
+        let found = self.servers.lookup(name, RecordType::SRV).await?;
+        let mut ttl = ttl_of(&found);
+        let records = found.answers().iter().filter_map(|record| match &record.data {
+            RData::SRV(service) => Some(service),
+            _ => None,
+        });
+        let first = records.clone().map(|record| record.priority).min();
+        let wanted = records.filter(|record| Some(record.priority) == first);
         let mut lookups: FuturesUnordered<_> = wanted
             .take(SERVICE_HOSTS_MAX)
             .enumerate()
             .map(|(at, record)| async move {
-                let host = record.target().to_utf8();
+                let host = record.target.to_utf8();
                 let service = SrvRecord {
-                    port: record.port(),
-                    weight: record.weight(),
+                    port: record.port,
+                    weight: record.weight,
                     name: host.trim_end_matches('.').into(),
                 };
-                (at, service, self.find_host(record.target()).await)
+                (at, service, self.find_host(&record.target).await)
             })
             .collect();
         let mut more_hosts_until = pin!(time::sleep(MORE_HOSTS_DELAY));
@@ -293,14 +290,6 @@ impl DnsClient {
     }
 }
 
-fn name_server(address: SocketAddr, protocol: Protocol) -> NameServerConfig {
-    NameServerConfig {
-        // As for those of the machine.
-        trust_negative_responses: false,
-        ..NameServerConfig::new(address, protocol)
-    }
-}
-
 fn record_type(record: DnsRecord) -> RecordType {
     match record {
         DnsRecord::Srv => RecordType::SRV,
@@ -315,26 +304,17 @@ fn ttl_of(found: &Lookup) -> Duration {
 
 /// Whether the server said that the name has no records. A server that refuses or fails says nothing about
 /// the name.
-pub(crate) fn is_not_found(error: &ResolveError) -> bool {
-    let Some(proto) = error.proto() else {
-        return false;
-    };
-    match proto.kind() {
-        ProtoErrorKind::NoRecordsFound { response_code, .. } => {
-            matches!(response_code, ResponseCode::NXDomain | ResponseCode::NoError)
-        }
-        _ => false,
-    }
+pub(crate) fn is_not_found(error: &NetError) -> bool {
+    error.is_no_records_found()
 }
 
-pub(crate) fn is_shortage(error: &ResolveError) -> bool {
-    let kind = error.proto().map(|proto| proto.kind());
-    matches!(kind, Some(ProtoErrorKind::Io(error)) if shortage::detect(error, None))
+pub(crate) fn is_shortage(error: &NetError) -> bool {
+    matches!(error, NetError::Io(error) if shortage::detect(error, None))
 }
 
 impl Answer {
     fn of(found: &Lookup) -> Self {
-        let addresses = found.iter().filter_map(RData::ip_addr);
+        let addresses = found.answers().iter().filter_map(|record| record.data.ip_addr());
         Answer {
             addresses: addresses.map(ResolvedAddress::of).collect(),
             ttl: ttl_of(found),
@@ -345,7 +325,7 @@ impl Answer {
 
 impl Failures {
     /// The answer, if it has addresses. A shortage ends the search, which would go on to find another host.
-    fn check(&mut self, answer: Result<Answer, ResolveError>) -> Result<Option<Answer>, ResolveError> {
+    fn check(&mut self, answer: Result<Answer, NetError>) -> Result<Option<Answer>, NetError> {
         match answer {
             Ok(answer) => return Ok(Some(answer).filter(|answer| !answer.addresses.is_empty())),
             Err(error) if is_shortage(&error) => return Err(error),
@@ -356,7 +336,7 @@ impl Failures {
     }
 
     /// Without an error there are records, but no addresses.
-    fn into_answer(self) -> Result<Answer, ResolveError> {
+    fn into_answer(self) -> Result<Answer, NetError> {
         match self.failed.or(self.not_found) {
             Some(error) => Err(error),
             None => Ok(Answer::default()),

@@ -1,23 +1,25 @@
 //! A DNS server for tests with configurable replies.
 
 use crate::{
-    balancing::resolver::{LOOKUPS_MAX, Resolver, dns_client::DnsClient},
+    balancing::resolver::{
+        LOOKUPS_MAX, Resolver,
+        dns_client::{DnsClient, servers::server_at},
+    },
     options::DnsOptions,
 };
 use hickory_resolver::{
-    config::{NameServerConfig, ResolverConfig, ResolverOpts},
+    config::{ResolverConfig, ResolverOpts},
     proto::{
-        op::{Message, MessageType, ResponseCode},
+        op::{Message, OpCode, ResponseCode},
         rr::{
             Name, RData, Record, RecordType,
             rdata::{A, SRV},
         },
-        xfer::Protocol,
     },
 };
 use std::{
     collections::HashMap,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -29,6 +31,8 @@ pub(crate) enum Reply {
     Silence,
     /// `SERVFAIL`.
     ServerFailure,
+    /// `REFUSED`.
+    Refusal,
     /// `SERVFAIL` for IPv4 addresses; others do not exist.
     Ipv4Failure,
     /// An address and its TTL in seconds.
@@ -39,6 +43,7 @@ pub(crate) enum Reply {
 
 pub(crate) struct NameServer {
     replies: Arc<Mutex<HashMap<&'static str, Reply>>>,
+    pub address: SocketAddr,
     pub resolver: Arc<Resolver>,
 }
 
@@ -51,14 +56,15 @@ impl NameServer {
     /// As [`start`](Self::start); the resolver caches answers as the options say.
     pub async fn with_options(replies: &[(&'static str, Reply)], options: &DnsOptions) -> NameServer {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
-        let mut config = ResolverConfig::new();
+        let mut config = ResolverConfig::default();
         let address = socket.local_addr().expect("an address");
-        config.add_name_server(NameServerConfig::new(address, Protocol::Udp));
+        config.add_name_server(server_at(address));
         config.add_search(Name::from_ascii("search.test.").expect("a name"));
         let mut resolver_options = ResolverOpts::default();
         resolver_options.timeout = Duration::from_secs(60);
         let dns_client = DnsClient::with_config(config, resolver_options, Vec::new());
         let server = NameServer {
+            address,
             replies: Arc::new(Mutex::new(replies.iter().cloned().collect())),
             resolver: Resolver::with(
                 dns_client,
@@ -82,7 +88,7 @@ async fn serve(socket: UdpSocket, replies: Arc<Mutex<HashMap<&'static str, Reply
     let mut packet = [0; 512];
     while let Ok((size, from)) = socket.recv_from(&mut packet).await {
         let question = Message::from_vec(&packet[..size]).expect("a question");
-        let name = question.queries()[0].name().to_utf8();
+        let name = question.queries[0].name().to_utf8();
         let reply = replies
             .lock()
             .expect("no panic")
@@ -96,19 +102,17 @@ async fn serve(socket: UdpSocket, replies: Arc<Mutex<HashMap<&'static str, Reply
 }
 
 fn answer(question: &Message, reply: Option<Reply>) -> Option<Message> {
-    let query = question.queries()[0].clone();
-    let mut resolution = Message::new();
-    resolution
-        .set_id(question.id())
-        .set_message_type(MessageType::Response);
+    let query = question.queries[0].clone();
+    let mut resolution = Message::response(question.metadata.id, OpCode::Query);
     let mut say = |ttl, data: RData| {
         resolution.add_answer(Record::from_rdata(query.name().clone(), ttl, data));
     };
     match reply {
         Some(Reply::Silence) => return None,
-        Some(Reply::ServerFailure) => _ = resolution.set_response_code(ResponseCode::ServFail),
+        Some(Reply::Refusal) => resolution.metadata.response_code = ResponseCode::Refused,
+        Some(Reply::ServerFailure) => resolution.metadata.response_code = ResponseCode::ServFail,
         Some(Reply::Ipv4Failure) if query.query_type() == RecordType::A => {
-            resolution.set_response_code(ResponseCode::ServFail);
+            resolution.metadata.response_code = ResponseCode::ServFail;
         }
         Some(Reply::Address([a, b, c, d], ttl)) if query.query_type() == RecordType::A => {
             say(ttl, RData::A(A(Ipv4Addr::new(a, b, c, d))));
@@ -122,7 +126,7 @@ fn answer(question: &Message, reply: Option<Reply>) -> Option<Message> {
             }
         }
         Some(_) => {}
-        None => _ = resolution.set_response_code(ResponseCode::NXDomain),
+        None => resolution.metadata.response_code = ResponseCode::NXDomain,
     }
     resolution.add_query(query);
     Some(resolution)

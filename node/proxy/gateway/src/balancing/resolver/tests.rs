@@ -239,3 +239,24 @@ async fn plugins_get_all_addresses_with_their_ports() {
     );
     assert_eq!(names.resolve("gone.test", 80).await, Ok(Vec::new()));
 }
+
+#[tokio::test]
+async fn the_next_name_server_is_asked_if_one_is_silent_fails_or_refuses() {
+    let reserve = NameServer::start(&[("a.test", Reply::Address([192, 0, 2, 1], 60))]).await;
+    for reply in [Reply::Silence, Reply::ServerFailure, Reply::Refusal] {
+        let first = NameServer::start(&[("a.test", reply.clone())]).await;
+        let options = DnsOptions {
+            name_servers: vec![first.address, reserve.address],
+            ..DnsOptions::default()
+        };
+        let timeout = if matches!(reply, Reply::Silence) { 2 } else { 60 };
+        let found = DnsClient::new(&options, Duration::from_secs(timeout))
+            .find("a.test.")
+            .await;
+        assert_eq!(
+            found.unwrap().addresses,
+            [ResolvedAddress::of([192, 0, 2, 1].into())],
+            "{reply:?}"
+        );
+    }
+}

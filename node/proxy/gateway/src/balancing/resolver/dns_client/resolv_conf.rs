@@ -2,19 +2,20 @@
 //! unknown option must not cost the node all names.
 
 use hickory_resolver::{
-    ResolveError,
     config::{ResolverConfig, ResolverOpts},
+    net::NetError,
+    proto::rr::Name,
     system_conf::parse_resolv_conf,
 };
 use std::fs;
 
 /// A file without name servers is an error only if `needs_servers`. Otherwise those of the result are not to be used.
-pub(super) fn read(needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), ResolveError> {
+pub(super) fn read(needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
     let content = fs::read("/etc/resolv.conf")?;
     parse(&String::from_utf8_lossy(&content), needs_servers)
 }
 
-fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), ResolveError> {
+fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
     let mut lines: String = text.lines().map(valid_part).collect();
     if !needs_servers {
         // The parser refuses a file without any.
@@ -28,23 +29,30 @@ fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpt
     Ok((config, options))
 }
 
-/// What the parser accepts of a line, with its end.
+/// A line in such a form that an invalid value costs only itself.
 fn valid_part(line: &str) -> String {
     let line = line.split(['#', ';']).next().unwrap_or_default();
     let mut words = line.split_whitespace();
     let keyword = words.next().unwrap_or_default();
-    let values_max = match keyword {
-        "nameserver" | "domain" => 1,
-        "search" | "options" => usize::MAX,
-        _ => 0,
-    };
-    let is_valid =
-        |value: &&str| parse_resolv_conf(format!("nameserver 127.0.0.1\n{keyword} {value}")).is_ok();
-    let values: Vec<&str> = words.take(values_max).filter(is_valid).collect();
-    if values.is_empty() {
-        String::new()
-    } else {
-        format!("{keyword} {}\n", values.join(" "))
+    match keyword {
+        "nameserver" => words
+            .take(1)
+            .map(|address| format!("nameserver {address}\n"))
+            .collect(),
+        // The parser skips the rest of a line after an error.
+        "options" => words.map(|option| format!("options {option}\n")).collect(),
+        "domain" | "search" => {
+            let words = words.take(if keyword == "domain" { 1 } else { usize::MAX });
+            let names: Vec<&str> = words
+                .filter(|name| Name::from_str_relaxed(name).is_ok())
+                .collect();
+            if names.is_empty() {
+                String::new()
+            } else {
+                format!("{keyword} {}\n", names.join(" "))
+            }
+        }
+        _ => String::new(),
     }
 }
 
@@ -55,13 +63,11 @@ mod tests {
 
     fn check(text: &str, servers: &[&str], search: &[&str]) -> ResolverOpts {
         let (config, options) = parse(text, true).expect("a name server");
-        let mut found: Vec<String> = config
+        let found: Vec<String> = config
             .name_servers()
             .iter()
-            .map(|server| server.socket_addr.ip().to_string())
+            .map(|server| server.ip.to_string())
             .collect();
-        // One for UDP and one for TCP.
-        found.dedup();
         assert_eq!(found, servers, "{text}");
         let found: Vec<String> = config.search().iter().map(ToString::to_string).collect();
         assert_eq!(found, search, "{text}");
