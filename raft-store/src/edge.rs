@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use openraft::raft::AppendEntriesRequest;
 use prost::Message;
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 use thiserror::Error;
 use tonic::Status;
 use troop_proto::peer as wire;
@@ -114,7 +114,7 @@ impl RaftStore {
     }
 
     /// Appends an encoded `EntryList` of committed entries, and applies them once they are synced.
-    pub async fn append_committed(&self, encoded: Bytes) -> Result<(), EdgeError> {
+    pub async fn append_committed(self: &Arc<Self>, encoded: Bytes) -> Result<(), EdgeError> {
         let list = wire::EntryList::decode(encoded).map_err(|e| EdgeError::Invalid(e.to_string()))?;
         let entries = list.entries.into_iter().map(convert::entry_in);
         let entries: Vec<Entry> = entries.collect::<Result<_, _>>()?;
@@ -134,9 +134,16 @@ impl RaftStore {
             return Err(EdgeError::DoesNotFollow { last: before.index });
         }
         let last = last.log_id;
-        let vote = self.vote_for(last).await?;
-        self.append(vote, before, entries, None).await?;
-        self.append(vote, Some(last), Vec::new(), Some(last)).await
+        let store = Arc::clone(self);
+        // In a task, which ends even if the caller gives up: no source sends a stored entry again.
+        let appending = tokio::spawn(async move {
+            let vote = store.vote_for(last).await?;
+            store.append(vote, before, entries, None).await?;
+            store.append(vote, Some(last), Vec::new(), Some(last)).await
+        });
+        appending
+            .await
+            .map_err(|error| EdgeError::Stopped(error.to_string()))?
     }
 
     /// The vote of the leader that wrote an entry. A vote is stored before the entries that come with it, so after

@@ -5,6 +5,7 @@ use crate::{
     until::{DEADLINE, until},
 };
 use futures_util::StreamExt;
+use std::{future::poll_fn, sync::Arc, task::Poll};
 use tokio::time::timeout;
 use tokio_stream::iter;
 use tonic::Code;
@@ -22,7 +23,7 @@ fn with_short_log(options: &mut Options) {
 }
 
 /// Gives an edge everything that `source` has applied.
-pub async fn catch_up(edge: &RaftStore, source: &RaftStore) {
+pub async fn catch_up(edge: &Arc<RaftStore>, source: &RaftStore) {
     let upto = source.status().applied_index;
     let mut follower = source
         .feed()
@@ -78,6 +79,39 @@ async fn an_edge_has_its_whole_log_applied_when_it_opens() {
     write_some(&cluster, 100..140).await;
     catch_up(&edge, cluster.store(1)).await;
     assert_eq!(value_of(&edge, "139"), Some("1".into()));
+    edge.stop().await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edge_applies_the_entries_that_it_stores_even_if_its_caller_gives_up() {
+    let cluster = Cluster::of(1).await;
+    let edge = cluster.open_edge(FIRST_EDGE).await;
+    // It gives up at each point where it waits.
+    for polls in 1..5 {
+        write_some(&cluster, polls..polls + 1).await;
+        let follower = cluster
+            .store(1)
+            .feed()
+            .follow(FIRST_EDGE, edge.last_entry().unwrap());
+        let entries = follower.unwrap().next().await.unwrap();
+        let before = edge.last_entry().unwrap();
+        let (mut appending, mut left) = (Box::pin(edge.append_committed(entries)), polls);
+        poll_fn(move |cx| {
+            left -= 1;
+            if appending.as_mut().poll(cx).is_ready() || left == 0 {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        until("what is stored is applied", async || {
+            let last = edge.last_entry().unwrap().filter(|last| Some(*last) != before)?;
+            (edge.status().applied_index == last.index).then_some(())
+        })
+        .await;
+    }
     edge.stop().await;
     cluster.end().await;
 }
