@@ -98,7 +98,7 @@ impl Cluster {
             for source in same_again.take().into_iter().chain(self.sources(&joined, &seeds)) {
                 let started = Instant::now();
                 let others = || self.sources(&joined, &seeds);
-                let lost = self.follow_one(&source, others).await;
+                let Err(lost) = self.follow_one(&source, others).await;
                 let was_followed = !self.edges.path().is_empty();
                 self.edges.set_path(Vec::new());
                 self.freshness.source.send_replace(None);
@@ -213,18 +213,6 @@ impl Cluster {
         known.all(|known| known != address)
     }
 
-    async fn follow_one(&self, source: &Seed, others: impl Fn() -> Vec<Seed>) -> Lost {
-        let (has_quorum, watched) = watch::channel(true);
-        let followed = tokio::select! {
-            followed = self.try_follow(source, &has_quorum) => followed,
-            better = self.find_better(source, watched, others) => Err(Lost::Outdated(better)),
-        };
-        match followed {
-            Ok(never) => match never {},
-            Err(lost) => lost,
-        }
-    }
-
     /// Completes when the source has no quorum and another node has. If none has, the source is as good as any.
     async fn find_better(
         &self,
@@ -263,7 +251,10 @@ impl Cluster {
         }
     }
 
-    async fn try_follow(&self, source: &Seed, has_quorum: &watch::Sender<bool>) -> Result<Infallible, Lost> {
+    /// A source is left only between two of its messages, so that the next one is told where this node really stands.
+    async fn follow_one(&self, source: &Seed, others: impl Fn() -> Vec<Seed>) -> Result<Infallible, Lost> {
+        let (has_quorum, watched) = watch::channel(true);
+        let mut searching = pin!(self.find_better(source, watched, others));
         let authority = self.identity.load().ca_fingerprint();
         let (node_id, mut client, asking) = self.open(&source.address).await?;
         let mut comparing = pin!(self.compare_clocks());
@@ -310,8 +301,6 @@ impl Cluster {
                             self.edges.await_revision(revision);
                         }
                         News::Purged => {
-                            // A snapshot is not given up halfway.
-                            has_quorum.send_replace(true);
                             self.fetch(&mut client).await?;
                             return Err(Lost::Replaced);
                         }
@@ -319,6 +308,7 @@ impl Cluster {
                     heard_at = Instant::now();
                     continue;
                 }
+                better = &mut searching => return Err(Lost::Outdated(better)),
                 never = &mut comparing => match never {},
                 () = self.edges.came_or_went.notified() => {}
                 _ = report_due.tick() => {}
