@@ -122,7 +122,11 @@ impl ClientRequest {
 
     /// The host in the target or in HTTP/2's `:authority`; empty if there is none.
     pub fn target_host(&self) -> &str {
-        text(self.headers.start(self.host_length))
+        text(self.target_host_bytes())
+    }
+
+    pub fn target_host_bytes(&self) -> &[u8] {
+        self.headers.start(self.host_length)
     }
 
     /// Path and query.

@@ -10,7 +10,7 @@ impl ClientRequest {
     /// The host of a request that has no `Host`. HTTP/2 has it in `:authority`; Kong: plugins and logs see it as a
     /// header all the same.
     fn host_without_header(&self) -> Option<&[u8]> {
-        let host = self.target_host().as_bytes();
+        let host = self.target_host_bytes();
         (!host.is_empty() && !self.headers.contains(KnownHeader::Host)).then_some(host)
     }
 }

@@ -79,6 +79,10 @@ pub(crate) fn validate_head<'a>(
 
 /// Whether the target names another host than `Host` does. Without `Host` there is no mismatch.
 fn hosts_differ(request: &ClientRequest, host: &str) -> Result<bool, ProxyError> {
+    // As in nearly every request over HTTP/2. `host` has been checked.
+    if !host.is_empty() && request.target_host_bytes() == host.as_bytes() {
+        return Ok(false);
+    }
     let default_port = match request.scheme() {
         TargetScheme::None => return Ok(false),
         TargetScheme::Http => ":80",
@@ -103,7 +107,7 @@ fn host_of(
     let host = match scan.host {
         Some(host) => host,
         // HTTP/2 has it in `:authority`.
-        None if request.version == Version::HTTP_2 => request.target_host().as_bytes(),
+        None if request.version == Version::HTTP_2 => request.target_host_bytes(),
         None if request.version == Version::HTTP_10 => return Ok(Rc::default()),
         None => return Err(ProxyError::BadRequest),
     };
@@ -167,6 +171,7 @@ mod tests {
     fn a_target_and_a_host_that_differ_are_a_mismatch() {
         for (target, host, mismatch) in [
             ("/x", "a.test", false),
+            ("http://a.test/x", "a.test", false),
             ("http://a.test/x", "A.test", false),
             ("http://a.test:80/x", "a.test", false),
             ("https://a.test/x", "a.test:443", false),
