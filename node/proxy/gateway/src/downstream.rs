@@ -5,6 +5,7 @@ pub(crate) mod client_io;
 pub(crate) mod client_source;
 pub(crate) mod http1;
 pub(crate) mod http2;
+mod http2_headers;
 mod http2_io;
 pub(crate) mod lingering;
 pub(crate) mod listener;

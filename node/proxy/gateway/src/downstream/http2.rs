@@ -5,7 +5,7 @@
 //! whose response is not read. The codec spawns a task per stream; [`StreamFuture`] checks its deadlines.
 
 use crate::{
-    downstream::{client_io::ClientIo, http2_io::Http2Io, websocket_over_http2},
+    downstream::{client_io::ClientIo, http2_headers::response_map, http2_io::Http2Io, websocket_over_http2},
     http::{
         client_request::ClientRequest,
         known_header::KnownHeader,
@@ -258,7 +258,7 @@ fn for_http2(mut response: ClientResponse) -> Response<ResponseBody> {
     response.body.filter_if_empty();
     let mut converted = Response::new(response.body);
     *converted.status_mut() = response.status;
-    *converted.headers_mut() = response.headers.into_map();
+    *converted.headers_mut() = response_map(response.headers);
     converted
 }
 

@@ -183,6 +183,12 @@ impl HeaderTable {
             .sum()
     }
 
+    /// Of the lengths of the names, in their order. Different names may well have the same.
+    pub fn names_hash(&self) -> usize {
+        let lengths = self.entries.iter().map(|entry| entry.name_length as usize);
+        lengths.fold(0, |hash: usize, length| hash.rotate_left(5) ^ length)
+    }
+
     pub fn push(&mut self, name: &[u8], value: &[u8]) {
         (**self).push(KnownHeader::of(name), name, value);
     }

@@ -153,6 +153,11 @@ impl KnownHeader {
     pub fn is_gateway_header(self) -> bool {
         self <= Alias
     }
+
+    /// Whether all headers of this kind have the same name.
+    pub fn has_one_name(self) -> bool {
+        self < Identity && self != Alias
+    }
 }
 
 /// A place in the hash table of [`NAMES`].
@@ -405,6 +410,8 @@ mod tests {
         for (name, known) in NAMES {
             let upper_case = name.to_uppercase();
             assert_eq!(KnownHeader::parse(upper_case.as_bytes()), Some(*known), "{name}");
+            let names = NAMES.iter().filter(|(_, other)| other == known).count();
+            assert_eq!(known.has_one_name(), names == 1, "{name}");
         }
     }
 

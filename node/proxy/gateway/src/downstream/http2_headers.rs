@@ -1,0 +1,132 @@
+//! Response headers as the HTTP/2 codec takes them.
+//!
+//! Building a map hashes each name and checks each value: 500 instructions a header. Responses of a service have
+//! the same names and mostly the same values, so a worker keeps recent maps and replaces the values that differ.
+//! Every header is compared: the result never depends on what was kept.
+
+use crate::http::{
+    header_table::HeaderTable,
+    known_header::{KnownHeader, is_same_name},
+};
+use http::{HeaderMap, HeaderValue};
+use std::cell::RefCell;
+
+/// Maps that a worker keeps, by a hash of their names. A prime, so that all bits of the hash count.
+const SLOTS_COUNT: usize = 61;
+
+/// Maps of larger heads are not kept, so all together take less than 1 MiB.
+const KEPT_MAX_BYTES: usize = 2 * 1024;
+
+thread_local! {
+    static RECENT: RefCell<Vec<RecentMap>> = RefCell::new(vec![RecentMap::default(); SLOTS_COUNT]);
+}
+
+/// The same as [`HeaderTable::into_map`].
+pub(super) fn response_map(headers: HeaderTable) -> HeaderMap {
+    if headers.size_bytes() > KEPT_MAX_BYTES {
+        return headers.into_map();
+    }
+    RECENT.with_borrow_mut(|slots| {
+        let recent = &mut slots[headers.names_hash() % SLOTS_COUNT];
+        if !recent.update(&headers) {
+            *recent = RecentMap::new(headers.into_map());
+        }
+        recent.map.clone()
+    })
+}
+
+#[derive(Clone, Default)]
+struct RecentMap {
+    map: HeaderMap,
+    /// One for each value, in the order of `map`.
+    kinds: Vec<KnownHeader>,
+}
+
+impl RecentMap {
+    fn new(map: HeaderMap) -> Self {
+        let names = map.iter().map(|(name, _)| name.as_str().as_bytes());
+        let kinds = names.map(KnownHeader::of).collect();
+        RecentMap { map, kinds }
+    }
+
+    /// Takes the values of `headers`. `false` if the names differ; the map is of no use then.
+    fn update(&mut self, headers: &HeaderTable) -> bool {
+        if self.kinds.len() != headers.len() {
+            return false;
+        }
+        for ((header, kind), (name, value)) in headers.iter().zip(&self.kinds).zip(self.map.iter_mut()) {
+            let is_same_kind = header.known == *kind && kind.has_one_name();
+            if !is_same_kind && !is_same_name(header.name, name.as_str().as_bytes()) {
+                return false;
+            }
+            if value.as_bytes() != header.value {
+                let Ok(mut changed) = HeaderValue::from_bytes(header.value) else {
+                    return false;
+                };
+                changed.set_sensitive(value.is_sensitive());
+                *value = changed;
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(text: &str) -> HeaderTable {
+        text.split(' ').filter_map(|line| line.split_once('=')).collect()
+    }
+
+    fn fields(map: &HeaderMap) -> Vec<(&str, &[u8], bool)> {
+        map.iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes(), value.is_sensitive()))
+            .collect()
+    }
+
+    #[test]
+    fn a_response_has_nothing_of_the_one_before() {
+        let heads = [
+            "",
+            "Date=1 X-Kong-Request-Id=1",
+            "date=1 X-Kong-Request-Id=2",
+            "Date=1 Via=1",
+            "a=1 b=2",
+            "a=1 b=2 c=3",
+            "a=1 b=\n c=3",
+            "A=1 b= d=3",
+            "a=1 b=2 a=3",
+            "a=4 a=5 b=6",
+            "x_a=1",
+            "x_b=1",
+            "x_real_ip=1",
+            "x.real.ip=1",
+            "x-authenticated-groups=1",
+            "x-authenticated-userid=1",
+        ];
+        for before in heads {
+            for head in heads {
+                let expected = table(head).into_map();
+                let earlier = response_map(table(before));
+                assert_eq!(fields(&response_map(table(head))), fields(&expected), "{before}");
+                assert_eq!(earlier, table(before).into_map(), "{head}");
+                // As if both had the same slot.
+                let mut recent = RecentMap::new(earlier);
+                if recent.update(&table(head)) {
+                    assert_eq!(fields(&recent.map), fields(&expected), "{before}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn values_are_used_again_unless_the_head_is_large() {
+        for (length, is_shared) in [(1, true), (KEPT_MAX_BYTES, false)] {
+            let value = "x".repeat(length);
+            let maps = [1, 2].map(|date| response_map(table(&format!("Date={date} A={value}"))));
+            let is_same = std::ptr::eq(maps[0]["a"].as_bytes(), maps[1]["a"].as_bytes());
+            assert_eq!(is_same, is_shared, "{length}");
+        }
+    }
+}
