@@ -175,6 +175,7 @@ impl Http2Connection {
         mut request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
         let client = &self.client;
+        let is_first = client.requests.get() == 0;
         client.requests.set(client.requests.get() + 1);
         let stream = Rc::new(client.for_stream());
         let next = (Rc::clone(&stream), ConnectionHold::new(self));
@@ -195,7 +196,7 @@ impl Http2Connection {
             if let Some((websocket, hold)) = websocket {
                 websocket.open(stream, hold);
             }
-            Ok::<_, Infallible>(for_http2(response))
+            Ok::<_, Infallible>(for_http2(response, is_first))
         })
     }
 
@@ -254,11 +255,15 @@ impl Http2Connection {
     }
 }
 
-fn for_http2(mut response: ClientResponse) -> Response<ResponseBody> {
+fn for_http2(mut response: ClientResponse, is_first: bool) -> Response<ResponseBody> {
     response.body.filter_if_empty();
     let mut converted = Response::new(response.body);
     *converted.status_mut() = response.status;
     *converted.headers_mut() = response_map(response.headers);
+    // One id enters HPACK's table, so that later responses refer to its name instead of encoding it again.
+    if is_first && let Some(id) = converted.headers_mut().get_mut("x-kong-request-id") {
+        id.set_sensitive(false);
+    }
     converted
 }
 
