@@ -1,5 +1,6 @@
 //! `troop tail` in the whole cluster. Members are asked for their lines. Edges, which members cannot call, learn the
 //! watches from a member every second and leave their lines there. Nothing is sent again: the counts show each loss.
+//! While that member has no watch, its edges do not call.
 
 use std::{
     collections::BTreeMap,
@@ -78,6 +79,8 @@ pub fn connect(handlers: &mut Handlers, tail: Arc<Tail>, me: u64) -> EdgeLines {
     handlers.on_slow(EDGE_TAIL, move |delivery| {
         Some(Json::of(&own.deliver(delivery.read()?, Instant::now())))
     });
+    let own = Arc::clone(&tail);
+    handlers.idle_while(EDGE_TAIL, move || !own.has_watches());
     EdgeLines {
         me,
         tail,

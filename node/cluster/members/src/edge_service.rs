@@ -274,6 +274,7 @@ impl Following {
                         applied_index: raft.applied_index,
                         compares_content: true,
                         has_endpoints: cluster.endpoints.is_expected(),
+                        idle_topics: cluster.channel().idle_topics(),
                     })));
                 }
                 changed = self.awaited.changed() => {

@@ -402,6 +402,7 @@ impl Cluster {
             ));
         }
         self.endpoints.set_expected(status.has_endpoints);
+        self.channel().set_idle_topics(status.idle_topics.clone());
         if status.has_quorum {
             // It has accepted this node's state.
             self.end_divergence();

@@ -47,6 +47,8 @@ pub struct ChannelState {
     direct: Fallbacks,
     /// The nodes that do not know [`RELAYED`].
     not_relaying: Fallbacks,
+    /// From the last status of this edge's source.
+    idle_topics: Mutex<Vec<String>>,
     pub(crate) contacts: Mutex<Contacts>,
     /// By topic: the nodes that do not call this member, or the member above this edge.
     pub(crate) unheard: Mutex<BTreeMap<String, Vec<String>>>,
@@ -77,6 +79,26 @@ impl Channel<'_> {
         let _ = self.state.handlers.set(handlers);
     }
 
+    /// The topics on which this member, or the one above this edge, wants no calls now. An edge without a source does
+    /// not know, so it calls.
+    pub fn idle_topics(self) -> Vec<String> {
+        if !self.network.is_edge() {
+            self.state
+                .handlers
+                .get()
+                .map_or_else(Vec::new, Handlers::idle_topics)
+        } else if self.network.path().is_empty() {
+            Vec::new()
+        } else {
+            locked(&self.state.idle_topics).clone()
+        }
+    }
+
+    /// Takes the [`Channel::idle_topics`] of this edge's source.
+    pub fn set_idle_topics(self, topics: Vec<String>) {
+        *locked(&self.state.idle_topics) = topics;
+    }
+
     /// Asks all members and this node, and waits for all replies or timeouts.
     pub async fn ask_all<C: Payload, R: Payload>(self, topic: Topic<C, R>, call: C) -> Vec<NodeReply<R>> {
         let (mut nodes, call) = (self.network.members(), call.encode());
@@ -104,6 +126,7 @@ impl Channel<'_> {
         let (name, call, extra_time) = (topic.name, call.encode(), topic.extra_time);
         let reply = match topic.reach {
             Reach::Members => self.send(member, name, call, extra_time).await,
+            Reach::OneMember if self.idle_topics().iter().any(|idle| idle == name) => Err(Failure::Refused),
             Reach::OneMember => {
                 let above = self.network.path().pop().or_else(|| self.network.members().pop());
                 self.send(above.ok_or(Failure::Refused)?, name, call, extra_time)
@@ -143,12 +166,14 @@ impl Channel<'_> {
     async fn handle(self, from: u64, topic: &str, payload: Bytes) -> Result<Bytes, Failure> {
         let handler = self.state.handlers.get().and_then(|handlers| handlers.get(topic));
         let handler = handler.ok_or(Failure::Refused)?;
-        let reply = handler.reply(payload).await?;
+        let reply = handler.reply(payload).await;
         // That an edge reaches its source says nothing of its other calls.
         if handler.reach != Reach::Source {
-            locked(&self.state.contacts).record(from, handler.name);
+            // A call that was not taken, such as a sample without room, is a contact on no topic.
+            let heard_on = if reply.is_ok() { handler.name } else { "" };
+            locked(&self.state.contacts).record(from, heard_on);
         }
-        Ok(reply)
+        reply
     }
 
     async fn send(

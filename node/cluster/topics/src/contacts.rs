@@ -29,6 +29,7 @@ impl Contacts {
     }
 
     /// On any topic: a node that has started after the last limit was deleted has none to share.
+    /// An idle edge sends only its sample of requests, every five seconds.
     pub fn has_called(&self, node: u64) -> bool {
         self.0
             .get(&node)

@@ -9,9 +9,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::Mutex, task::spawn_blocking};
 
 type Respond = dyn Fn(Bytes) -> Option<Bytes> + Send + Sync;
+type IsIdle = dyn Fn() -> bool + Send + Sync;
 
 #[derive(Default)]
-pub struct Handlers(BTreeMap<&'static str, Handler>);
+pub struct Handlers {
+    by_topic: BTreeMap<&'static str, Handler>,
+    idle_checks: Vec<(&'static str, Box<IsIdle>)>,
+}
 
 pub(crate) struct Handler {
     pub name: &'static str,
@@ -40,8 +44,23 @@ impl Handlers {
         self.add(topic, respond, Some(Arc::default()));
     }
 
+    /// For a topic of [`Reach::OneMember`]. While `is_idle` holds on a member, the calls of the edges below it are
+    /// refused without being sent. It runs for each status that an edge gets, so it must be quick.
+    pub fn idle_while<C, R>(
+        &mut self,
+        topic: Topic<C, R>,
+        is_idle: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        self.idle_checks.push((topic.name, Box::new(is_idle)));
+    }
+
+    pub(crate) fn idle_topics(&self) -> Vec<String> {
+        let idle = self.idle_checks.iter().filter(|(_, is_idle)| is_idle());
+        idle.map(|(name, _)| (*name).to_owned()).collect()
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&Handler> {
-        self.0.get(name)
+        self.by_topic.get(name)
     }
 
     fn add<C: Payload, R: Payload>(
@@ -56,7 +75,7 @@ impl Handlers {
             respond: Arc::new(move |call: Bytes| respond(C::decode(call)?).map(R::encode)),
             turn,
         };
-        let earlier = self.0.insert(topic.name, handler);
+        let earlier = self.by_topic.insert(topic.name, handler);
         assert!(earlier.is_none(), "two topics are called {}", topic.name);
     }
 }

@@ -81,6 +81,7 @@ impl Net {
         });
         let (mut handlers, totals) = (Handlers::default(), Mutex::new(BTreeMap::<u64, u64>::new()));
         handlers.on(WHO, move |()| Some(Json::of(&id)));
+        handlers.idle_while(WHO, move || id == 1);
         handlers.on(TOTALS, move |call| {
             let ((process, count), mut totals) = (call.read()?, locked(&totals));
             let known = totals.entry(process).or_default();
@@ -400,4 +401,34 @@ async fn a_relayed_call_keeps_its_bytes() {
     let call = Bytes::from_static(b"\x08\x04\x10\x02\x1a\x03who\x22\x01x\x28\x02\x30\x01");
     let reply = member.channel().answer(4, "relayed", call).await;
     assert_eq!(reply, Ok(Bytes::from_static(b"\x0a\x012")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edge_skips_calls_only_while_it_knows_that_its_member_wants_none() {
+    let net = Net::with(&[(4, 1), (5, 4)]);
+    let (relay, edge) = (net.node(4), net.node(5));
+    let follow = |member: u64| {
+        locked(&net.0).sources.insert(4, member);
+        let source = net.node(member);
+        relay.channel().set_idle_topics(source.channel().idle_topics());
+        edge.channel().set_idle_topics(relay.channel().idle_topics());
+    };
+    let ask = || edge.channel().ask(0, WHO.reaching(Reach::OneMember), ());
+    // A source of an earlier release names no topics.
+    assert_eq!(ask().await.err(), None);
+    follow(1);
+    assert_eq!(ask().await.err(), Some(Failure::Refused));
+    locked(&net.0).sources.remove(&4);
+    assert!(relay.channel().idle_topics().is_empty());
+    follow(2);
+    assert_eq!(ask().await.err(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_call_is_a_contact_but_not_heard() {
+    let member = Net::with(&[]).node(1);
+    let reply = member.channel().answer(4, TOTALS.name, Bytes::new()).await;
+    assert_eq!(reply, Err(Failure::Refused));
+    let contacts = locked(&member.state.contacts);
+    assert!(contacts.has_called(4) && !contacts.is_heard(4, TOTALS.name));
 }

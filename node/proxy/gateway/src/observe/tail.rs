@@ -97,6 +97,10 @@ impl Tail {
                 self.publish(&queues);
             }
         }
+        self.has_watches()
+    }
+
+    pub fn has_watches(&self) -> bool {
         !self.senders.load().is_empty()
     }
 
