@@ -106,6 +106,8 @@ impl ChangeSets {
         });
         // If they cannot be read, nothing was added, and the client may go on without them.
         let added = open.check_unchanged(writer, added)?;
+        // They stay in the set if the client leaves while a chunk is written.
+        work.count += changes.len();
         let ops = work.bulk_write.take_ops();
         let approved =
             added.and_then(|()| read(&**store, |view| work.approval.check(role, catalog, view, &ops)));
@@ -121,7 +123,6 @@ impl ChangeSets {
             }
             return Err(error);
         }
-        work.count += changes.len();
         Ok(work.count)
     }
 

@@ -396,13 +396,15 @@ impl Staging {
         })?;
         let key = self.stage.chunk_key(self.chunks);
         let txn = self.txn(Vec::new(), vec![Op::Put { key, value }]);
+        // Counted first: if this future is dropped, the next chunk must not take its place.
+        self.chunks += 1;
         match self.store.propose(txn, CHUNK_TIMEOUT).await {
             // If the outcome is unknown, the guards of the final entry check whether the chunk exists.
-            Ok(_) | Err(ProposeError::Unknown { .. }) => {
-                self.chunks += 1;
-                Ok(())
+            Ok(_) | Err(ProposeError::Unknown { .. }) => Ok(()),
+            Err(error) => {
+                self.chunks -= 1;
+                Err(error.into())
             }
-            Err(error) => Err(error.into()),
         }
     }
 

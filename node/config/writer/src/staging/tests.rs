@@ -1,5 +1,7 @@
 //! What is proposed for a change set, also when others write meanwhile or a proposal fails.
 
+mod cancellation;
+
 use super::*;
 use futures_util::future::BoxFuture;
 use serde_json::json;
@@ -20,6 +22,8 @@ struct Recorder {
     fails_at: usize,
     /// The number of the proposal without a reply.
     unknown_at: usize,
+    /// The number of the proposal that never ends.
+    hangs_at: usize,
     /// Applied before the first proposal.
     overtaken_by: Mutex<Option<Txn>>,
 }
@@ -45,6 +49,9 @@ impl Store for Recorder {
         proposed.push(txn.clone());
         if proposed.len() == self.fails_at {
             return Box::pin(async { Err(ProposeError::Unavailable("no leader".into())) });
+        }
+        if proposed.len() == self.hangs_at {
+            return Box::pin(std::future::pending());
         }
         if proposed.len() == self.unknown_at {
             let (request, reason) = (txn.request, "no reply".to_owned());
