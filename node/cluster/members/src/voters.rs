@@ -12,8 +12,8 @@ use crate::{
     token::Role,
 };
 use futures_util::future::join_all;
-use std::{collections::BTreeSet, time::Duration};
-use tokio::time::Instant;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, time::Instant};
 use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
 use troop_raft_store::{MemberInfo, MembershipError};
@@ -29,6 +29,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Within this time all members have pinged one that is back, and have told the leader.
 const MEASURING_TIME: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Changes that this node has begun. The leader makes one at a time, so those without a caller must not pile up.
+static CHANGES: Semaphore = Semaphore::const_new(8);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterChange {
@@ -163,7 +165,19 @@ impl VoterChange {
 
 impl Cluster {
     /// Changes who votes. Works on any node. If all is as wanted already, nothing happens.
-    pub async fn change_voters(&self, change: VoterChange) -> Result<(), MemberChangeError> {
+    ///
+    /// It goes on if the caller stops waiting: nobody else completes a demotion, and there may be two voters until then.
+    pub async fn change_voters(self: &Arc<Self>, change: VoterChange) -> Result<(), MemberChangeError> {
+        let (cluster, permit) = (Arc::clone(self), CHANGES.acquire().await);
+        let changing = tokio::spawn(async move {
+            let _permit = permit;
+            cluster.change_until_removed(change).await
+        });
+        let ended = changing.await;
+        ended.map_err(|error| MemberChangeError::Unconfirmed(error.to_string()))?
+    }
+
+    async fn change_until_removed(&self, change: VoterChange) -> Result<(), MemberChangeError> {
         if !(change.remove && change.demote.contains(&self.node_id())) {
             return self.keep_changing(change).await;
         }

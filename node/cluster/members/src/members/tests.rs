@@ -1,35 +1,78 @@
-//! A cluster with one voter, in this process and without a peer port.
+//! Clusters in this process, most of them with one voter and without a peer port.
 
 use super::*;
 use crate::{
-    cluster::ClusterAddresses, connect::PeerConnector, data_dir::DataDir, testing, voters::VoterChange,
+    authority::Authority, cluster::ClusterAddresses, connect::PeerConnector, data_dir::DataDir, testing,
+    voters::VoterChange,
 };
+use futures_util::FutureExt as _;
 use std::{net::TcpListener, path::Path, sync::Arc};
 use tokio::{runtime::Handle, sync::watch};
 use troop_raft_store::{Options, RaftStore};
 
 async fn start(path: &Path) -> Arc<Cluster> {
-    let dir = DataDir::open(path.join("data")).unwrap();
     let authority = testing::cluster(1);
-    let connector = Arc::new(PeerConnector::new(
-        testing::node_of(&authority, 1),
-        Handle::current(),
-    ));
-    let options = Options {
-        disk_reserve_bytes: 0,
-        ..Options::new(dir.path().to_owned(), 1)
-    };
-    let store = RaftStore::open(options, authority.cluster_id().to_string(), connector.clone());
-    let store = store.await.unwrap();
-    let addresses = ClusterAddresses {
-        advertise: "127.0.0.1:0".to_owned(),
-        join: Vec::new(),
-    };
-    let cluster = Cluster::new(dir, store, connector, addresses, None, Handle::current());
+    let cluster = open(path, &authority, 1, "127.0.0.1:0".to_owned()).await;
     Arc::clone(&cluster)
         .bootstrap_or_register(Some(authority), Vec::new())
         .await;
     cluster
+}
+
+async fn open(path: &Path, authority: &Authority, id: u64, advertise: String) -> Arc<Cluster> {
+    let dir = DataDir::open(path.join(id.to_string())).unwrap();
+    let connector = Arc::new(PeerConnector::new(
+        testing::node_of(authority, id),
+        Handle::current(),
+    ));
+    let options = Options {
+        disk_reserve_bytes: 0,
+        ..Options::new(dir.path().to_owned(), id)
+    };
+    let store = RaftStore::open(options, authority.cluster_id().to_string(), connector.clone());
+    let store = store.await.unwrap();
+    let addresses = ClusterAddresses {
+        advertise,
+        join: Vec::new(),
+    };
+    Cluster::new(dir, store, connector, addresses, None, Handle::current())
+}
+
+async fn open_with_port(path: &Path, authority: &Authority, id: u64) -> Arc<Cluster> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let cluster = open(path, authority, id, listener.local_addr().unwrap().to_string()).await;
+    tokio::spawn(crate::port::serve(&cluster, listener, std::future::pending()).unwrap());
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_the_voters_goes_on_without_its_caller() {
+    let (directory, authority) = (tempfile::tempdir().unwrap(), testing::cluster(1));
+    let first = open_with_port(directory.path(), &authority, 1).await;
+    let second = open_with_port(directory.path(), &authority, 2).await;
+    Arc::clone(&first)
+        .bootstrap_or_register(Some(authority), Vec::new())
+        .await;
+    first.store.add_learner(2, &second.advertise).await.unwrap();
+    let voters = || first.store.members().iter().filter(|member| member.voter).count();
+    // Both are repeated, because a stall may fail an attempt.
+    let changing = async {
+        while voters() == 1 {
+            let _ = first.store.promote(BTreeSet::from([2])).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        while voters() == 2 {
+            let change = VoterChange {
+                demote: BTreeSet::from([2]),
+                ..VoterChange::default()
+            };
+            let _ = first.change_voters(change).now_or_never();
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    let changed = tokio::time::timeout(Duration::from_secs(120), changing).await;
+    assert!(changed.is_ok(), "{:?}", first.store.members());
+    tokio::join!(first.store.stop(), second.store.stop());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
