@@ -9,7 +9,7 @@ mod http2_headers;
 mod http2_io;
 pub(crate) mod lingering;
 pub(crate) mod listener;
-mod proxy_protocol;
+pub(crate) mod proxy_protocol;
 pub(crate) mod tls;
 pub(crate) mod tunnel;
 mod websocket_over_http2;

@@ -1,8 +1,10 @@
-//! Entry points for the fuzz targets in `tests/fuzz`; compiled only for them and for tests.
+//! The fuzz target `head` of `tests/fuzz`; compiled only for it and for tests.
 //!
-//! Each parses untrusted bytes as the gateway does, and panics when the result breaks an invariant that later
+//! It parses untrusted bytes as the gateway does, and panics when the result breaks an invariant that later
 //! code relies on, or when `httparse` or a strict reader (`fuzzing/strict.rs`) reads something else.
 
+mod header_values;
+mod preambles;
 mod strict;
 
 use crate::{
@@ -33,9 +35,18 @@ const HEAD_MAX_BYTES: usize = 4 * 1024;
 /// Headers that a request may have.
 const FIELDS_MAX: usize = 1000;
 
+/// Reads the bytes as everything that a connection can start with, and as a chunked body.
+pub fn head(bytes: &[u8]) {
+    preambles::proxy_header(bytes);
+    preambles::client_hello(bytes);
+    request_head(bytes);
+    response_head(bytes);
+    chunks(bytes);
+}
+
 /// Parses and validates the head of a client's request, and writes it for an upstream. Returns whether it was
 /// valid.
-pub fn request_head(bytes: &[u8]) -> bool {
+fn request_head(bytes: &[u8]) -> bool {
     let mut input = BytesMut::from(bytes);
     let parsed = parse_request(&mut input, HEAD_MAX_BYTES);
     let consumed = bytes.len().saturating_sub(input.len());
@@ -62,6 +73,7 @@ pub fn request_head(bytes: &[u8]) -> bool {
         target.host
     );
     check_forwarded(&request, &target);
+    header_values::check(&request.head);
     true
 }
 
@@ -193,7 +205,7 @@ fn check_forwarded(request: &ParsedRequest, target: &RequestTarget<'_>) {
 
 /// Parses the head of a response, once for every kind of request, and writes it for a client. Returns whether
 /// it was a response to `GET`.
-pub fn response_head(bytes: &[u8]) -> bool {
+fn response_head(bytes: &[u8]) -> bool {
     let mut is_response = false;
     for (head_only, websocket, trailers) in [
         (true, false, false),
@@ -272,7 +284,7 @@ fn check_response_for_client(mut head: ResponseHead, head_only: bool) {
 }
 
 /// A chunked body decodes the same in one piece and byte by byte, and a valid one as what it is.
-pub fn chunks(bytes: &[u8]) {
+fn chunks(bytes: &[u8]) {
     let valid = strict::chunked_body(bytes);
     for decoder in [ChunkedDecoder::lenient, ChunkedDecoder::strict] {
         let whole = read(decoder(), [Bytes::copy_from_slice(bytes)]);

@@ -56,7 +56,7 @@ impl ClientHello {
         ClientHello::parse(&bytes[..available])
     }
 
-    fn parse(bytes: &[u8]) -> ClientHello {
+    pub fn parse(bytes: &[u8]) -> ClientHello {
         let name = server_name(bytes).and_then(|name| std::str::from_utf8(name).ok());
         ClientHello {
             tls: bytes.first() == Some(&HANDSHAKE),
@@ -66,7 +66,7 @@ impl ClientHello {
 }
 
 /// Whether more bytes would change nothing.
-fn is_complete(bytes: &[u8]) -> bool {
+pub(crate) fn is_complete(bytes: &[u8]) -> bool {
     match bytes {
         [] => false,
         [HANDSHAKE, ..] => {

@@ -72,7 +72,7 @@ async fn wait_for_more(before: usize, available: usize) -> usize {
 }
 
 /// Returns the client's address and the length of the header.
-fn parse_header(bytes: &[u8]) -> Result<(Option<SocketAddr>, usize), ParseError> {
+pub(crate) fn parse_header(bytes: &[u8]) -> Result<(Option<SocketAddr>, usize), ParseError> {
     if let Some(length) = local_header_length(bytes) {
         return if bytes.len() < length {
             Err(ParseError::BufferTooShort)

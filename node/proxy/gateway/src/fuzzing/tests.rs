@@ -128,9 +128,7 @@ fn every_seed_of_the_corpus_parses_without_a_broken_invariant() {
     let mut count = 0;
     for seed in std::fs::read_dir(seeds).expect("seeds") {
         let bytes = std::fs::read(seed.expect("a seed").path()).expect("a seed");
-        request_head(&bytes);
-        response_head(&bytes);
-        chunks(&bytes);
+        head(&bytes);
         count += 1;
     }
     assert!(count > 0);

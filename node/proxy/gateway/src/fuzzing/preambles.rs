@@ -1,0 +1,37 @@
+//! What is read before HTTP: the header of the PROXY protocol and the ClientHello.
+
+use crate::downstream::{
+    client_hello::{ClientHello, is_complete},
+    proxy_protocol::parse_header,
+};
+use rustls::server::Acceptor;
+
+/// What follows a header has no effect on it.
+pub(super) fn proxy_header(bytes: &[u8]) {
+    if let Ok((source, length)) = parse_header(bytes) {
+        assert_eq!(parse_header(&bytes[..length]).ok(), Some((source, length)));
+        assert!(parse_header(&bytes[..length - 1]).is_err());
+    }
+}
+
+/// The wait for more bytes does not end too early, and the handshake is not for another name.
+pub(super) fn client_hello(bytes: &[u8]) {
+    let hello = ClientHello::parse(bytes);
+    if let Some(end) = (0..bytes.len()).find(|end| is_complete(&bytes[..*end])) {
+        assert_eq!(ClientHello::parse(&bytes[..end]), hello);
+    }
+    if let Some(own) = hello.sni
+        && let Some(other) = name_for_rustls(bytes)
+    {
+        let plain = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
+        assert_eq!(plain(&own), plain(&other));
+    }
+}
+
+fn name_for_rustls(mut bytes: &[u8]) -> Option<String> {
+    let mut acceptor = Acceptor::default();
+    acceptor.read_tls(&mut bytes).ok()?;
+    let accepted = acceptor.accept().ok()??;
+    let hello = accepted.client_hello();
+    hello.server_name().map(str::to_owned)
+}
