@@ -44,7 +44,7 @@ fn imports_go_strictly_down_the_layers() {
 }
 
 /// Workspaces of their own, in no layer.
-const OUTSIDE: [&str; 2] = ["tests/fuzz", "proto/generator"];
+const OUTSIDE: [&str; 1] = ["proto/generator"];
 
 /// Crates that may import the replicated store itself. All others use the store trait.
 const STORE_USERS: [&str; 4] = ["troop-cluster", "troop", "troop-tests", "troop-benches"];

@@ -1,7 +1,5 @@
 //! Decoding of store frames from a damaged disk or a faulty peer.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use std::fmt::Debug;
 use troop_store::{
     Event, EventBody, Op, Outcome, Overlay, Row, Txn, codec,
@@ -22,7 +20,7 @@ const KINDS: [Kind; 8] = [
     Kind::Identity,
 ];
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn check(bytes: &[u8]) {
     let Some((first, bytes)) = bytes.split_first() else {
         return;
     };
@@ -42,7 +40,7 @@ fuzz_target!(|bytes: &[u8]| {
     if let Some(txn) = round_trip::<Txn>(payload) {
         apply(&txn);
     }
-});
+}
 
 /// Encoding a decoded payload must give the same bytes. Otherwise digests of equal states would differ.
 fn round_trip<T: serde::Serialize + serde::de::DeserializeOwned + Debug>(payload: &[u8]) -> Option<T> {

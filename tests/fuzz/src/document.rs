@@ -1,7 +1,5 @@
 //! Configuration documents are refused with reasons, or they load, export and load again to the same records.
-#![no_main]
 
-use libfuzzer_sys::fuzz_target;
 use serde_json::Value;
 use std::sync::LazyLock;
 use troop_declarative::{Dialect, Export, Format, Loader, Records};
@@ -15,7 +13,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     Registry::new(vec![PluginSchema::new("key-auth", fields)]).expect("plugin names are unique")
 });
 
-fuzz_target!(|bytes: &[u8]| {
+pub fn check(bytes: &[u8]) {
     let Some((first, text)) = bytes.split_first() else {
         return;
     };
@@ -37,7 +35,7 @@ fuzz_target!(|bytes: &[u8]| {
         Some(whole_numbers(records.to_json())),
         "the export loads to other records: {exported}"
     );
-});
+}
 
 /// `serde_json` distinguishes `1` and `1.0`. Whole numbers are written without a fraction.
 fn whole_numbers(value: Value) -> Value {
