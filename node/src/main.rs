@@ -34,6 +34,7 @@ fn main() -> ExitCode {
         }
         KnownPlugins::OfCluster(code) => plugins::registry_with(flavor, code),
     };
+    troop_cli::set_commit(env!("BUILT_FROM_COMMIT"));
     match begin(std::env::args_os(), &tables) {
         Begin::Start(args) => run::start(&args),
         Begin::Recover { start, yes } => recover::recover(&start, yes),

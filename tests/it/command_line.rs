@@ -232,7 +232,7 @@ fn the_version_names_kongs_release() {
     let version = program::run(&["version", "--output", "json"]).expecting(0).json();
     assert_eq!(
         version,
-        json!({"version": env!("CARGO_PKG_VERSION"), "kong": "3.9.1"})
+        json!({"version": env!("CARGO_PKG_VERSION"), "kong": "3.9.1", "commit": version["commit"]})
     );
     program::run(&["--help"]).expecting(0);
 }

@@ -36,6 +36,7 @@ use std::io::Write;
 pub use self::detach::LOG_FILE;
 pub(crate) use self::detach::report_ready;
 pub use self::plugin::{FoundPlugin, Inspect, Need, PluginCheck, PluginNeeds};
+pub use self::version::set_commit;
 use crate::args::{Command, ConfigCommand, Tables};
 use crate::error::CommandError;
 use crate::exit;

@@ -37,7 +37,7 @@ use std::path::PathBuf;
 
 pub use args::{KnownPlugins, Tables};
 use clap::{CommandFactory, Parser};
-pub use command::{FoundPlugin, Inspect, LOG_FILE, Need, PluginCheck, PluginNeeds};
+pub use command::{FoundPlugin, Inspect, LOG_FILE, Need, PluginCheck, PluginNeeds, set_commit};
 pub use connect::AdminAddress;
 pub use error::CommandError;
 pub use import::{OwnAdminApi, Report, import_database, import_from_api};
