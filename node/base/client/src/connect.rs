@@ -1,6 +1,6 @@
 //! Connections to servers. The callers limit the time.
 
-use crate::{names::resolve, tls::TlsClient};
+use crate::{egress::Egress, tls::TlsClient};
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -24,8 +24,13 @@ pub struct ServerTls {
     pub verify: bool,
 }
 
-pub async fn connect(host: &str, port: u16, tls: Option<&ServerTls>) -> io::Result<Box<dyn ServerStream>> {
-    let stream = connect_tcp(&resolve(host, port).await?).await?;
+pub async fn connect(
+    host: &str,
+    port: u16,
+    tls: Option<&ServerTls>,
+    egress: Egress,
+) -> io::Result<Box<dyn ServerStream>> {
+    let stream = connect_tcp(&egress.resolve(host, port).await?).await?;
     match tls {
         None => Ok(Box::new(stream)),
         Some(tls) => secure(Box::new(stream), tls).await,

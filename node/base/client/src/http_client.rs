@@ -7,6 +7,7 @@
 use crate::{
     authorities::roots_of,
     connect::{ServerStream, connect, connect_tcp},
+    egress::Egress,
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
     names::resolve_by_machine,
@@ -82,6 +83,7 @@ pub struct HttpSettings {
     authorities: Option<String>,
     certificate: Option<Uuid>,
     proxies: Proxies,
+    egress: Egress,
     protocol: Protocol,
     /// Whether names are resolved by the machine even if the node has a resolver.
     asks_machine: bool,
@@ -172,6 +174,7 @@ impl HttpClient {
                 authorities: None,
                 certificate: None,
                 proxies: Proxies::default(),
+                egress: Egress::current(),
                 protocol: Protocol::Http1,
                 asks_machine: false,
                 timeout,
@@ -384,14 +387,15 @@ impl HttpClient {
         server: &Server,
         certificate: Option<CertifiedKey>,
     ) -> io::Result<Box<dyn ServerStream>> {
-        let proxies = &self.settings.proxies;
+        let (proxies, egress) = (&self.settings.proxies, self.settings.egress);
         let stream: Box<dyn ServerStream> = match (&proxies.http, &proxies.https) {
-            (Some(proxy), _) if !server.tls => return proxy.connect().await,
-            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port).await?,
+            (Some(proxy), _) if !server.tls => return proxy.connect(egress).await,
+            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port, egress).await?,
             _ if self.settings.asks_machine => {
-                Box::new(connect_tcp(&resolve_by_machine(&server.host, server.port).await?).await?)
+                let found = resolve_by_machine(&server.host, server.port).await?;
+                Box::new(connect_tcp(&egress.allowed(found)?).await?)
             }
-            _ => connect(&server.host, server.port, None).await?,
+            _ => connect(&server.host, server.port, None, egress).await?,
         };
         if !server.tls {
             return Ok(stream);
@@ -512,6 +516,29 @@ mod tests {
 
     fn get(url: &str) -> Request<Bytes> {
         Request::get(url).body(Bytes::new()).expect("a request")
+    }
+
+    #[tokio::test]
+    async fn an_external_only_client_reaches_no_local_server_or_proxy() {
+        let (url, _) = server("HTTP/1.1 204 x\r\n\r\n", 1).await;
+        let confined = || Egress::ExternalOnly.scope(|| client(60_000));
+        let proxy = crate::http_proxy::HttpProxy::parse(&url);
+        let proxies = Proxies {
+            http: proxy.clone(),
+            https: proxy,
+        };
+        for (client, url) in [
+            (confined(), url.clone()),
+            (confined(), url.replace("127.0.0.1", "localhost")),
+            (confined().resolving_by_machine(), url.clone()),
+            (confined().through(proxies.clone()), url.clone()),
+            (confined().through(proxies), url.replace("http:", "https:")),
+        ] {
+            let error = client.send(get(&url)).await.expect_err("refused");
+            assert!(error.to_string().contains("only local addresses"), "{error}");
+        }
+        assert_ne!(confined().settings(), client(60_000).settings());
+        client(60_000).send(get(&url)).await.expect("a response");
     }
 
     #[tokio::test]

@@ -1,6 +1,9 @@
 //! HTTP proxies between the gateway and the servers that plugins call.
 
-use crate::connect::{ServerStream, connect};
+use crate::{
+    connect::{ServerStream, connect},
+    egress::Egress,
+};
 use http::Uri;
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -34,13 +37,13 @@ impl HttpProxy {
     }
 
     /// A connection to the proxy itself.
-    pub async fn connect(&self) -> io::Result<Box<dyn ServerStream>> {
-        connect(&self.host, self.port, None).await
+    pub async fn connect(&self, egress: Egress) -> io::Result<Box<dyn ServerStream>> {
+        connect(&self.host, self.port, None, egress).await
     }
 
     /// A connection through the proxy.
-    pub async fn tunnel(&self, host: &str, port: u16) -> io::Result<Box<dyn ServerStream>> {
-        let mut stream = self.connect().await?;
+    pub async fn tunnel(&self, host: &str, port: u16, egress: Egress) -> io::Result<Box<dyn ServerStream>> {
+        let mut stream = self.connect(egress).await?;
         let authority = if host.contains(':') {
             format!("[{host}]:{port}")
         } else {
@@ -83,7 +86,7 @@ mod tests {
             stream.write_all(response.as_bytes()).await.expect("sent");
             String::from_utf8_lossy(&request[..bytes]).into_owned()
         });
-        proxy.tunnel("a.test", 443).await?;
+        proxy.tunnel("a.test", 443, Egress::Any).await?;
         Ok(served.await.expect("served"))
     }
 

@@ -13,14 +13,18 @@
 //! | `chain.rs` | its usual check: name and chain |
 //! | `retry_after.rs` | the header `Retry-After` |
 //! | `names.rs` | addresses of host names |
+//! | `local.rs` | the addresses that only this node should reach |
+//! | `egress.rs` | keeps the clients of untrusted plugin instances from them |
 //! | `http_connection.rs` | one connection of HTTP/1.1 or HTTP/2 |
 
 mod authorities;
 mod chain;
 mod connect;
+mod egress;
 mod http_client;
 mod http_connection;
 mod http_proxy;
+mod local;
 mod names;
 mod provider;
 mod redirects;
@@ -35,11 +39,13 @@ pub use connect::{
     ServerStream, ServerTls, connect, connect_address, connect_tcp, connect_unix, connect_unix_datagram,
     secure, udp_socket,
 };
+pub use egress::Egress;
 pub use http_client::{
     CertificateSource, HttpClient, HttpError, HttpSettings, NoDefaultAgent, Received, Reuse, Trust,
 };
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies};
+pub use local::is_local;
 pub use names::{resolve, set_resolver};
 pub use provider::tls_provider;
 pub use retry_after::retry_after;

@@ -15,8 +15,8 @@ const ID_VERSION: usize = 8;
 /// level, so the controller could write none during an upgrade. Nodes that do not know the tag serve the route as before.
 pub const INGRESS_NGINX_TAG: &str = "k8s-dialect:ingress-nginx";
 
-/// On the target of an external name that an untrusted namespace gave: it must not lead to the node itself. It is a tag
-/// so that earlier versions go on serving the target during an upgrade.
+/// On the target of an external name, or a plugin instance, that an untrusted namespace gave: it must not lead to the
+/// node itself. It is a tag so that earlier versions go on serving the entity during an upgrade.
 pub const EXTERNAL_ONLY_TAG: &str = "k8s-external-only";
 
 const TAG: &str = "managed-by-kubernetes";

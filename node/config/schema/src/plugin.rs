@@ -84,6 +84,11 @@ impl PluginSchema {
         self
     }
 
+    /// True for bundled plugins, and false for Lua that runs under the name of one.
+    pub fn is_described(&self) -> bool {
+        self.descriptor.is_some()
+    }
+
     pub fn has_property(&self, property: Property) -> bool {
         self.descriptor.is_some_and(|own| own.has(property))
     }

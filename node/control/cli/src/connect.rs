@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{RootCertStore, crypto::aws_lc_rs::default_provider, sign::CertifiedKey};
 use thiserror::Error;
 use tokio::runtime::{Builder, Runtime};
-use troop_client::{ServerStream, TlsClient, connect, connect_unix, system_roots};
+use troop_client::{Egress, ServerStream, TlsClient, connect, connect_unix, system_roots};
 use troop_settings::{HostPort, Secret};
 use troop_stdx::ListenAddr;
 
@@ -240,7 +240,7 @@ pub(crate) async fn open_stream(
 async fn open_plain(address: &AdminAddress) -> io::Result<Box<dyn ServerStream>> {
     match address {
         AdminAddress::Plain(server) | AdminAddress::Tls(server) => {
-            connect(&server.host, server.port, None).await
+            connect(&server.host, server.port, None, Egress::Any).await
         }
         AdminAddress::Unix(path) => Ok(Box::new(connect_unix(path).await?)),
     }

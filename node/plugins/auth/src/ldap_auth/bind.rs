@@ -14,7 +14,7 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
-use troop_client::{ServerStream, ServerTls, TrustGeneration, connect, secure};
+use troop_client::{Egress, ServerStream, ServerTls, TrustGeneration, connect, secure};
 
 /// An answer to a bind has a code and a short text.
 const ANSWER_MAX_BYTES: usize = 32 * 1024;
@@ -50,6 +50,7 @@ pub(super) enum Encryption {
 pub(super) struct Directory {
     pub host: String,
     pub port: u16,
+    pub egress: Egress,
     pub encryption: Encryption,
     pub verify: bool,
     pub timeout: Duration,
@@ -120,7 +121,7 @@ impl Directory {
         let from_start = Some(&tls).filter(|_| self.encryption == Encryption::Ldaps);
         let mut connection = Connection {
             generation: TrustGeneration::current(),
-            stream: connect(&self.host, self.port, from_start).await?,
+            stream: connect(&self.host, self.port, from_start, self.egress).await?,
             codec: LdapCodec::new(Some(ANSWER_MAX_BYTES), Some(DEPTH_MAX)),
             received: BytesMut::new(),
             last_id: 0,
@@ -221,6 +222,7 @@ mod tests {
             let directory = Directory {
                 host: "127.0.0.1".to_owned(),
                 port: listener.local_addr().expect("an address").port(),
+                egress: Egress::Any,
                 encryption: Encryption::None,
                 verify: false,
                 timeout: Duration::MAX,

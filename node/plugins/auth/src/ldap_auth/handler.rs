@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::timeout;
+use troop_client::Egress;
 use troop_plugin_api::{Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::config::{Milliseconds, wrong};
 
@@ -82,6 +83,7 @@ impl PasswordCheck {
             directory: Directory {
                 host: config.ldap_host.clone(),
                 port: config.ldap_port,
+                egress: Egress::current(),
                 encryption,
                 verify: config.verify_ldap_host,
                 timeout: Milliseconds::or(config.timeout, 10_000),

@@ -9,6 +9,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{env, time::Duration};
+use troop_client::Egress;
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::Milliseconds;
 
@@ -58,6 +59,7 @@ impl Agent {
                 host: environment("KONG_DATADOG_AGENT_HOST").unwrap_or_else(|| options.host.clone()),
                 port: port.unwrap_or(options.port),
                 timeout: Milliseconds(TIMEOUT),
+                egress: Egress::current(),
             },
             types: options.metrics.iter().map(type_of).collect::<Result<_, _>>()?,
             options,

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 use tokio::{io::ReadBuf, task::yield_now, time::timeout};
-use troop_client::{ServerStream, ServerTls};
+use troop_client::{Egress, ServerStream, ServerTls};
 use troop_export::SendError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,7 @@ pub(crate) struct Destination {
     /// The SNI, if the connection uses TLS.
     pub tls: Option<String>,
     pub verifies: bool,
+    pub egress: Egress,
 }
 
 /// Connects within a time limit that includes the TLS handshake.
@@ -31,7 +32,12 @@ pub(super) async fn connect(
         name,
         verify: destination.verifies,
     });
-    let connecting = troop_client::connect(&destination.host, destination.port, tls.as_ref());
+    let connecting = troop_client::connect(
+        &destination.host,
+        destination.port,
+        tls.as_ref(),
+        destination.egress,
+    );
     let connected = timeout(within, connecting).await;
     Ok(connected.map_err(|_| SendError::Timeout)??)
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::io;
 use tokio::time::timeout;
-use troop_client::{resolve, udp_socket};
+use troop_client::{Egress, udp_socket};
 use troop_export::SendError;
 use troop_plugins_shared::config::Milliseconds;
 
@@ -13,6 +13,8 @@ pub(crate) struct Datagrams {
     pub host: String,
     pub port: u16,
     pub timeout: Milliseconds,
+    #[serde(skip, default = "Egress::current")]
+    pub egress: Egress,
 }
 
 impl Datagrams {
@@ -23,7 +25,7 @@ impl Datagrams {
 
     /// The name is resolved each time, since the collector may move.
     async fn send_all(&self, datagrams: &[Bytes]) -> io::Result<()> {
-        let (socket, to) = udp_socket(&resolve(&self.host, self.port).await?).await?;
+        let (socket, to) = udp_socket(&self.egress.resolve(&self.host, self.port).await?).await?;
         for datagram in datagrams {
             socket.send_to(datagram, to).await?;
         }

@@ -10,6 +10,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::{ops::RangeInclusive, time::Duration};
+use troop_client::Egress;
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::Milliseconds;
 use troop_runtime::hostname;
@@ -91,12 +92,18 @@ fn transport(options: &Options) -> Transport {
             port,
             tls: None,
             verifies: false,
+            egress: Egress::current(),
         };
         return Transport::Tcp(Lines::new(destination, TIMEOUT, KEEPALIVE));
     }
     let timeout = Milliseconds(TIMEOUT);
     Transport::Udp {
-        datagrams: Datagrams { host, port, timeout },
+        datagrams: Datagrams {
+            host,
+            port,
+            timeout,
+            egress: Egress::current(),
+        },
         packet_bytes: options.udp_packet_size as usize,
     }
 }

@@ -4,6 +4,7 @@ use crate::log_queue::{SendError, Sink, connection::Destination, lines::Lines};
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
+use troop_client::Egress;
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::Milliseconds;
 
@@ -29,6 +30,7 @@ impl Receiver {
             port: options.port,
             tls: options.tls.then_some(name),
             verifies: options.ssl_verify,
+            egress: Egress::current(),
         };
         let (timeout, keepalive) = (options.timeout.0, options.keepalive.0);
         Ok(Receiver(Lines::new(destination, timeout, keepalive)))

@@ -31,6 +31,17 @@ mod tests {
     use tokio::net::UdpSocket;
 
     #[tokio::test]
+    async fn an_external_only_instance_sends_nothing_to_the_node() {
+        let receiver = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+        let port = receiver.local_addr().expect("an address").port();
+        let config = json!({"host": "127.0.0.1", "port": port});
+        let read = || read_with(crate::udp_log::plugin, Receiver::configure, &config);
+        let mut sink = troop_client::Egress::ExternalOnly.scope(read).expect("a sink");
+        let batch = [Bytes::from_static(b"a")];
+        assert!(sink.deliver(&batch).await.is_err());
+    }
+
+    #[tokio::test]
     async fn each_record_is_a_datagram() {
         let receiver = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let port = receiver.local_addr().expect("an address").port();

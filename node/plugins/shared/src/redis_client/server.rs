@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use troop_client::{ServerStream, ServerTls, connect};
+use troop_client::{Egress, ServerStream, ServerTls, connect};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 
@@ -46,6 +46,8 @@ pub struct RedisServer {
 /// How to connect to a server.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Login {
+    /// Also for the servers that sentinels and members of a cluster name.
+    egress: Egress,
     uses_tls: bool,
     /// Whether the certificate is verified.
     pub is_verified: bool,
@@ -95,6 +97,7 @@ impl RedisServer {
         Ok(RedisServer {
             topology: Topology::configure(addresses)?,
             login: Login {
+                egress: Egress::current(),
                 uses_tls: redis.ssl,
                 is_verified: redis.ssl && redis.ssl_verify,
                 server_name: text(redis.server_name),
@@ -156,7 +159,7 @@ impl Login {
             verify: self.is_verified,
         });
         let stream = LimitedStream {
-            stream: connect(&address.host, address.port, tls.as_ref()).await?,
+            stream: connect(&address.host, address.port, tls.as_ref(), self.egress).await?,
             reply_max_bytes: self.reply_max_bytes,
             excess: 0,
         };

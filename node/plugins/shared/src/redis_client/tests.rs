@@ -49,6 +49,28 @@ async fn until_answered(client: &RedisClient) -> i64 {
 }
 
 #[tokio::test]
+async fn an_external_only_instance_shares_no_client_and_reaches_no_local_server() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    let confined = troop_client::Egress::ExternalOnly.scope(|| server(port, json!({})));
+    assert!(confined != server(port, json!({})));
+    let address = topology::Address {
+        host: "127.0.0.1".into(),
+        port,
+    };
+    for login in [
+        confined.sentinel_login(),
+        confined.primary_login(),
+        confined.member_login(),
+        confined.login,
+    ] {
+        let connected = tokio::time::timeout(PATIENCE, login.connect(&address)).await;
+        let error = connected.expect("a result").map(drop).expect_err("refused");
+        assert!(error.to_string().contains("only local addresses"), "{error}");
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs Redis"]
 async fn many_commands_share_one_connection() {
     let redis = Redis::start(&[]);

@@ -6,7 +6,6 @@
 
 pub(crate) mod dns_client;
 mod echo;
-pub(crate) mod local;
 
 use crate::{
     balancing::resolver::{

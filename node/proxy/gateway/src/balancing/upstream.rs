@@ -9,7 +9,7 @@ use crate::{
         clock::now_ms,
         endpoints::{Generation, SharedBackends},
         health_checks::{self, ActiveCheck, HealthChecks},
-        resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress, local::is_local},
+        resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
         sticky::StickySessions,
     },
     records::{CompileError, TargetRecord, UpstreamRecord},
@@ -31,6 +31,7 @@ use troop_balancer::{
     Algorithm, Backend, BackendStats, Backends, BalancingPolicy, Capacity, HealthOverride, Target,
     health::{HealthChange, Limits, Report},
 };
+use troop_client::is_local;
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_schema::managed::EXTERNAL_ONLY_TAG;
 use uuid::Uuid;

@@ -565,3 +565,6 @@ mod tests;
 
 #[cfg(test)]
 mod vault_tests;
+
+#[cfg(test)]
+mod egress_tests;

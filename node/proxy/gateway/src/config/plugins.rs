@@ -25,9 +25,10 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
+use troop_client::Egress;
 use troop_expression::Flavor;
 use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
-use troop_schema::{PluginSchema, Record};
+use troop_schema::{PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
 use troop_vault::Secrets;
 use uuid::Uuid;
 
@@ -285,6 +286,15 @@ impl PluginRegistry {
         scope: Scope,
         vaults: &Vaults,
     ) -> Result<Arc<dyn Handler>, String> {
+        let egress = match record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG) {
+            false => Egress::Any,
+            true if schema.is_described() => Egress::ExternalOnly,
+            // Lua and plugin servers open sockets of their own.
+            true => {
+                tracing::warn!(plugin = plugin.name(), id = %record.id, "an untrusted namespace configures a plugin whose connections are not checked");
+                Egress::Any
+            }
+        };
         let mut resolved = Vec::new();
         let dereferenced = schema.dereference(&mut config, &mut |field, reference| {
             let value = vaults.resolve(field, reference);
@@ -297,10 +307,10 @@ impl PluginRegistry {
             config: &config,
             background_tasks: &self.background_tasks,
         };
-        let configured = match record.consumer_group {
+        let configured = egress.scope(|| match record.consumer_group {
             Some(group) => plugin.configure_for_group(&setup, group.id),
             None => plugin.configure(&setup),
-        };
+        });
         configured.map_err(|error| {
             let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
             let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");

@@ -4,7 +4,7 @@
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
 use std::{net::IpAddr, sync::OnceLock};
 
-pub(crate) fn is_local(ip: IpAddr) -> bool {
+pub fn is_local(ip: IpAddr) -> bool {
     interface_addresses().is_none_or(|own| is_local_with(own, ip))
 }
 
