@@ -85,6 +85,8 @@ pub enum Meaning {
     Level5,
     /// A value does if it has, at each of these paths below it, one of the words, which spaces separate.
     Level5When(&'static [(&'static str, &'static str)]),
+    /// A port that gets requests in place of the service's.
+    Port,
 }
 
 /// Where people look for a plugin, in the order of the console.

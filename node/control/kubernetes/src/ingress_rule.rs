@@ -55,6 +55,8 @@ pub struct Plugin {
     pub config: Value,
     /// The field of the entity; null for the usual order.
     pub ordering: Value,
+    /// Whether an untrusted namespace chose the server that it calls.
+    pub is_external_only: bool,
 }
 
 impl Plugin {
@@ -63,6 +65,7 @@ impl Plugin {
             name,
             config,
             ordering: Value::Null,
+            is_external_only: false,
         }
     }
 }

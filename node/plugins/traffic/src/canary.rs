@@ -12,6 +12,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Rerout
     .level(4)
     .fields(&[
         ("upstream_host", Meaning::Upstream),
+        ("upstream_port", Meaning::Port),
         ("percentage", Meaning::Share),
         ("upstream_fallback", Meaning::Fallback),
         ("upstream_uri", Meaning::Path),

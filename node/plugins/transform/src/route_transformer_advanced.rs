@@ -18,6 +18,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Rerout
     .fields(&[
         ("", Meaning::Template),
         ("host", Meaning::Upstream),
+        ("port", Meaning::Port),
         ("path", Meaning::Path),
     ]);
 

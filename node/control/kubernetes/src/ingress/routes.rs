@@ -7,6 +7,7 @@ use crate::{
     kong::{
         backend::{self, Backend},
         plugins::{self, Attached, Scope},
+        privileges,
     },
     model::{Object, Output, View},
 };
@@ -84,6 +85,9 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
                 for plugin in &common.plugins {
                     let mut record =
                         json!({ "name": plugin.name, "config": plugin.config, "route": { "id": id } });
+                    if plugin.is_external_only {
+                        privileges::set_external_only(&mut record, true);
+                    }
                     if !plugin.ordering.is_null() {
                         record["ordering"] = plugin.ordering.clone();
                     }

@@ -57,7 +57,9 @@ pub(super) fn record(view: &View<'_>, source: &Source<'_>) -> Option<Value> {
         return None;
     }
     let namespace = &source.meta.namespace;
-    if !privileges::is_trusted(view, namespace) {
+    let is_trusted = privileges::is_trusted(view, namespace);
+    privileges::set_external_only(&mut record, !is_trusted);
+    if !is_trusted {
         // On a copy: its counters have their prefix already.
         privileges::confine(namespace, &mut record.clone(), view.registry().descriptors()).ok()?;
     }

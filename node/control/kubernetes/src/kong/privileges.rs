@@ -5,7 +5,7 @@
 use crate::model::View;
 use serde_json::Value;
 use std::net::IpAddr;
-use troop_schema::{Descriptors, Meaning, Privilege};
+use troop_schema::{Descriptors, Meaning, Privilege, managed::EXTERNAL_ONLY_TAG};
 use troop_writer::roles::privileges::{scripts, texts};
 
 /// How the names of fields end whose URL a plugin calls. Origins and targets of redirects are for browsers.
@@ -15,6 +15,14 @@ const CALLED_URLS: [&str; 5] = ["url", "endpoint", "issuer", "discovery", "jwks_
 pub fn is_trusted(view: &View<'_>, namespace: &str) -> bool {
     let mut trusted = view.options().trusted_namespaces.iter();
     namespace.is_empty() || trusted.any(|name| name == "*" || name == namespace)
+}
+
+/// Tells the nodes whether to check the addresses that a plugin instance connects to.
+pub fn set_external_only(plugin: &mut Value, is_external_only: bool) {
+    let given = plugin["tags"].as_array().into_iter().flatten();
+    let others = given.filter(|tag| *tag != EXTERNAL_ONLY_TAG).cloned();
+    let own = is_external_only.then(|| Value::from(EXTERNAL_ONLY_TAG));
+    plugin["tags"] = others.chain(own).collect();
 }
 
 /// Keeps a plugin instance within its namespace.
@@ -43,6 +51,9 @@ pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Re
         format!("config.{path} names a file of the nodes")
     } else if let Some(path) = field(Meaning::Upstream) {
         format!("config.{path} can name the upstreams of other namespaces")
+    } else if let Some(path) = field(Meaning::Port) {
+        // The host may be the node: that of a KongClusterPlugin before it or, on a consumer, that of any service.
+        format!("config.{path} can lead to another port of the node itself")
     } else if let Some(name) = field_calling_node(config) {
         format!("config.{name} leads to the node itself")
     } else if field(Meaning::Budget).is_some() {
@@ -57,6 +68,7 @@ pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Re
                 plugin["config"][path] = format!("{namespace}.{counters}").into();
             }
         }
+        set_external_only(plugin, true);
         return Ok(());
     };
     Err(format!(
@@ -70,7 +82,8 @@ pub fn has_vault_reference(value: &Value) -> bool {
     found
 }
 
-/// The field of a plugin's configuration with a URL whose host [`is_of_node`].
+/// The field of a plugin's configuration with a URL whose host [`is_of_node`]. It only reports early what the nodes
+/// would refuse when they connect.
 pub fn field_calling_node(config: &Value) -> Option<&str> {
     config.as_object()?.iter().find_map(|(name, value)| {
         let mut found = field_calling_node(value).is_some();

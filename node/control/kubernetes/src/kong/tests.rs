@@ -351,6 +351,14 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
             plugin("p", "route-transformer-advanced", json!({ "host": "a.test" })),
             "config.host can name",
         ),
+        (
+            plugin("p", "canary", json!({ "upstream_port": 81 })),
+            "config.upstream_port can lead",
+        ),
+        (
+            plugin("p", "route-transformer-advanced", json!({ "port": "81" })),
+            "config.port can lead",
+        ),
     ] {
         let objects = [service("web", json!({})), privileged.clone(), route_with("p")];
         let untrusted = cluster(&objects);
@@ -373,6 +381,20 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
         transformer(r#"a:$(headers["x-b"])"#),
         route_with("p"),
     ]));
+}
+
+#[test]
+fn only_plugins_of_untrusted_namespaces_are_external_only() {
+    let is_tagged = |cluster: &Cluster| only(cluster, "plugins").to_string().contains("k8s-external-only");
+    let objects = [service("web", json!({})), limit("p"), route_with("p")];
+    assert!(is_tagged(&cluster(&objects)));
+    let invalid = plugin("p", "rate-limiting", json!({ "minutes": 9 }));
+    assert!(is_tagged(&after_edit(&limit("p"), &invalid, "p")));
+
+    let mut trusted = Cluster::new(|options| options.trusted_namespaces = vec!["default".into()]);
+    apply(&mut trusted, &objects);
+    assert!(!is_tagged(&trusted));
+    assert!(!is_tagged(&cluster(&[global("g", "cors", json!({}))])));
 }
 
 #[test]

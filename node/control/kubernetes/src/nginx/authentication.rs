@@ -92,16 +92,21 @@ pub fn by_authorizer(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), St
         // As ingress-nginx, which has no annotation that names a CA.
         "ssl_verify": false,
     });
-    if has_own
-        && privileges::field_calling_node(&config).is_some()
-        && !privileges::is_trusted(cx.view, &meta.namespace)
-    {
+    // Through a variable, the Ingress also chooses the server in the URL of its class.
+    let after_scheme = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = after_scheme.split(['/', '?']).next().unwrap_or_default();
+    let is_external_only =
+        (has_own || authority.contains('$')) && !privileges::is_trusted(cx.view, &meta.namespace);
+    if is_external_only && privileges::field_calling_node(&config).is_some() {
         return Err(problem(
             "auth-url",
             "leads to the node itself, which needs kubernetes_trusted_namespaces",
         ));
     }
-    rule.plugins.push(Plugin::new("forward-auth", config));
+    rule.plugins.push(Plugin {
+        is_external_only,
+        ..Plugin::new("forward-auth", config)
+    });
     Ok(())
 }
 

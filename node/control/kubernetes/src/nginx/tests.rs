@@ -477,6 +477,25 @@ fn the_annotations_of_a_class_are_the_defaults_of_its_ingresses() {
 }
 
 #[test]
+fn an_authorizer_that_the_ingress_chooses_is_external_only() {
+    for (of_class, own, expected) in [
+        ("http://sso.test/$namespace", json!({}), false),
+        ("http://sso.$namespace.svc/", json!({}), true),
+        ("http://sso.test", json!({"auth-url": "http://own.test"}), true),
+    ] {
+        let mut cluster = cluster(&[("a", "/a", own)]);
+        let metadata = json!({"name": "troop", "annotations": prefixed(&json!({"auth-url": of_class}))});
+        cluster.apply(&json!({"kind": "IngressClass", "metadata": metadata}).to_string());
+        let plugins = cluster.entities("plugins");
+        let plugin = plugins
+            .iter()
+            .find(|plugin| plugin["name"] == "forward-auth")
+            .unwrap();
+        assert_eq!(plugin["tags"][0] == "k8s-external-only", expected, "{of_class}");
+    }
+}
+
+#[test]
 fn the_reference_has_each_annotation_in_the_section_for_what_becomes_of_it() {
     let page = include_str!("../../../../../docs/src/reference/ingress-nginx.md");
     let closing = CLOSING.map(|(name, _)| name).join(" ");
