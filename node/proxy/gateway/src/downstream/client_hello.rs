@@ -57,34 +57,37 @@ impl ClientHello {
     }
 
     pub fn parse(bytes: &[u8]) -> ClientHello {
-        let name = server_name(bytes).and_then(|name| std::str::from_utf8(name).ok());
         ClientHello {
             tls: bytes.first() == Some(&HANDSHAKE),
-            sni: name.map(str::to_owned),
+            sni: server_name(bytes).and_then(|name| String::from_utf8(name).ok()),
         }
     }
 }
 
 /// Whether more bytes would change nothing.
 pub(crate) fn is_complete(bytes: &[u8]) -> bool {
-    match bytes {
-        [] => false,
-        [HANDSHAKE, ..] => {
-            let length = bytes
-                .get(3..RECORD_HEAD)
-                .map(|two| usize::from(u16::from_be_bytes([two[0], two[1]])));
-            length.is_some_and(|length| bytes.len() >= (RECORD_HEAD + length).min(HELLO_MAX_BYTES))
-        }
-        _ => true,
-    }
+    bytes.len() >= HELLO_MAX_BYTES || first_message(bytes).is_some()
 }
 
-/// The server name in a record that holds a complete ClientHello.
-fn server_name(bytes: &[u8]) -> Option<&[u8]> {
-    let mut record = Reader(bytes);
-    (record.byte()? == HANDSHAKE).then_some(())?;
-    record.skip(2)?;
-    let mut message = Reader(record.block_of_16()?);
+/// The first message of the handshake, which may be spread over several records. `None` while a part is missing.
+fn first_message(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (mut records, mut message) = (Reader(bytes), Vec::new());
+    while records.byte()? == HANDSHAKE {
+        records.skip(2)?;
+        message.extend_from_slice(records.block_of_16()?);
+        if let [kind, a, b, c, body @ ..] = &message[..]
+            && (*kind != CLIENT_HELLO || body.len() >= u32::from_be_bytes([0, *a, *b, *c]) as usize)
+        {
+            break;
+        }
+    }
+    Some(message)
+}
+
+/// The server name in records that hold a complete ClientHello.
+fn server_name(bytes: &[u8]) -> Option<Vec<u8>> {
+    let message = first_message(bytes)?;
+    let mut message = Reader(&message);
     (message.byte()? == CLIENT_HELLO).then_some(())?;
     // Length, version, random.
     message.skip(3 + 2 + 32)?;
@@ -100,7 +103,7 @@ fn server_name(bytes: &[u8]) -> Option<&[u8]> {
         if kind == SERVER_NAME {
             let mut names = Reader(Reader(content).block_of_16()?);
             return if names.byte()? == HOST_NAME {
-                names.block_of_16()
+                names.block_of_16().map(<[u8]>::to_vec)
             } else {
                 None
             };
@@ -159,8 +162,26 @@ mod tests {
 
     #[test]
     fn a_server_name_is_read_as_it_was_written() {
-        assert_eq!(server_name(&hello("a.test")), Some(&b"a.test"[..]));
+        assert_eq!(server_name(&hello("a.test")), Some(b"a.test".to_vec()));
         assert_eq!(server_name(&hello("127.0.0.1")), None);
+    }
+
+    #[test]
+    fn a_client_hello_may_be_spread_over_several_records() {
+        let whole = hello("a.test");
+        for size in [1, 3, 100] {
+            let record = |part: &[u8]| [&whole[..3], &[0, part.len() as u8], part].concat();
+            let bytes: Vec<u8> = whole[RECORD_HEAD..].chunks(size).flat_map(record).collect();
+            assert!(
+                is_complete(&bytes) && !is_complete(&bytes[..bytes.len() - 1]),
+                "{size}"
+            );
+            assert_eq!(
+                ClientHello::parse(&bytes).sni.as_deref(),
+                Some("a.test"),
+                "{size}"
+            );
+        }
     }
 
     #[test]
@@ -184,7 +205,8 @@ mod tests {
             (b"SSH-2.0", true),
             (&[22], false),
             (&[22, 3, 1, 0, 4, 1, 2, 3], false),
-            (&[22, 3, 1, 0, 4, 1, 2, 3, 4], true),
+            (&[22, 3, 1, 0, 4, 1, 2, 3, 4], false),
+            (&[22, 3, 1, 0, 4, 1, 0, 0, 0], true),
         ] {
             assert_eq!(is_complete(bytes), whole, "{bytes:?}");
         }

@@ -248,7 +248,7 @@ pub(super) async fn accept_tls(
             is_name_hidden = ClientHello::read(&stream, time).await.sni.is_none();
         }
         let accepted = tls.accept_counted(worker, stream, number, admit).await?;
-        // One that is spread over several TLS records is known only now, after plugins have decided without it.
+        // The name in an overlong ClientHello is known only now, after plugins have decided without it.
         if is_name_hidden && accepted.1.sni.is_some() {
             return Err(io::Error::other("plugins could not see the server name"));
         }

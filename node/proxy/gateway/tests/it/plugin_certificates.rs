@@ -168,9 +168,12 @@ async fn a_client_whose_server_name_plugins_cannot_see_is_refused() {
         ..options()
     };
     let (harness, _) = plugin.serve(options).await;
-    for (record_max_bytes, is_served) in [(None, true), (Some(64), false)] {
+    // With 100 long names of protocols, the ClientHello is longer than what is read ahead.
+    for (record_max_bytes, padding, is_served) in [(None, 0, true), (Some(64), 0, true), (None, 100, false)] {
         let mut config = trusting();
         config.max_fragment_size = record_max_bytes;
+        config.alpn_protocols = vec![vec![b'x'; 200]; padding];
+        config.alpn_protocols.push(b"http/1.1".to_vec());
         let connector = TlsConnector::from(Arc::new(config));
         let stream = TcpStream::connect(harness.address()).await.expect("a connection");
         let server = ServerName::try_from("a.test").expect("a name");
@@ -184,7 +187,7 @@ async fn a_client_whose_server_name_plugins_cannot_see_is_refused() {
             .write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             .await;
         let response = client.read_response_or_end().await;
-        assert_eq!(response.is_some(), is_served, "{record_max_bytes:?}");
+        assert_eq!(response.is_some(), is_served, "{record_max_bytes:?} {padding}");
     }
     harness.close().await;
 }
