@@ -63,7 +63,7 @@ add_troop_image() { # TAG PROGRAM DIRECTORY_OF_THE_RECIPE
     mkdir "$NODE_IMAGES/context"
     strip -o "$NODE_IMAGES/context/troop" "$2"
     cp "$3"/{Containerfile,entrypoint.sh} "$NODE_IMAGES/context"
-    add_image "localhost/troop:$1" --build-arg BASE=localhost/troop-base
+    add_image "localhost/troop:$1" --build-arg BASE=localhost/troop-base --build-arg PROGRAM=prebuilt
 }
 
 # One static program, which is started by the name of the image.

@@ -1,9 +1,10 @@
 //! The image in place of Kong's, in containers: compose files, and the pods of Kong's Helm chart.
 //!
-//! The tests are ignored by default because they need root and podman. `./ci test --all` installs podman and runs them, or
+//! Most tests are ignored by default because they need root and podman. `./ci test --all` installs podman and runs them, or
 //! reports that they were not run.
 
 mod compose_files;
+mod from_source;
 mod helm_chart;
 mod pod;
 mod podman;

@@ -122,6 +122,7 @@ fn build(name: &str, file: &Path, context: &Path) {
         "podman",
         &["build", "--quiet", "--build-arg", &base, "--tag", name],
     );
+    build.args(["--build-arg", "PROGRAM=prebuilt"]);
     build.arg("--file").arg(file).arg(context);
     finish_within(build, BUILD_TIMEOUT).expecting(0);
 }
