@@ -4,6 +4,7 @@
 //! reports that they were not run.
 
 mod compose_files;
+mod example;
 mod from_source;
 mod helm_chart;
 mod pod;
