@@ -15,11 +15,17 @@ crate=$(dirname "$manifest")
 # The part of the crate's version behind the plus sign is jemalloc's.
 version=${crate##*+}
 
+# CC may be a cross compiler. jemalloc aborts on a kernel with larger pages than it was built for: on Arm, up to 64 KiB.
+machine=$(${CC:-cc} -dumpmachine)
+options=()
+[[ $machine == "$(uname -m)"-* ]] || options+=("--host=$machine")
+[[ $machine != aarch64-* ]] || options+=(--with-lg-page=16)
+
 cp -r "$crate/jemalloc/." "$work"
 cp "$crate/configure/configure" "$work"
 cd "$work"
 CC=${CC:-cc} EXTRA_CFLAGS=-g0 sh configure --with-version="$version" --disable-cxx --enable-doc=no --enable-shared=no \
-    --disable-stats --with-private-namespace=_rjem_ >configure.log 2>&1 ||
+    --disable-stats --with-private-namespace=_rjem_ "${options[@]}" >configure.log 2>&1 ||
     { tail configure.log >&2; exit 1; }
 make --silent -j "$(nproc)" lib/libjemalloc_pic.a >make.log 2>&1 || { tail make.log >&2; exit 1; }
 mkdir -p "$(dirname "$archive")"

@@ -56,7 +56,7 @@ jobs=$(awk -v cores="$(nproc)" -v each="$group_kib" '
     /^MemAvailable/ { fit = int($2 / each); print fit < 1 ? 1 : fit < cores ? fit : cores }' /proc/meminfo)
 printf '%s\n' "$work"/*.cc |
     xargs -P "$jobs" -I '{}' "${CXX:-c++}" "${flags[@]}" -c '{}' -o '{}.o'
-ar crs "$work/librocksdb.a" "$work"/*.o
+"${AR:-ar}" crs "$work/librocksdb.a" "$work"/*.o
 # A reader sees either no archive or a whole one.
 mkdir -p "$(dirname "$archive")"
 cp "$work/librocksdb.a" "$archive.new"
