@@ -33,7 +33,7 @@ install_llvm_profdata() {
     [ ! -x "$llvm_profdata" ] || return 0
     llvm_profdata=$of_rustup
     [ -x "$llvm_profdata" ] || rustup component add llvm-tools >&2 ||
-        die "missing: llvm-profdata $version. \`./ci package --plain\` does without"
+        die "missing: llvm-profdata $version. --plain does without"
 }
 
 # With --target, build scripts and macros are compiled once and without the flag. Both builds must have the same cargo
@@ -66,14 +66,19 @@ train() { # RIG PROGRAM
 build_from_counts() { build_with_flag "-Cprofile-use=$1" -Clto=thin -Cllvm-args=-no-pgo-warn-mismatch; } # FILE
 
 build_guided() {
-    local counts
-    PATH=$PATH:/usr/sbin
-    need_command nginx nginx || die "the training needs nginx"
-    install_llvm_profdata
-    cargo build --locked --profile dist -p troop-benches --bin rig
-    say "building a program that counts its branches"
-    build_counting
-    counts=$(train "$target/dist/rig" "$(guided_program)")
+    local counts revision
+    revision=$(source_revision)
+    # No two trainings count alike, so a second one would discard what an interrupted build has compiled.
+    if [ -z "$revision" ] || ! counts=$(cat "$guided/counts/of-$revision" 2>/dev/null); then
+        PATH=$PATH:/usr/sbin
+        need_command nginx nginx || die "the training needs nginx"
+        install_llvm_profdata
+        cargo build --locked --profile dist -p troop-benches --bin rig
+        say "building a program that counts its branches"
+        build_counting
+        counts=$(train "$target/dist/rig" "$(guided_program)")
+        echo "$counts" >"$guided/counts/of-$revision"
+    fi
     say "building the release with the counts"
     build_from_counts "$counts"
 }

@@ -3,6 +3,9 @@
 # Sourced by ./ci.
 : "${cache:?}" "${target:?}"
 
+# Seeds come from the kernel. Gathering them from CPU jitter takes a tenth of a second in every process.
+crate_options=(ROCKSDB_STATIC=1 PCRE2_SYS_STATIC=1 AWS_LC_SYS_NO_JITTER_ENTROPY=1)
+
 have_cxx() { command -v c++ >/dev/null || command -v g++ >/dev/null; }
 
 # bindgen needs the library and the compiler headers that come with it. libclang-cpp is another library.
@@ -59,6 +62,12 @@ version_of() { # CRATE
     version=$(awk -v name="\"$1\"" '$1 == "name" { found = $3 == name } found && $1 == "version" { gsub(/"/, "", $3); print $3; exit }' Cargo.lock)
     [ -n "$version" ] || die "Cargo.lock names no $1"
     printf '%s' "$version"
+}
+
+# The commit, with a digest of uncommitted changes if there are any. Empty outside of a clone.
+source_revision() {
+    [ -e .git ] || return 0
+    git describe --always --abbrev=40 --exclude '*' --dirty="-$(git diff HEAD | sha256sum | cut -c1-8)"
 }
 
 # An optimised RocksDB serves debug builds too, once there is one. node/build.rs knows the other by its name.
@@ -119,10 +128,7 @@ configure_cargo() {
         echo '# Written by ./ci setup.'
         echo '[env]'
         printf 'ROCKSDB_LIB_DIR = "%s"\n' "$(rocksdb_dir --debug)"
-        echo 'ROCKSDB_STATIC = "1"'
-        echo 'PCRE2_SYS_STATIC = "1"'
-        # Seeds come from the kernel. Gathering them from CPU jitter takes a tenth of a second in every process.
-        echo 'AWS_LC_SYS_NO_JITTER_ENTROPY = "1"'
+        printf '%s\n' "${crate_options[@]}" | sed 's/=\(.*\)/ = "\1"/'
         [ ! -f "$jemalloc" ] || printf 'JEMALLOC_OVERRIDE = "%s"\n' "$jemalloc"
     } >.cargo/config.new
     mv .cargo/config.new .cargo/config.toml
