@@ -5,25 +5,29 @@
 # image.tar for `podman load` or `docker load`, and SHA256SUMS. The image is made from Debian's packages, so no registry
 # is needed; BASE names an image to use instead. cargo-deb, which CARGO_DEB may name, makes the Debian package as
 # node/Cargo.toml says. The Helm chart is packed if helm, which HELM may name, is there.
+#
+# For a program of `./ci release`, PORTABLE is its architecture, RUNNER runs it and OBJCOPY strips it.
 set -euo pipefail
 program=$(realpath "$1")
 mkdir -p "$2"
 output=$(realpath "$2")
 part=${3:-all}
+arch=${PORTABLE:-$(uname -m)}
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 say() { printf 'package: %s\n' "$*" >&2; }
+troop() { "${RUNNER:-command}" "$program" "$@"; }
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-version=$("$program" version | awk '{ print $2 }')
+version=$(troop version | awk 'NR == 1 { print $2 }')
 # gdb finds the symbols next to the program.
-objcopy --only-keep-debug "$program" "$output/troop.debug"
-(cd "$output" && objcopy --strip-all --add-gnu-debuglink=troop.debug "$program" troop)
+"${OBJCOPY:-objcopy}" --only-keep-debug "$program" "$output/troop.debug"
+(cd "$output" && "${OBJCOPY:-objcopy}" --strip-all --add-gnu-debuglink=troop.debug "$program" troop)
 
 make_archive() {
     local name
-    name=troop-$version-linux-$(uname -m)
+    name=troop-$version-linux-$arch
     mkdir "$work/$name"
     cp "$output/troop" ../../LICENSE ../../README.md ../../CHANGELOG.md "$work/$name"
     rm -f "$output"/troop-*.tar.gz
@@ -39,32 +43,43 @@ write_checksums() (
 # cargo-deb takes files from the target directory of a release build. It gets a directory with only these, so that any
 # program can be packaged.
 make_deb() {
-    local files=$work/target/release shell
+    local files=$work/target/release shell options=()
+    if [ -n "${PORTABLE:-}" ]; then
+        files=$work/target/$arch-unknown-linux-gnu/release
+        options=(--variant portable --target "$arch-unknown-linux-gnu")
+    fi
     mkdir -p "$files/completions"
     cp "$output/troop" "$files"
-    "$program" manual-pages "$files/man"
+    troop manual-pages "$files/man"
     gzip --best --no-name "$files"/man/*
     for shell in bash zsh fish; do
-        "$program" completions "$shell" >"$files/completions/troop.$shell"
+        troop completions "$shell" >"$files/completions/troop.$shell"
     done
     # One of an earlier version would be installed with it: people write troop_*.deb.
     rm -f "$output"/troop_*.deb
     # DEB_OPTIONS: with --fast, tests need not wait for the compression.
     # shellcheck disable=SC2086
     CARGO_TARGET_DIR=$work/target "${CARGO_DEB:-cargo-deb}" --quiet --locked --no-build --no-strip ${DEB_OPTIONS:-} \
-        --manifest-path ../Cargo.toml --output "$output/" >&2
+        "${options[@]}" --manifest-path ../Cargo.toml --output "$output/" >&2
 }
 
 make_image() {
-    local context=$work/image
+    local context=$work/image native=${BASE:-localhost/troop-base} image=localhost/troop:$version-$arch
+    local base=$native tags=(--tag "localhost/troop:$version" --tag localhost/troop:latest)
     [ -n "${BASE:-}" ] || ./base.sh
+    if [ "$arch" != "$(uname -m)" ]; then
+        ./base.sh arm64
+        base=localhost/troop-base:arm64 tags=()
+    fi
     mkdir "$context"
     cp "$output/troop" entrypoint.sh "$context"
-    # chroot: the build runs two commands, which need no container of their own.
-    podman build --quiet --isolation chroot --format docker --build-arg "BASE=${BASE:-localhost/troop-base}" \
-        --tag "localhost/troop:$version" --tag localhost/troop:latest --file Containerfile "$context" >&2
+    # chroot: the commands of the build need no container of their own.
+    podman build --quiet --isolation chroot --format docker --build-arg PROGRAM=prebuilt --build-arg "BASE=$base" \
+        --build-arg "NATIVE_BASE=$native" --build-arg "TROOP_COMMIT=$(git rev-parse HEAD 2>/dev/null)" \
+        --tag "$image" "${tags[@]}" --file Containerfile "$context" >&2
     rm -f "$output/image.tar"
-    podman save --quiet --format docker-archive --output "$output/image.tar" localhost/troop:latest
+    # Unlike `podman save`, this can name the image otherwise than this machine does.
+    podman push --quiet "$image" "docker-archive:$output/image.tar:localhost/troop:latest"
 }
 
 make_chart() {

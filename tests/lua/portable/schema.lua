@@ -1,0 +1,1 @@
+return { name = "portable", fields = { { config = { type = "record", fields = {} } } } }
