@@ -17,7 +17,7 @@ use hickory_resolver::{
     net::NetError,
     proto::{
         op::Query,
-        rr::{Name, RData, RecordType},
+        rr::{Name, RData, Record, RecordType},
     },
 };
 use servers::{Servers, server_at};
@@ -223,8 +223,8 @@ impl DnsClient {
     /// and so is one without an answer in time while others are known; it is looked up again soon.
     async fn find_service(&self, name: &Name) -> Result<Answer, NetError> {
         let found = self.servers.lookup(name, RecordType::SRV).await?;
-        let mut ttl = ttl_of(&found);
-        let records = found.answers().iter().filter_map(|record| match &record.data {
+        let (records, mut ttl) = records_of(&found);
+        let records = records.iter().filter_map(|record| match &record.data {
             RData::SRV(service) => Some(service),
             _ => None,
         });
@@ -298,8 +298,32 @@ fn record_type(record: DnsRecord) -> RecordType {
     }
 }
 
-fn ttl_of(found: &Lookup) -> Duration {
-    found.valid_until().saturating_duration_since(Instant::now())
+/// The records that were asked for, and their TTL. A response may have others, and those of an alias as additional ones.
+fn records_of(found: &Lookup) -> (Vec<Record>, Duration) {
+    let mut ttl = found.valid_until().saturating_duration_since(Instant::now());
+    let mut records = Vec::new();
+    let Some(query) = found.message().queries.first() else {
+        return (records, ttl);
+    };
+    let target = found
+        .answers()
+        .iter()
+        .fold(query.name(), |name, record| match &record.data {
+            RData::CNAME(alias) if record.name == *name => &alias.0,
+            _ => name,
+        });
+    for section in [found.answers(), found.additionals()] {
+        for record in section {
+            if record.record_type() == query.query_type() && [query.name(), target].contains(&&record.name) {
+                ttl = ttl.min(Duration::from_secs(record.ttl.into()));
+                records.push(record.clone());
+            }
+        }
+        if !records.is_empty() {
+            break;
+        }
+    }
+    (records, ttl)
 }
 
 /// Whether the server said that the name has no records. A server that refuses or fails says nothing about
@@ -314,10 +338,11 @@ pub(crate) fn is_shortage(error: &NetError) -> bool {
 
 impl Answer {
     fn of(found: &Lookup) -> Self {
-        let addresses = found.answers().iter().filter_map(|record| record.data.ip_addr());
+        let (records, ttl) = records_of(found);
+        let addresses = records.iter().filter_map(|record| record.data.ip_addr());
         Answer {
             addresses: addresses.map(ResolvedAddress::of).collect(),
-            ttl: ttl_of(found),
+            ttl,
             is_incomplete: false,
         }
     }

@@ -13,7 +13,7 @@ use hickory_resolver::{
         op::{Message, OpCode, ResponseCode},
         rr::{
             Name, RData, Record, RecordType,
-            rdata::{A, SRV},
+            rdata::{A, CNAME, SRV},
         },
     },
 };
@@ -37,6 +37,8 @@ pub(crate) enum Reply {
     Ipv4Failure,
     /// An address and its TTL in seconds.
     Address([u8; 4], u32),
+    /// A `CNAME` and the address of an unrelated name. This address of the target is an additional record.
+    Alias([u8; 4]),
     /// `SRV` records, all with port 80.
     Hosts(&'static [&'static str]),
 }
@@ -124,6 +126,13 @@ fn answer(question: &Message, reply: Option<Reply>) -> Option<Message> {
                     RData::SRV(SRV::new(1, 1, 80, Name::from_utf8(host).expect("a name"))),
                 );
             }
+        }
+        Some(Reply::Alias(ip)) if query.query_type() == RecordType::A => {
+            let [target, other] =
+                ["target.test.", "other.test."].map(|name| Name::from_ascii(name).expect("a name"));
+            say(60, RData::CNAME(CNAME(target.clone())));
+            resolution.add_answer(Record::from_rdata(other, 60, RData::A(A::new(192, 0, 2, 99))));
+            resolution.add_additional(Record::from_rdata(target, 5, RData::A(A(ip.into()))));
         }
         Some(_) => {}
         None => resolution.metadata.response_code = ResponseCode::NXDomain,

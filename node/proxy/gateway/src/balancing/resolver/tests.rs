@@ -98,6 +98,14 @@ async fn a_failure_for_one_type_of_addresses_says_nothing_about_the_name() {
 }
 
 #[tokio::test]
+async fn an_alias_has_the_addresses_of_its_target_and_no_others() {
+    let server = NameServer::start(&[("alias.test", Reply::Alias([10, 0, 0, 1]))]).await;
+    let resolution = server.resolver.resolve("alias.test").await;
+    assert_eq!(last(&resolution), [1]);
+    assert!(resolution.ttl_left() <= Duration::from_secs(5));
+}
+
+#[tokio::test]
 async fn a_name_may_have_underscores() {
     let server = NameServer::start(&[("user_api.test", Reply::Address([10, 0, 0, 1], 60))]).await;
     assert_eq!(last(&server.resolver.resolve("user_api.test").await), [1]);
