@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::balancing::resolver::{
-    dns_client::SrvRecord,
+    dns_client::{SrvRecord, servers::server_at},
     name_server::{NameServer, Reply},
 };
+use hickory_resolver::config::{ResolverConfig, ResolverOpts};
 
 fn names() -> Arc<Resolver> {
     Resolver::new(Handle::current(), &DnsOptions::default(), &Default::default())
@@ -253,12 +254,13 @@ async fn the_next_name_server_is_asked_if_one_is_silent_fails_or_refuses() {
     let reserve = NameServer::start(&[("a.test", Reply::Address([192, 0, 2, 1], 60))]).await;
     for reply in [Reply::Silence, Reply::ServerFailure, Reply::Refusal] {
         let first = NameServer::start(&[("a.test", reply.clone())]).await;
-        let options = DnsOptions {
-            name_servers: vec![first.address, reserve.address],
-            ..DnsOptions::default()
-        };
+        let config =
+            ResolverConfig::from_name_servers(vec![server_at(first.address), server_at(reserve.address)]);
         let timeout = if matches!(reply, Reply::Silence) { 2 } else { 60 };
-        let found = DnsClient::new(&options, Duration::from_secs(timeout))
+        let mut options = ResolverOpts::default();
+        options.timeout = Duration::from_secs(timeout);
+        options.attempts = 10;
+        let found = DnsClient::with_config(config, options, Vec::new())
             .find("a.test.")
             .await;
         assert_eq!(
