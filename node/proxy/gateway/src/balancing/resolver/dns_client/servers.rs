@@ -4,16 +4,19 @@
 //! and it asks no other after one that refuses.
 
 use hickory_resolver::{
-    TokioResolver,
-    config::{NameServerConfig, ResolverConfig, ResolverOpts},
+    ConnectionProvider, PoolContext, Resolver,
+    config::{ConnectionConfig, NameServerConfig, ProtocolConfig, ResolverConfig, ResolverOpts},
     lookup::Lookup,
-    net::{DnsError, NetError, runtime::TokioRuntimeProvider},
+    net::{DnsError, NetError, runtime::TokioRuntimeProvider, udp::UdpClientStream},
     proto::rr::{Name, RecordType},
 };
-use std::{mem, net::SocketAddr};
+use std::{
+    mem,
+    net::{IpAddr, SocketAddr},
+};
 
 pub(super) struct Servers {
-    resolvers: Vec<Result<TokioResolver, NetError>>,
+    resolvers: Vec<Result<Resolver<Connections>, NetError>>,
     /// How often all are asked again while none responds.
     retries: usize,
 }
@@ -25,7 +28,7 @@ impl Servers {
         options.cache_size = 0;
         let resolver = |servers: &[NameServerConfig]| {
             let config = ResolverConfig::from_name_servers(servers.to_vec());
-            let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+            let builder = Resolver::builder_with_config(config, Connections::default());
             builder.with_options(options.clone()).build()
         };
         let resolvers = match servers {
@@ -57,6 +60,34 @@ impl Servers {
     }
 }
 
+/// With one socket for a query, on which the limit of lookups counts. hickory would open two more to send it again.
+#[derive(Clone, Default)]
+struct Connections(TokioRuntimeProvider);
+
+impl ConnectionProvider for Connections {
+    type Conn = <TokioRuntimeProvider as ConnectionProvider>::Conn;
+    type FutureConn = <TokioRuntimeProvider as ConnectionProvider>::FutureConn;
+    type RuntimeProvider = TokioRuntimeProvider;
+
+    fn new_connection(
+        &self,
+        ip: IpAddr,
+        config: &ConnectionConfig,
+        cx: &PoolContext,
+    ) -> Result<Self::FutureConn, NetError> {
+        if config.protocol != ProtocolConfig::Udp {
+            return self.0.new_connection(ip, config, cx);
+        }
+        let stream = UdpClientStream::builder(SocketAddr::new(ip, config.port), self.0.clone());
+        let stream = stream.with_timeout(Some(cx.options.timeout)).with_max_retries(1);
+        Ok(Box::pin(async move { Ok(stream.exchange()) }))
+    }
+
+    fn runtime_provider(&self) -> &TokioRuntimeProvider {
+        &self.0
+    }
+}
+
 pub(crate) fn server_at(address: SocketAddr) -> NameServerConfig {
     let mut server = NameServerConfig::udp_and_tcp(address.ip());
     for connection in &mut server.connections {
@@ -76,5 +107,29 @@ fn rank(error: &NetError) -> u8 {
         NetError::Io(_) => 2,
         NetError::NoConnections => 0,
         _ => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{net::UdpSocket, time::Duration};
+
+    #[tokio::test]
+    async fn a_query_without_an_answer_is_sent_once_in_each_round() {
+        let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+        silent.set_nonblocking(true).unwrap();
+        let mut options = ResolverOpts::default();
+        options.attempts = 3;
+        options.timeout = Duration::from_millis(800);
+        let mut server = server_at(silent.local_addr().unwrap());
+        server.connections.truncate(1);
+        let name = Name::from_ascii("a.test.").unwrap();
+        Servers::new(&[server], options)
+            .lookup(&name, RecordType::A)
+            .await
+            .unwrap_err();
+        let queries = std::iter::from_fn(|| silent.recv(&mut [0; 512]).ok()).count();
+        assert!((1..=4).contains(&queries), "{queries}");
     }
 }
