@@ -20,3 +20,18 @@ fn the_quick_start_pushes_the_tag_that_the_chart_pulls() {
     assert!(!tags.is_empty());
     assert!(tags.iter().all(|tag| tag.starts_with(version)), "write {version}");
 }
+
+#[test]
+fn the_context_has_every_member_of_the_workspace() {
+    let manifest = include_str!("../../../Cargo.toml").lines();
+    let members = manifest
+        .skip_while(|line| *line != "members = [")
+        .take_while(|line| *line != "]");
+    let members: Vec<_> = members.filter_map(|line| line.split('"').nth(1)).collect();
+    assert!(!members.is_empty());
+    for member in members {
+        let mut rules = include_str!("../../../.dockerignore").lines();
+        let last = rules.rfind(|rule| std::path::Path::new(member).starts_with(rule.trim_start_matches('!')));
+        assert!(last.is_some_and(|rule| rule.starts_with('!')), "{member}");
+    }
+}
