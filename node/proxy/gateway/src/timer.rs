@@ -48,6 +48,8 @@ pub(crate) struct ConnectionTimer {
     ends_with_tunnels: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     clock: Rc<TickClock>,
+    /// Its place in [`Timers::timers`].
+    index: Cell<usize>,
 }
 
 /// Milliseconds since the start, updated at every tick.
@@ -166,11 +168,6 @@ impl ConnectionTimer {
         }
     }
 
-    /// The timer is listed until the next tick, and its waker would keep the memory of the task for as long.
-    pub fn release_waker(&self) {
-        self.waker.take();
-    }
-
     /// Runs `work` in a task that the timer wakes when a deadline has passed.
     pub async fn wake_on_timeout<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
@@ -228,8 +225,10 @@ impl Timers {
         }
     }
 
-    /// A timer for a new connection. It is removed at the first tick after it was dropped.
+    /// A timer for a new connection. It is removed by [`release`](Self::release), or at the first tick after it was
+    /// dropped.
     pub fn register(&self) -> Rc<ConnectionTimer> {
+        let mut timers = self.timers.borrow_mut();
         let timer = Rc::new(ConnectionTimer {
             request: Wait::default(),
             state: Cell::new(ConnectionState::Idle),
@@ -242,9 +241,25 @@ impl Timers {
             ends_with_tunnels: Cell::new(false),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
+            index: Cell::new(timers.len()),
         });
-        self.timers.borrow_mut().push(Rc::clone(&timer));
+        timers.push(Rc::clone(&timer));
         timer
+    }
+
+    /// For a timer that the caller is about to drop. Without this, the timers of all HTTP/2 streams since the last tick
+    /// are freed together, which overflows the allocator's cache.
+    pub fn release(&self, timer: &Rc<ConnectionTimer>) {
+        // It would keep the memory of the task.
+        timer.waker.take();
+        // Besides the list and the caller, a body may still have it.
+        if Rc::strong_count(timer) == 2 {
+            let (mut timers, index) = (self.timers.borrow_mut(), timer.index.get());
+            timers.swap_remove(index);
+            if let Some(moved) = timers.get(index) {
+                moved.index.set(index);
+            }
+        }
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -270,9 +285,13 @@ impl Timers {
         let late_ms = now
             .saturating_sub(self.clock.now.replace(now))
             .saturating_sub(TICK_MS);
+        let mut kept = 0;
         self.timers.borrow_mut().retain(|timer| {
             timer.postpone_new_deadlines(late_ms);
-            Rc::strong_count(timer) > 1
+            timer.index.set(kept);
+            let is_used = Rc::strong_count(timer) > 1;
+            kept += usize::from(is_used);
+            is_used
         });
         self.wake_where(|timer| timer.is_overdue() || timer.is_stalled());
     }
@@ -365,6 +384,20 @@ mod tests {
         }
         timer.wait_without_timeout(ConnectionState::Exchange);
         assert!(!timer.is_overdue());
+    }
+
+    #[test]
+    fn a_released_timer_leaves_the_list_at_once_and_alone() {
+        let timers = Timers::new();
+        let [dropped, first, shared, open, last] = [(); 5].map(|()| timers.register());
+        drop(dropped);
+        timers.tick_at(100);
+        let of_body = Rc::clone(&shared);
+        for timer in [first, last, shared] {
+            timers.release(&timer);
+        }
+        let listed: Vec<_> = timers.timers.borrow().iter().map(Rc::as_ptr).collect();
+        assert_eq!(listed, [&open, &of_body].map(Rc::as_ptr));
     }
 
     #[test]

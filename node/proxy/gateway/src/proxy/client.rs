@@ -389,7 +389,7 @@ impl Client {
 impl Drop for Client {
     fn drop(&mut self) {
         self.set_counted_state(CountedState::Waiting);
-        self.timer.release_waker();
+        self.worker.timers.release(&self.timer);
     }
 }
 
