@@ -70,6 +70,8 @@ pub(super) struct StoredResponse {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     pub content_type: Option<HeaderValue>,
     pub body: Bytes,
+    /// The [`key_text`] of its key, which every hit sends.
+    pub key_text: HeaderValue,
     /// The request headers that `Vary` names, with the values of the request that led here.
     pub varies_by: Vec<(String, Vec<u8>)>,
     /// Plugins that run after the cache made the request into the one of this key.
@@ -105,7 +107,7 @@ impl StoredResponse {
             .varies_by
             .iter()
             .map(|(name, value)| name.len() + value.len());
-        ENTRY_BYTES + self.body.len() + headers.chain(varies_by).sum::<usize>()
+        ENTRY_BYTES + self.key_text.len() + self.body.len() + headers.chain(varies_by).sum::<usize>()
     }
 
     fn fits(&self, header: &ReadHeader<'_>) -> bool {
@@ -286,6 +288,7 @@ mod tests {
         let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), value.as_bytes().to_vec());
         StoredResponse {
             status: 200,
+            key_text: HeaderValue::from_static(""),
             headers: Vec::new(),
             content_type: None,
             body: Bytes::from_static(body.as_bytes()),

@@ -161,7 +161,7 @@ impl CacheHandler {
             && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
         {
             let presentation = self.presentation(exchange);
-            return hit(&found, &key, presentation, &mut exchange.shared, now_ms).into();
+            return hit(&found, presentation, &mut exchange.shared, now_ms).into();
         }
         let lookup = Lookup::First(key, exchange.response_headers.clone());
         exchange.shared.put(LOOKUP, lookup);
@@ -196,7 +196,7 @@ impl CacheHandler {
                     false => found.lifetime.fresh_s,
                 };
                 if is_usable(found, usable_s, &directives, now_ms) {
-                    let reply = hit(found, &key, presentation, &mut exchange.shared, now_ms);
+                    let reply = hit(found, presentation, &mut exchange.shared, now_ms);
                     return self
                         .after_plugins(reply, found, &exchange.response_headers)
                         .into();
@@ -326,7 +326,7 @@ impl CacheHandler {
         }
         wanted.fetch.end(stored_for_s < found.lifetime.updating_s);
         shared.take::<Lookup>(LOOKUP);
-        let reply = hit(&found, &wanted.key, wanted.presentation, shared, now_ms);
+        let reply = hit(&found, wanted.presentation, shared, now_ms);
         Some(self.after_plugins(reply, &found, &wanted.edits))
     }
 
@@ -426,6 +426,7 @@ impl CacheHandler {
             content_type: None,
             is_filtered: false,
             body: bytes::Bytes::new(),
+            key_text: key_text(&wanted.key),
             varies_by: varies_by(response, wanted, by_credentials)?,
             is_edited_later: wanted.is_edited_later,
             stored_at_ms: now_ms,
@@ -468,13 +469,7 @@ impl CacheHandler {
     }
 }
 
-fn hit(
-    found: &Arc<StoredResponse>,
-    key: &CacheKey,
-    presentation: Presentation,
-    shared: &mut Shared,
-    now_ms: u64,
-) -> Reply {
+fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Shared, now_ms: u64) -> Reply {
     shared.put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
     let mut reply = replay(found, presentation, shared);
     let headers = &mut reply.headers;
@@ -485,7 +480,7 @@ fn hit(
         headers.push((CACHE_STATUS, HeaderValue::from_static("Hit")));
     }
     if presentation.shows_key {
-        headers.push((CACHE_KEY, key_text(key)));
+        headers.push((CACHE_KEY, found.key_text.clone()));
     }
     reply
 }
@@ -497,7 +492,8 @@ fn replay(found: &StoredResponse, presentation: Presentation, shared: &mut Share
     if presentation.is_conditional {
         shared.put(Shared::CONDITIONAL, ());
     }
-    let mut headers = Vec::with_capacity(found.headers.len() + 3);
+    // Room for the three headers of a hit, and for the type, which the gateway adds.
+    let mut headers = Vec::with_capacity(found.headers.len() + 4);
     headers.extend_from_slice(&found.headers);
     Reply {
         status: found.status,

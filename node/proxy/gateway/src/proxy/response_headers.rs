@@ -237,14 +237,17 @@ pub(crate) fn plugin_response(
             ..ErrorResponse::default()
         }),
         ReplyBody::Message(text) => message(status, &text),
-        ReplyBody::Exact { content_type, bytes } => ErrorResponse {
-            status,
-            headers: content_type
-                .map(|kind| (CONTENT_TYPE, kind))
-                .into_iter()
-                .collect(),
-            body: bytes,
-        },
+        ReplyBody::Exact { content_type, bytes } => {
+            let mut headers = reply.headers;
+            if let Some(kind) = content_type {
+                headers.insert(0, (CONTENT_TYPE, kind));
+            }
+            return ErrorResponse {
+                status,
+                headers,
+                body: bytes,
+            };
+        }
     };
     response.headers.extend(reply.headers);
     response
