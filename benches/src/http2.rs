@@ -65,8 +65,24 @@ fn count(dir: &Path, pid: u32, proxy: SocketAddr) -> Result<(f64, f64)> {
 
 /// They include readings of the clock, which need the kernel only under valgrind.
 fn system_calls(dump: &Dump) -> Result<f64> {
-    let text = fs::read_to_string(dump.busiest().0)?;
-    let totals = text.lines().find_map(|line| line.strip_prefix("totals:"));
-    let calls = totals.and_then(|totals| totals.split_whitespace().nth(1));
+    calls_in(&fs::read_to_string(dump.busiest().0)?).map(f64::from)
+}
+
+/// The line `totals:` also has the calls from before the counters were reset.
+fn calls_in(dump: &str) -> Result<u32> {
+    let summary = dump.lines().find_map(|line| line.strip_prefix("summary:"));
+    let calls = summary.and_then(|summary| summary.split_whitespace().nth(1));
     Ok(calls.context("the dump has no system calls")?.parse()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_calls_of_the_warm_up_do_not_count() {
+        let dump = "events: Ir sysCount sysTime\nsummary: 42213302 7747 6471\ntotals: 42216386 15826 15027\n";
+        assert_eq!(calls_in(dump).unwrap(), 7747);
+        assert!(calls_in("summary: 0\n").is_err());
+    }
 }
