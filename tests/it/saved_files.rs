@@ -160,6 +160,22 @@ fn declarative_files_with_a_header_of_deck() {
 }
 
 #[test]
+fn a_syntax_error_does_not_look_like_a_crash() {
+    let (folder, node) = (Folder::new(), Node::single(&[("database", "off")]));
+    let text = "_format_version:\t'3.0'\na:\tx\nb: [!tag, c]\n";
+    let cause = "a value that begins with ! needs quotes";
+
+    let refused = program::run(&["config", "validate", &folder.save("kong.yml", text)]);
+    assert!(refused.stderr.contains(cause), "{refused:?}");
+    assert!(!refused.stderr.contains("panicked"), "{refused:?}");
+
+    let request = Request::new("POST", "/config").header("Content-Type", "text/yaml");
+    let refused = node.admin().send(&request.body(text)).expecting(400);
+    assert!(refused.text().contains(cause), "{}", refused.text());
+    assert!(!node.log().contains("panicked"), "{}", node.log());
+}
+
+#[test]
 fn bodies_of_the_admin_api() {
     let (folder, node) = (Folder::new(), Node::single(&[]));
     let post = |path: &str, kind: &str, body: Vec<u8>| {

@@ -29,19 +29,7 @@ static SELECTED: LazyLock<Check> =
     LazyLock::new(|| target(&std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET names a target")));
 
 #[cfg(fuzzing)]
-libfuzzer_sys::fuzz_target!(init: unwind_at_known_panic(), |bytes: &[u8]| (*SELECTED)(bytes));
-
-/// libFuzzer's hook aborts at every panic, also at that of libyaml-safer for `[!tag, a]`, which troop catches and reports
-/// as a syntax error. If nothing catches it, it is still a finding.
-#[cfg(fuzzing)]
-fn unwind_at_known_panic() {
-    let abort = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if panic.payload_as_str() != Some("TODO: What is expected here?") {
-            abort(panic);
-        }
-    }));
-}
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| (*SELECTED)(bytes));
 
 #[cfg(not(fuzzing))]
 fn main() {

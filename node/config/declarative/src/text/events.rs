@@ -10,7 +10,8 @@ use libyaml_safer as libyaml;
 use saphyr_parser as saphyr;
 use std::{
     io::{BufReader, Chain, Read as _},
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::{self, AssertUnwindSafe, catch_unwind},
+    sync::Once,
 };
 
 /// How the tags of YAML's core schema begin.
@@ -108,6 +109,7 @@ pub(super) struct Libyaml<'t> {
 
 impl<'t> Libyaml<'t> {
     pub(super) fn new(text: &'t str) -> Self {
+        hide_panic_at_tags();
         // A text means the same without its last line feed, as for the other parser.
         let end: &[u8] = if text.ends_with('\n') { b"" } else { b"\n" };
         let mut parser = libyaml::Parser::new();
@@ -121,7 +123,7 @@ impl<'t> Libyaml<'t> {
     }
 
     fn parse(&mut self) -> Result<libyaml::Event, ReadError> {
-        // libyaml-safer 0.3.0 panics at `[!tag, a]`. The parser is not used after an error.
+        // The parser is not used after an error.
         let (mark, reason) = match catch_unwind(AssertUnwindSafe(|| self.parser.parse())) {
             Ok(Ok(event)) => return Ok(event),
             Ok(Err(error)) => match error.context() {
@@ -133,6 +135,20 @@ impl<'t> Libyaml<'t> {
         let position = mark.map_or(self.position, from_mark);
         Err(ReadError::Syntax { position, reason })
     }
+}
+
+/// libyaml-safer 0.3.0 panics at `[!tag, a]`. That becomes a syntax error, so it must not look like a crash too.
+/// A node sets its own hook before it reads a document.
+fn hide_panic_at_tags() {
+    static HIDDEN: Once = Once::new();
+    HIDDEN.call_once(|| {
+        let report = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            if panic.payload_as_str() != Some("TODO: What is expected here?") {
+                report(panic);
+            }
+        }));
+    });
 }
 
 impl Events for Libyaml<'_> {
