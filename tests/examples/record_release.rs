@@ -3,7 +3,7 @@
 //! `cargo run -p troop-tests --example record_release -- COMMIT BINARY SOURCE_TREE`
 
 use std::{env, fs};
-use troop_tests::release::{self, data, interface, level_4};
+use troop_tests::release::{self, data, interface, level_4, level_5};
 
 fn main() {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -21,5 +21,6 @@ fn main() {
     data::record(&binary, &[], &folder, "plain");
     data::record(&binary, &[data::ENCRYPTION_KEY], &folder, "encrypted");
     data::record(&binary, &[], &folder, level_4::NAME);
+    data::record(&binary, &[], &folder, level_5::NAME);
     fs::write(release::latest_file(), format!("{commit}\n")).expect("a file");
 }

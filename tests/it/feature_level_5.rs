@@ -39,7 +39,7 @@ fn the_level_follows_the_limits_of_services() {
 }
 
 #[test]
-#[ignore = "needs the latest release"]
+#[ignore = "needs the older releases"]
 fn a_limit_waits_for_the_last_node_with_level_4() {
     with_cluster_of(release::binary("91f41cf"), 2, |cluster| {
         let service = json!({"host": "a.test", "max_concurrent_requests": 1});

@@ -7,6 +7,7 @@
 pub mod data;
 pub mod interface;
 pub mod level_4;
+pub mod level_5;
 
 use std::{
     env, fs,

@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::{level_4, read};
+use super::{level_4, level_5, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -66,6 +66,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     node.wait_healthy();
     let token = fill_further(&node);
     let guard = (name == level_4::NAME).then(|| level_4::fill(&node));
+    let rollout = (name == level_5::NAME).then(|| level_5::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -73,7 +74,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let lists: Map<_, _> = responses
         .map(|(path, response)| ((*path).to_owned(), response.json()))
         .collect();
-    let contents = json!({"lists": lists, "admin_token": token, "guard": guard});
+    let contents = json!({"lists": lists, "admin_token": token, "guard": guard, "rollout": rollout});
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
     let snapshot = admin.get("/troop/snapshot");
@@ -246,6 +247,9 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
 
     if let Some(guard) = contents["guard"].as_str() {
         level_4::check(node, guard, is_restored);
+    }
+    if let Some(rollout) = contents["rollout"].as_str() {
+        level_5::check(node, rollout, is_restored);
     }
 
     // The indexes of unique names and of references are whole, too.
