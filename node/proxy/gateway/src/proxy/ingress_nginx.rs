@@ -7,13 +7,15 @@ use crate::{
     policy::headers::HeaderFilter,
     proxy::{
         RequestState,
-        routed_request::{RoutedRequest, client_scheme},
+        routed_request::{RoutedRequest, reported_scheme},
         validate::RequestTarget,
     },
 };
 use http::{HeaderName, HeaderValue};
 use std::{borrow::Cow, mem};
+use troop_plugin_api::{Edits, Scheme};
 use troop_router::{Match, normalize_path};
+use troop_stdx::ClientAddr;
 
 /// nginx decodes these before it looks for a location, and Kong does not. `%`, `?` and `#` cannot be in a path as they are.
 const RESERVED: &[u8] = b"!*'();:@&=+$,/[]";
@@ -62,21 +64,33 @@ impl RequestState<'_> {
             target.path = sent;
         }
     }
+}
 
+/// The request, as far as nginx's variables and ingress-nginx's headers tell of it.
+pub(super) struct Variables<'a> {
+    pub routed: &'a RoutedRequest<'a>,
+    pub request_id: &'a str,
+    pub address: ClientAddr,
+    /// Whether the connection comes from a trusted proxy.
+    pub is_trusted: bool,
+    /// That of the connection.
+    pub scheme: Scheme,
+}
+
+impl Variables<'_> {
     /// What a plugin has changed stays.
-    pub(super) fn set_ingress_nginx_headers(&mut self, routed: &RoutedRequest<'_>) {
-        let sent = |name: &str| HeaderValue::from_bytes(routed.request.headers.first(name)?).ok();
-        let scheme = self.variable(routed, b"scheme");
+    pub fn set_ingress_nginx_headers(&self, edits: &mut Edits) {
+        let sent = |name: &str| HeaderValue::from_bytes(self.routed.request.headers.first(name)?).ok();
+        let scheme = self.variable(b"scheme");
         let headers = [
-            ("x-request-id", self.variable(routed, b"req_id")),
+            ("x-request-id", self.variable(b"req_id")),
             ("x-scheme", scheme.clone()),
             ("x-forwarded-scheme", scheme),
             ("x-original-forwarded-for", sent("x-forwarded-for")),
             ("x-original-forwarded-host", sent("x-forwarded-host")),
         ];
         // Without the client's list, the gateway begins one.
-        let list = (!self.client.trusted.get()).then_some(("x-forwarded-for", None));
-        let edits = &mut self.edits.headers;
+        let list = (!self.is_trusted).then_some(("x-forwarded-for", None));
         for (name, value) in headers.into_iter().chain(list) {
             match value {
                 _ if edits.touches(name) => {}
@@ -87,33 +101,30 @@ impl RequestState<'_> {
     }
 
     /// The headers that a filter sets to a variable, with their values. On other routes all texts are literal.
-    pub(super) fn variable_headers<'f>(
-        &self,
-        routed: &RoutedRequest<'_>,
-        filter: &'f HeaderFilter,
-    ) -> Vec<(&'f HeaderName, HeaderValue)> {
-        if !routed.found.payload.settings.is_ingress_nginx {
+    pub fn variable_headers<'f>(&self, filter: &'f HeaderFilter) -> Vec<(&'f HeaderName, HeaderValue)> {
+        if !self.routed.found.payload.settings.is_ingress_nginx {
             return Vec::new();
         }
         let lines = filter.set.iter();
         lines
-            .filter_map(|(name, value)| {
-                Some((name, self.variable(routed, value.as_bytes().strip_prefix(b"$")?)?))
-            })
+            .filter_map(|(name, value)| Some((name, self.variable(value.as_bytes().strip_prefix(b"$")?)?)))
             .collect()
     }
 
-    fn variable(&self, routed: &RoutedRequest<'_>, name: &[u8]) -> Option<HeaderValue> {
-        let headers = &routed.request.headers;
+    fn variable(&self, name: &[u8]) -> Option<HeaderValue> {
+        let headers = &self.routed.request.headers;
         let value = match name {
             b"req_id" => {
                 let sent = headers.first("x-request-id").filter(|id| !id.is_empty());
-                HeaderValue::from_bytes(sent.unwrap_or(self.id.as_bytes()))
+                HeaderValue::from_bytes(sent.unwrap_or(self.request_id.as_bytes()))
             }
-            b"request_id" => HeaderValue::from_bytes(self.id.as_bytes()),
-            b"request_uri" => HeaderValue::from_str(routed.request.target()),
+            b"request_id" => HeaderValue::from_bytes(self.request_id.as_bytes()),
+            b"request_uri" => HeaderValue::from_str(self.routed.request.target()),
             b"remote_addr" => HeaderValue::try_from(self.address.to_string()),
-            b"scheme" => HeaderValue::from_str(client_scheme(self.client, headers).as_str()),
+            b"scheme" => {
+                let reported = reported_scheme(headers).filter(|_| self.is_trusted);
+                HeaderValue::from_str(reported.unwrap_or(self.scheme).as_str())
+            }
             _ => return None,
         };
         value.ok()

@@ -8,7 +8,11 @@ use crate::{
     },
     http::header_table::HeaderTable,
     in_place::boxed,
-    proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
+    proxy::{
+        identity_headers::{IdentityHeaders, remove_other_spellings},
+        policy::filter_before_forward,
+        routed_request::RoutedRequest,
+    },
 };
 use rustc_hash::FxHashMap;
 use std::{cell::RefCell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc};
@@ -177,7 +181,8 @@ impl PluginChain {
         })
     }
 
-    async fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
+    async fn after_access(&self, routed: &RoutedRequest<'_>, exchange: &mut Exchange<'_>) -> PhaseResult {
+        filter_before_forward(routed, exchange);
         for entry in self.of(Phases::AFTER_ACCESS) {
             let result = match entry.handler.before_forward(exchange) {
                 AccessResult::Done(result) => result,
@@ -356,16 +361,14 @@ impl PluginChains {
     ///
     /// Kong: the handlers of later phases are those whose turn in `access` came or would have come, so a
     /// response made by a plugin is still filtered and logged by the plugins behind it.
-    ///
-    /// `received` are the headers that the client sent.
     pub async fn access(
         &self,
-        instances: &PluginInstances,
+        routed: &RoutedRequest<'_>,
         mut scope: Scope,
         mut chain: Rc<PluginChain>,
-        received: &HeaderTable,
         exchange: &mut Exchange<'_>,
     ) -> AccessOutcome {
+        let (instances, received) = (&routed.config.instances, &routed.request.headers);
         if chain.depends_on_groups {
             // A script may have authenticated the client in `rewrite`.
             match boxed(|| self.get_for_groups(instances, scope, exchange)).await {
@@ -404,7 +407,7 @@ impl PluginChains {
                 if !chain.has(Phases::AFTER_ACCESS) {
                     break Ok(None);
                 }
-                break Box::pin(chain.after_access(exchange)).await;
+                break Box::pin(chain.after_access(routed, exchange)).await;
             };
             at += 1;
             if !entry.phases.has(Phases::ACCESS) {

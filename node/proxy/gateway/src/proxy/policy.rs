@@ -15,6 +15,7 @@ use crate::{
         ProxyOutcome, RequestState,
         exchange_log::MatchedEntity,
         identity_headers::remove_other_spellings,
+        ingress_nginx::Variables,
         routed_request::{RoutedRequest, client_scheme},
         worker::ConfigHandle,
     },
@@ -22,7 +23,7 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
-use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
+use troop_plugin_api::{Exchange, Phases, Reply, Request, Scope, Shared};
 
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
@@ -41,13 +42,21 @@ impl RequestState<'_> {
         } else if has_plugins {
             admitted = boxed(|| self.access(routed, &mut body)).await;
         }
+        let id = self.id;
+        let variables = Variables {
+            routed,
+            request_id: id.as_str(),
+            address: self.address,
+            is_trusted: self.client.trusted.get(),
+            scheme: self.client.scheme(),
+        };
         for filter in policy
             .filters
             .iter()
             .filter_map(|own| own.response_headers.as_ref())
         {
             filter.apply(&mut self.response_headers);
-            for (name, value) in self.variable_headers(routed, filter) {
+            for (name, value) in variables.variable_headers(filter) {
                 self.response_headers.set(name, value);
             }
         }
@@ -58,7 +67,15 @@ impl RequestState<'_> {
                 .map_or(ProxyError::NoService, ProxyError::NoBackendService)
                 .into());
         };
-        self.filter_request_headers(routed, policy, &mut body);
+        if !self.chain.has(Phases::AFTER_ACCESS) {
+            let mut request = Request::with_edits(routed.request, &mut body, mem::take(&mut self.edits));
+            let is_changed = filter_request_headers(policy, &variables, &mut request);
+            self.edits = request.into_edits();
+            if is_changed {
+                // The client cannot send a changed header as a trailer either.
+                body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
+            }
+        }
         let body = self.start_mirrors(config, routed, policy, body);
         self.forward_in_time(routed, service, policy, body).await
     }
@@ -149,34 +166,44 @@ impl RequestState<'_> {
             self.matched = Some(MatchedEntity::of(route));
         }
     }
+}
 
-    /// The client can send a changed header neither in another spelling nor as a trailer.
-    fn filter_request_headers(
-        &mut self,
-        routed: &RoutedRequest<'_>,
-        policy: &Policy,
-        body: &mut OptionalBody,
-    ) {
-        let mut is_changed = routed.found.payload.settings.is_ingress_nginx;
-        if is_changed {
-            self.set_ingress_nginx_headers(routed);
-        }
-        for filter in policy
-            .filters
-            .iter()
-            .filter_map(|own| own.request_headers.as_ref())
-        {
-            filter.apply_to_request(&mut self.edits);
-            for (name, value) in self.variable_headers(routed, filter) {
-                self.edits.headers.set(name, value);
-            }
-            is_changed = true;
-        }
-        if is_changed {
-            let mut request = Request::with_edits(routed.request, &mut *body, mem::take(&mut self.edits));
-            remove_other_spellings(&routed.request.headers, &mut request);
-            self.edits = request.into_edits();
-            body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
-        }
+/// Changes the request headers before the phase `after_access`. Its handlers, such as a cache, must see the request as
+/// the service gets it.
+pub(super) fn filter_before_forward(routed: &RoutedRequest<'_>, exchange: &mut Exchange<'_>) {
+    if let Some(policy) = &routed.found.payload.policy {
+        let info = &exchange.info;
+        let variables = Variables {
+            routed,
+            request_id: info.request_id,
+            address: info.client.address,
+            is_trusted: info.peer.is_trusted,
+            scheme: info.scheme,
+        };
+        filter_request_headers(policy, &variables, &mut exchange.request);
     }
+}
+
+/// Returns whether the route changes any header. The client cannot send such a header in another spelling.
+fn filter_request_headers(policy: &Policy, variables: &Variables<'_>, request: &mut Request<'_>) -> bool {
+    let (routed, edits) = (variables.routed, request.edits_mut());
+    let mut is_changed = routed.found.payload.settings.is_ingress_nginx;
+    if is_changed {
+        variables.set_ingress_nginx_headers(&mut edits.headers);
+    }
+    for filter in policy
+        .filters
+        .iter()
+        .filter_map(|own| own.request_headers.as_ref())
+    {
+        filter.apply_to_request(edits);
+        for (name, value) in variables.variable_headers(filter) {
+            edits.headers.set(name, value);
+        }
+        is_changed = true;
+    }
+    if is_changed {
+        remove_other_spellings(&routed.request.headers, request);
+    }
+    is_changed
 }

@@ -132,11 +132,18 @@ pub(crate) fn check_protocol(
 
 /// The client's own scheme, as a trusted proxy reports it.
 pub(crate) fn client_scheme(client: &Client, headers: &HeaderTable) -> Scheme {
-    match first_forwarded(headers, "x-forwarded-proto").filter(|_| client.trusted.get()) {
-        Some(proto) if means_tls(proto) => Scheme::Https,
-        Some(_) => Scheme::Http,
-        None => client.scheme(),
-    }
+    let reported = reported_scheme(headers).filter(|_| client.trusted.get());
+    reported.unwrap_or_else(|| client.scheme())
+}
+
+/// The scheme in `X-Forwarded-Proto`, whoever has sent that.
+pub(crate) fn reported_scheme(headers: &HeaderTable) -> Option<Scheme> {
+    let proto = first_forwarded(headers, "x-forwarded-proto")?;
+    Some(if means_tls(proto) {
+        Scheme::Https
+    } else {
+        Scheme::Http
+    })
 }
 
 /// Traefik says `wss` for WebSockets over TLS.
