@@ -337,7 +337,7 @@ impl RequestState<'_> {
     fn replayed_or_changed_parts(&mut self, request: &ClientRequest, outcome: ProxyOutcome) -> ResponseParts {
         if self.is_replayed(&self.shared) {
             let mut parts = self.own_parts(request, outcome);
-            parts.source = Source::Upstream;
+            self.present_as_upstream(&mut parts);
             return parts;
         }
         let exit = self.exit_of(&outcome);

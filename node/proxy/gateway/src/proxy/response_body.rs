@@ -331,8 +331,9 @@ fn poll_plugins(source: &mut ResponseSource, filters: &mut BodyFilters, cx: &mut
         // the body may have a length, and then nobody asks again after its last byte.
         let last = chunk.is_none() || (!filters.has_filtering_plugin() && source.is_done());
         let data = chunk.transpose()?.unwrap_or_default();
-        if last {
-            filters.shared.trailers = source.trailers().map(|trailers| Box::new(trailers.to_map()));
+        // A stored response has no trailers here, because its cache has set them.
+        if last && let Some(trailers) = source.trailers() {
+            filters.shared.trailers = Some(Box::new(trailers.to_map()));
         }
         let data = filters.apply(data, last)?;
         if !data.is_empty() {

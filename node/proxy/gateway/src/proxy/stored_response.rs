@@ -3,7 +3,11 @@
 
 use crate::{
     http::{client_request::ClientRequest, conditions, error::ProxyError, known_header::KnownHeader},
-    proxy::{ProxyOutcome, RequestState, response_body::ResponseSource, response_parts::ResponseParts},
+    proxy::{
+        ProxyOutcome, RequestState,
+        response_body::{ReadAhead, ResponseSource},
+        response_parts::ResponseParts,
+    },
     upstream::retry::UpstreamResponse,
 };
 use bytes::Bytes;
@@ -51,9 +55,25 @@ impl RequestState<'_> {
         *parts = self.gateway_parts(request, stored);
         (parts.origin, parts.after) = (origin, after);
         if self.shared.get::<()>(Shared::REPLAYED).is_some() {
-            parts.source = Source::Upstream;
+            self.present_as_upstream(parts);
         }
         true
+    }
+
+    /// Lets the filters see a replayed response as they would see the upstream's: with its whole body, if a plugin has
+    /// asked for that.
+    pub(super) fn present_as_upstream(&self, parts: &mut ResponseParts) {
+        parts.source = Source::Upstream;
+        let edits = self.edits.upstream.as_deref();
+        if edits.is_some_and(|edits| edits.buffer_response || edits.await_body)
+            && let ResponseSource::Memory(body) = &mut parts.bytes
+        {
+            parts.bytes = ResponseSource::ReadAhead(Box::new(ReadAhead {
+                front: std::mem::take(body),
+                rest: ResponseSource::Memory(Bytes::new()),
+                deadline: None,
+            }));
+        }
     }
 
     /// Cuts a stored response to the client's range, or returns `true` if it is to become a 304.
@@ -74,8 +94,10 @@ impl RequestState<'_> {
 }
 
 fn cut_to_range(request: &ClientRequest, parts: &mut ResponseParts) {
-    let ResponseSource::Memory(body) = &mut parts.bytes else {
-        return;
+    let body = match &mut parts.bytes {
+        ResponseSource::Memory(body) => body,
+        ResponseSource::ReadAhead(body) if body.rest.is_done() => &mut body.front,
+        _ => return,
     };
     let length = body.len();
     let Some(range) = conditions::range(&request.headers, &parts.headers, length) else {
