@@ -4,6 +4,7 @@
 //! there goes back when the script has ended. So a table is plain, and a list in it may be changed in place.
 
 use crate::{
+    phase::Phase,
     records::from_json,
     stage::{Stage, state},
     state::RequestState,
@@ -34,6 +35,7 @@ pub(crate) fn shared_table(lua: &Lua, stage: &dyn Stage) -> Result<Table> {
         )?;
     }
     if let Some(hit) = shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT)
+        && (stage.phase() == Phase::LOG || shared.get::<()>(Shared::CONCEALED_HIT).is_none())
         && !shown.has_cache_hit.replace(true)
     {
         table.raw_set(Shared::PROXY_CACHE_HIT, from_json(lua, &hit.to_json())?)?;

@@ -30,6 +30,13 @@ impl<'a> Caller<'a> {
         self.identity?.credential.as_deref()
     }
 
+    /// The identity, and then those that it has replaced. A route can demand several credentials, and the service may
+    /// have been told of each.
+    pub fn identities(self) -> impl Iterator<Item = &'a Identity> {
+        let earlier = self.shared.get::<Vec<Identity>>(Shared::EARLIER_IDENTITIES);
+        self.identity.into_iter().chain(earlier.into_iter().flatten())
+    }
+
     /// The users that plugins have [vouched for](crate::Exchange::vouch_for), the latest first.
     pub fn subjects(self) -> impl Iterator<Item = &'a Subject> {
         let latest = self.shared.subject.as_deref();

@@ -213,12 +213,24 @@ impl<'a> Exchange<'a> {
 
     /// Sets the authenticated identity. Plugins that run later use the configuration for that consumer.
     pub fn authenticate(&mut self, identity: Identity) {
-        self.identity = Some(identity);
+        if let Some(earlier) = self.identity.replace(identity) {
+            self.remember(earlier);
+        }
     }
 
     /// Withdraws the identity: the client is not authenticated.
     pub fn forget_identity(&mut self) {
-        self.identity = None;
+        if let Some(earlier) = self.identity.take() {
+            self.remember(earlier);
+        }
+    }
+
+    /// Keeps an identity for [`Caller::identities`].
+    #[cold]
+    fn remember(&mut self, earlier: Identity) {
+        let mut all: Vec<Identity> = self.shared.take(Shared::EARLIER_IDENTITIES).unwrap_or_default();
+        all.push(earlier);
+        self.shared.put(Shared::EARLIER_IDENTITIES, all);
     }
 
     /// The identity set by an authentication plugin, if any.

@@ -79,8 +79,15 @@ impl Shared {
     pub const REROUTED_LATER: &'static str = "rerouted later";
 
     /// Name of an `Arc<AtomicBool>` that a cache stores while the filters change a response that it may keep. It is set
-    /// when a script asks for [`Shared::PROXY_CACHE_HIT`]: such a script may skip hits, so its changes must be kept.
+    /// when a script asks for [`Shared::PROXY_CACHE_HIT`]: such a script may skip hits, and its changes must not be lost.
     pub const ASKED_FOR_HIT: &'static str = "asked for a hit";
+
+    /// Name of a `()` that a cache stores with a hit that filters must treat like a new response. Scripts then find
+    /// [`Shared::PROXY_CACHE_HIT`] only in `log`.
+    pub const CONCEALED_HIT: &'static str = "concealed hit";
+
+    /// Name of the identities that later handlers have replaced or withdrawn, a `Vec<Identity>`.
+    pub(crate) const EARLIER_IDENTITIES: &'static str = "earlier identities";
 
     /// Name of the [`Groups`] that came with the client's credential, and that a session keeps. Kong: for scripts they
     /// are `ngx.ctx.authenticated_groups`.
