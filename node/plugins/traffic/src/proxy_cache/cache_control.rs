@@ -9,6 +9,8 @@ pub(super) struct Directives {
     pub no_cache: bool,
     pub private: bool,
     pub public: bool,
+    /// A member is neither a token nor a token with a value, so a prohibition may have been missed.
+    pub is_malformed: bool,
     pub must_revalidate: bool,
     pub only_if_cached: bool,
     pub max_age_s: Option<u64>,
@@ -42,49 +44,75 @@ impl Lifetime {
 
 impl Directives {
     pub fn of(head: &dyn Head) -> Self {
-        let mut directives = Directives::default();
-        each_directive(head, "cache-control", |name, value| directives.add(name, value));
-        directives
+        Directives::of_header(head, "cache-control")
     }
 
     /// A valid `CDN-Cache-Control` takes the place of `Cache-Control` and `Expires`. It does not lift `private`: it may
     /// be meant for a CDN that tells users apart in a way of its own.
     pub fn of_response(head: &dyn Head) -> Self {
+        const TARGETED: &str = "cdn-cache-control";
         let general = Directives::of(head);
-        let mut targeted = Directives {
-            private: general.private,
-            max_age_s: Some(0),
-            ..Directives::default()
-        };
-        let mut is_valid = head.first("cdn-cache-control").is_some();
-        each_directive(head, "cdn-cache-control", |name, value| {
-            is_valid &= name.starts_with(|first: char| first.is_ascii_alphabetic())
-                && name
-                    .bytes()
-                    .all(|byte| byte.is_ascii_alphanumeric() || b"_-.*".contains(&byte))
-                && (!matches!(name, "max-age" | "s-maxage") || seconds(value).is_some());
-            targeted.add(name, value);
+        let mut is_valid = head.first(TARGETED).is_some();
+        each_directive(head, TARGETED, |directive| {
+            is_valid &= directive.is_some_and(|(name, value)| {
+                name.starts_with(|first: char| first.is_ascii_alphabetic())
+                    && name
+                        .bytes()
+                        .all(|byte| byte.is_ascii_alphanumeric() || b"_-.*".contains(&byte))
+                    && (!matches!(name, "max-age" | "s-maxage") || value.and_then(seconds).is_some())
+            });
         });
-        if is_valid { targeted } else { general }
+        if !is_valid {
+            return general;
+        }
+        let targeted = Directives::of_header(head, TARGETED);
+        Directives {
+            private: targeted.private || general.private,
+            is_malformed: general.is_malformed,
+            max_age_s: targeted.max_age_s.or(Some(0)),
+            ..targeted
+        }
     }
 
-    fn add(&mut self, name: &str, value: &str) {
-        let seconds = seconds(value.trim().trim_matches('"'));
-        match name.trim().to_ascii_lowercase().as_str() {
+    fn of_header(head: &dyn Head, header: &str) -> Self {
+        let mut directives = Directives::default();
+        each_directive(head, header, |directive| match directive {
+            Some((name, value)) => directives.add(name, value),
+            None => directives.is_malformed = true,
+        });
+        directives
+    }
+
+    fn add(&mut self, name: &str, value: Option<&str>) {
+        let seconds = value.and_then(|value| seconds(value.trim_matches('"')));
+        // RFC 9111 §4.2.1: a response is stale if its lifetime is invalid. Of several, the shortest counts.
+        let shortest = |known: Option<u64>| Some(seconds.unwrap_or(0).min(known.unwrap_or(u64::MAX)));
+        match name.to_ascii_lowercase().as_str() {
             "no-store" => self.no_store = true,
             "no-cache" => self.no_cache = true,
             "private" => self.private = true,
-            "public" => self.public = true,
+            // In a structured field, `?0` means false.
+            "public" => self.public |= matches!(value, None | Some("?1")),
             "must-revalidate" | "proxy-revalidate" => self.must_revalidate = true,
             "only-if-cached" => self.only_if_cached = true,
-            "max-age" => self.max_age_s = seconds,
-            "s-maxage" => self.s_maxage_s = seconds,
+            "max-age" => self.max_age_s = shortest(self.max_age_s),
+            "s-maxage" => self.s_maxage_s = shortest(self.s_maxage_s),
             "max-stale" => self.max_stale_s = seconds.or(Some(u64::MAX)),
             "min-fresh" => self.min_fresh_s = seconds,
             "stale-while-revalidate" => self.stale_while_revalidate_s = seconds,
             "stale-if-error" => self.stale_if_error_s = seconds,
             _ => {}
         }
+    }
+
+    /// Whether a shared cache may store the response.
+    pub fn allow_storing(&self) -> bool {
+        !(self.private || self.no_store || self.no_cache || self.is_malformed)
+    }
+
+    /// Whether it may do that even if the request had `Authorization` (RFC 9111 §3.5). This does not say for whom.
+    pub fn allow_credentials(&self) -> bool {
+        self.public || self.must_revalidate || self.s_maxage_s.is_some()
     }
 
     pub fn lifetime(&self, response: &dyn Head, now_s: u64) -> Lifetime {
@@ -105,13 +133,57 @@ impl Directives {
     }
 }
 
-fn each_directive(head: &dyn Head, header: &str, mut visit: impl FnMut(&str, &str)) {
+/// A name, and its value with any quotes.
+type Directive<'a> = (&'a str, Option<&'a str>);
+
+/// Visits the members of a list, and `None` for each that is malformed. A comma within quotes separates nothing.
+fn each_directive(head: &dyn Head, header: &str, mut visit: impl FnMut(Option<Directive<'_>>)) {
     head.each_of(header, &mut |line| {
-        for part in String::from_utf8_lossy(line).split(',').map(str::trim) {
-            let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            visit(name, value);
+        let line = String::from_utf8_lossy(line);
+        let mut rest = line.trim_start_matches([',', ' ', '\t']);
+        while !rest.is_empty() {
+            let (directive, after) = match first_directive(rest) {
+                Some((directive, after)) => (Some(directive), after),
+                None => (None, rest.split_once(',').map_or("", |(_, after)| after)),
+            };
+            visit(directive);
+            rest = after.trim_start_matches([',', ' ', '\t']);
         }
     });
+}
+
+/// The first member of a list, and what follows it.
+fn first_directive(list: &str) -> Option<(Directive<'_>, &str)> {
+    let (name, rest) = list.split_at(token_length(list));
+    let (value, rest) = match rest.strip_prefix('=') {
+        None => (None, rest),
+        Some(rest) => {
+            let length = if rest.starts_with('"') {
+                quoted_length(rest)?
+            } else {
+                token_length(rest)
+            };
+            (Some(&rest[..length]), &rest[length..])
+        }
+    };
+    let rest = rest.trim_start();
+    (!name.is_empty() && (rest.is_empty() || rest.starts_with(','))).then_some(((name, value), rest))
+}
+
+fn token_length(text: &str) -> usize {
+    text.find([',', ';', '=', '"', ' ', '\t']).unwrap_or(text.len())
+}
+
+/// With both quotes. `None` if the second is missing.
+fn quoted_length(text: &str) -> Option<usize> {
+    let mut bytes = text.bytes().enumerate().skip(1);
+    loop {
+        match bytes.next()? {
+            (at, b'"') => return Some(at + 1),
+            (_, b'\\') => _ = bytes.next()?,
+            _ => {}
+        }
+    }
 }
 
 /// RFC 9111 §1.2.2: a number that is too large counts as the largest.
@@ -165,6 +237,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_member_of_its_own_makes_a_response_public_and_a_malformed_one_prevents_storing() {
+        for (text, is_public, is_storable) in [
+            ("max-age=1,, Public ", true, true),
+            (r#"x="a, public, b""#, false, true),
+            (r#"x="\", public, \"""#, false, true),
+            (r#"x="\\", public"#, true, true),
+            (r#"x="a, private""#, false, true),
+            ("public=?0, x=public", false, true),
+            (r#"max-age=1, x="a, private"#, false, false),
+            (r#"max-age=1, x=a"b"#, false, false),
+            ("max-age=1; private", false, false),
+            ("public, max-age=1 private", true, false),
+        ] {
+            let directives = Directives::of(&head(vec![("cache-control", text)]));
+            let seen = (directives.public, directives.allow_storing());
+            assert_eq!(seen, (is_public, is_storable), "{text}");
+        }
+    }
+
+    #[test]
     fn a_response_may_be_stale_for_as_long_as_it_allows() {
         for (text, expected) in [
             ("max-age=1, stale-while-revalidate=5, stale-if-error=9", (4, 8)),
@@ -187,6 +279,8 @@ mod tests {
                 3,
             ),
             (vec![("cache-control", "max-age=10"), ("age", "4")], 6),
+            (vec![("cache-control", "max-age=3, max-age=10")], 3),
+            (vec![("cache-control", "max-age=-1"), ("expires", DATE)], 0),
             (vec![("expires", DATE)], 7),
             (vec![("expires", "0")], 0),
             (vec![("expires", DATE), ("date", DATE)], 0),
