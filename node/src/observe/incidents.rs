@@ -26,6 +26,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::RouteLost => ReasonCode::RouteLost,
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
+        IncidentKind::PrivateCached => ReasonCode::PrivateCached,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
         IncidentKind::EdgeStateSaved => ReasonCode::EdgeStateSaved,

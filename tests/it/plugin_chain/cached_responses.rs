@@ -3,7 +3,16 @@
 
 use super::{Gateway, in_access, oauth2};
 use serde_json::{Value, json};
-use troop_tests::{admin::merged, http_server::HttpServer, response::Response};
+use std::{fs, io::Write as _};
+use tempfile::TempDir;
+use troop_tests::{
+    admin::merged,
+    deadline::{DEADLINE, eventually},
+    http_server::HttpServer,
+    listener::Listener,
+    received::Requests,
+    response::Response,
+};
 
 /// Responds with the target and the value of `header`. `more` are headers of the response.
 fn service(header: &'static str, more: &'static [(&'static str, &'static str)]) -> HttpServer {
@@ -123,7 +132,7 @@ fn paths_and_queries_that_plugins_set_count() {
         &gateway,
         "/post-function-set_raw_query?user=bea",
         &[("Name", "carl")],
-        ("Hit", "/?user=carl -"),
+        ("Miss", "/?user=carl -"),
     );
 }
 
@@ -332,7 +341,81 @@ fn a_body_that_a_later_filter_replaces_is_not_stored() {
 }
 
 #[test]
-fn the_changes_of_a_filter_that_skips_hits_are_stored() {
+fn a_filter_that_reads_the_whole_body_gets_it_for_a_hit_too() {
+    let (gateway, service) = (Gateway::start(), service("X-None", &[]));
+    let script = json!({
+        "access": ["kong.service.request.enable_buffering()"],
+        "header_filter": ["kong.response.set_header('X-Body', kong.service.response.get_raw_body())"],
+    });
+    let plugins = json!({"pre-function": script, "proxy-cache": cache(json!({}))});
+    gateway.route_to(service.address(), "a", &plugins);
+    for status in ["Miss", "Hit"] {
+        let response = gateway.get("/a/page", &[]).expecting(200);
+        assert_eq!(response.required_header("X-Cache-Status"), status);
+        assert_eq!(response.header("X-Body"), Some("/page -"), "{status}");
+    }
+}
+
+#[test]
+fn a_translated_grpc_response_passes_the_filters_once() {
+    let service = Listener::start(|mut stream, _| {
+        let mut requests = Requests::new(stream);
+        loop {
+            requests.read()?;
+            // One message whose field 1 is `a`.
+            stream.write_all(
+                b"HTTP/1.1 200 OK\r\nContent-Type: application/grpc\r\nTransfer-Encoding: chunked\r\n\r\n\
+                  8\r\n\0\0\0\0\x03\x0a\x01a\r\n0\r\ngrpc-status: 0\r\n\r\n",
+            )?;
+        }
+    });
+    let (gateway, directory) = (Gateway::start(), TempDir::new().unwrap());
+    let proto = directory.path().join("shop.proto");
+    let definition = r#"syntax = "proto3"; import "google/api/annotations.proto";
+        message Items { repeated string list = 1; }
+        service Shop { rpc List(Items) returns (Items) { option (google.api.http) = { get: "/a" }; } }"#;
+    fs::write(&proto, definition).unwrap();
+    let plugins = json!({
+        "grpc-gateway": {"proto": proto}, "response-transformer": {"append": {"json": ["list:b"]}},
+        "proxy-cache": cache(json!({"request_method": ["POST"]})),
+    });
+    gateway.route_to(service.address(), "a", &plugins);
+    for status in ["Miss", "Hit"] {
+        check(&gateway, "/a", &[], (status, r#"{"list":["a","b"]}"#));
+    }
+}
+
+#[test]
+fn a_route_that_stores_private_responses_is_named_and_loses_them_with_cache_control() {
+    let gateway = Gateway::start();
+    let private = service("Cookie", &[("Cache-Control", "private")]);
+    let ordinary = service("Cookie", &[("Cache-Control", "max-age=600")]);
+    for (name, service) in [("account", &private), ("catalog", &ordinary)] {
+        gateway.route_to(service.address(), name, &json!({"proxy-cache": cache(json!({}))}));
+        check(&gateway, &format!("/{name}"), &[("Cookie", "a")], ("Miss", "/ a"));
+        check(&gateway, &format!("/{name}"), &[("Cookie", "b")], ("Hit", "/ a"));
+    }
+    let admin = gateway.node.admin();
+    let message = eventually(DEADLINE, "the verdict names the route", || {
+        check(&gateway, "/account", &[], ("Hit", "/ a"));
+        let reasons = admin.status()?["verdict"]["reasons"].take();
+        let all = reasons.as_array().into_iter().flatten();
+        match Vec::from_iter(all.filter(|reason| reason["code"] == "private_cached"))[..] {
+            [reason] => Ok(reason["message"].to_string()),
+            _ => Err(reasons.to_string()),
+        }
+    });
+    assert!(message.contains("route account"), "{message}");
+    let id = admin.get("/routes/account/plugins").json()["data"][0]["id"].take();
+    let path = format!("/plugins/{}?wait=all", id.as_str().unwrap());
+    admin
+        .patch(&path, &json!({"config": {"cache_control": true}}))
+        .expecting(200);
+    check(&gateway, "/account", &[("Cookie", "b")], ("Bypass", "/ b"));
+}
+
+#[test]
+fn the_changes_of_a_filter_that_skips_hits_are_not_lost() {
     let (gateway, service) = (Gateway::start(), service("X-None", &[("X-Internal", "1")]));
     let skip = "if kong.ctx.shared.proxy_cache_hit then return end";
     let head = format!("{skip} kong.response.clear_header('X-Internal')");

@@ -29,6 +29,7 @@ pub enum IncidentKind {
     RouteLost,
     ServiceStuck,
     CountersFull,
+    PrivateCached,
     LogBlocked,
     EdgeDiverged,
     EdgeStateSaved,

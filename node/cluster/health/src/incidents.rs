@@ -54,6 +54,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Limit by something that clients cannot choose freely, such as the consumer",
     ),
     (
+        Code::PrivateCached,
+        "the cache stores responses that their service marks as private, and other clients may get them",
+        "Set cache_control=true for the route's cache, or disable the cache there",
+    ),
+    (
         Code::NotSynchronized,
         "limits can be exceeded",
         "Check that members reach each other, and upgrade edges and the nodes that they follow",

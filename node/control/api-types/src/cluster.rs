@@ -321,6 +321,7 @@ reason_codes! {
     RouteLost = "route_lost": Warning,
     ServiceStuck = "service_stuck": Warning,
     CountersFull = "counters_full": Warning,
+    PrivateCached = "private_cached": Warning,
     NotSynchronized = "not_synchronized": Warning,
     LogBlocked = "log_blocked": Warning,
     BackgroundFailing = "background_failing": Warning,

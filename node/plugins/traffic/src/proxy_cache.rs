@@ -3,15 +3,19 @@
 mod cache;
 mod cache_control;
 mod coalescing;
+mod credentials;
 mod endpoints;
+mod forwarded;
 mod handler;
 mod invalidation;
 mod key;
+mod key_parts;
 mod media_type;
 mod request_body;
 mod revalidation;
 mod stored_head;
 mod storing;
+mod vary;
 
 use bytes::Bytes;
 use cache::{CacheState, PLUGIN, ResponseCache};
@@ -61,7 +65,7 @@ impl Plugin for ProxyCache {
     fn receive(&self, message: Option<&Bytes>) {
         if let Some(cache) = self.state.cache.get() {
             match message.and_then(|key| cache::parse_key(key)) {
-                Some(key) => _ = cache.remove(&key),
+                Some(key) => cache.purge(&key),
                 // Also if messages were lost, or if a newer version sends others.
                 None => cache.clear(),
             }
@@ -181,7 +185,7 @@ fn schema() -> PluginSchema {
             (
                 "vary_query_params",
                 Field::array(Field::string())
-                    .describe("Query arguments that distinguish stored responses; null for all."),
+                    .describe("Query arguments that distinguish stored responses; null or an empty list for all."),
             ),
             (
                 "vary_headers",

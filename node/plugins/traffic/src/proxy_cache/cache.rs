@@ -8,7 +8,7 @@ use super::{
     invalidation::{Version, Versions},
 };
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use quick_cache::{
     DefaultHashBuilder, OptionsBuilder, Weighter,
     sync::{Cache, DefaultLifecycle},
@@ -45,8 +45,12 @@ pub(super) struct CacheState {
     pub records: OnceLock<Arc<dyn Records>>,
 }
 
-/// A SHA-256 digest of everything that distinguishes requests.
+/// A digest of everything that distinguishes requests.
 pub(super) type CacheKey = [u8; 32];
+
+/// The keys of one resource begin with the same bytes, on all nodes. They differ only in credentials and in the spelling
+/// of `Host`, and are purged together.
+pub(super) const RESOURCE_BYTES: usize = 16;
 
 /// The key in hexadecimal digits.
 pub(super) fn parse_key(text: &[u8]) -> Option<CacheKey> {
@@ -63,45 +67,84 @@ pub(super) fn key_text(key: &CacheKey) -> HeaderValue {
 }
 
 /// A response. Points in time are milliseconds since 1970.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct StoredResponse {
+    pub key: CacheKey,
+    /// The port of the listener that got the request. Services make links of it.
+    pub port: u16,
     pub status: u16,
     /// Without `Content-Type`.
     pub headers: Vec<(HeaderName, HeaderValue)>,
     pub content_type: Option<HeaderValue>,
     pub body: Bytes,
+    /// Only for filters, which take the status of a gRPC call from them.
+    pub trailers: Option<Box<HeaderMap>>,
     /// The [`key_text`] of its key, which every hit sends.
     pub key_text: HeaderValue,
     /// The request headers that `Vary` names, with the values of the request that led here.
     pub varies_by: Vec<(String, Vec<u8>)>,
     /// Plugins that run after the cache made the request into the one of this key.
     pub is_edited_later: bool,
-    /// It is stored as the filters before the cache left it, because they translated it from gRPC.
+    /// Requests with any credentials may get it.
+    pub is_public: bool,
+    /// It says `private` or `no-store`, and the instance ignores `Cache-Control`.
+    pub is_marked_private: bool,
+    /// Its head is stored as the filters before the cache left it, because one of them may skip hits.
     pub is_filtered: bool,
+    /// Filters are not told that it is a hit, because one that skips hits may have to change its body.
+    pub conceals_hit: bool,
     pub stored_at_ms: u64,
     /// Its age when it arrived.
     pub initial_age_s: u64,
     pub lifetime: Lifetime,
-    pub version: Version,
+    /// That of its URL, which a write ends, and that of its resource, which a purge ends.
+    pub versions: [Version; 2],
     pub removed_at_ms: u64,
     /// It may not be sent once it is not fresh.
     pub must_revalidate: bool,
 }
 
 impl StoredResponse {
+    /// An empty response under this key, which is not kept.
+    pub fn under(key: CacheKey) -> Self {
+        StoredResponse {
+            key,
+            port: 0,
+            status: 0,
+            headers: Vec::new(),
+            content_type: None,
+            body: Bytes::new(),
+            trailers: None,
+            key_text: key_text(&key),
+            varies_by: Vec::new(),
+            is_edited_later: false,
+            is_public: false,
+            is_marked_private: false,
+            is_filtered: false,
+            conceals_hit: false,
+            stored_at_ms: 0,
+            initial_age_s: 0,
+            lifetime: Lifetime::default(),
+            versions: Default::default(),
+            removed_at_ms: 0,
+            must_revalidate: false,
+        }
+    }
+
     /// In whole seconds.
     pub fn stored_for_s(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.stored_at_ms) / 1_000
     }
 
     fn is_kept(&self, now_ms: u64) -> bool {
-        self.removed_at_ms > now_ms && self.version.is_current()
+        self.removed_at_ms > now_ms && self.versions.iter().all(Version::is_current)
     }
 
     fn size_bytes(&self) -> usize {
-        let headers = self
-            .headers
-            .iter()
+        let headers = self.headers.iter().map(|(name, value)| (name, value));
+        let trailers = self.trailers.iter().flat_map(|trailers| trailers.iter());
+        let headers = headers
+            .chain(trailers)
             .map(|(name, value)| name.as_str().len() + value.len());
         let varies_by = self
             .varies_by
@@ -110,8 +153,12 @@ impl StoredResponse {
         ENTRY_BYTES + self.key_text.len() + self.body.len() + headers.chain(varies_by).sum::<usize>()
     }
 
-    fn fits(&self, header: &ReadHeader<'_>) -> bool {
-        self.varies_by.iter().all(|(name, value)| header(name) == *value)
+    fn fits(&self, port: u16, header: &ReadHeader<'_>) -> bool {
+        self.port == port && self.varies_by.iter().all(|(name, value)| header(name) == *value)
+    }
+
+    fn is_same_variant(&self, other: &StoredResponse) -> bool {
+        self.port == other.port && self.varies_by == other.varies_by
     }
 }
 
@@ -181,10 +228,16 @@ impl ResponseCache {
         }
     }
 
-    /// The response for a request with this key and these headers.
-    pub fn get(&self, key: &CacheKey, header: &ReadHeader<'_>, now_ms: u64) -> Option<Arc<StoredResponse>> {
+    /// The response for a request with this key, this listener's port and these headers.
+    pub fn get(
+        &self,
+        key: &CacheKey,
+        port: u16,
+        header: &ReadHeader<'_>,
+        now_ms: u64,
+    ) -> Option<Arc<StoredResponse>> {
         let variants = self.responses.get(key)?;
-        let found = variants.responses.iter().find(|response| response.fits(header))?;
+        let found = variants.responses.iter().find(|own| own.fits(port, header))?;
         found.is_kept(now_ms).then(|| Arc::clone(found))
     }
 
@@ -196,8 +249,8 @@ impl ResponseCache {
     }
 
     /// Replaces the response for the same kind of request. Returns whether it was stored.
-    pub fn insert(&self, key: CacheKey, mut response: StoredResponse) -> bool {
-        let now_ms = response.stored_at_ms;
+    pub fn insert(&self, mut response: StoredResponse) -> bool {
+        let (key, now_ms) = (response.key, response.stored_at_ms);
         if !response.is_kept(now_ms) {
             return false;
         }
@@ -209,29 +262,29 @@ impl ResponseCache {
             response.body = Bytes::from_owner(Charged(response.body, charge));
         }
         let mut others = self.variants(&key);
-        others.retain(|other| other.is_kept(now_ms) && other.varies_by != response.varies_by);
+        others.retain(|other| other.is_kept(now_ms) && !other.is_same_variant(&response));
         self.set_variants(key, Some(response), others);
         true
     }
 
     /// Removes `old`, or gives its body a new head. What was purged meanwhile does not come back.
-    pub fn update(&self, key: CacheKey, old: &Arc<StoredResponse>, head: Option<StoredResponse>) {
-        let mut others = self.variants(&key);
+    pub fn update(&self, old: &Arc<StoredResponse>, head: Option<StoredResponse>) {
+        let mut others = self.variants(&old.key);
         if let Some(at) = others.iter().position(|other| Arc::ptr_eq(other, old)) {
-            let body = others.remove(at).body.clone();
-            self.set_variants(key, head.map(|head| StoredResponse { body, ..head }), others);
+            others.remove(at);
+            let with_body = |head| StoredResponse {
+                body: old.body.clone(),
+                trailers: old.trailers.clone(),
+                ..head
+            };
+            self.set_variants(old.key, head.map(with_body), others);
         }
     }
 
     /// The present response for the same kind of request as `old`.
-    pub fn successor(
-        &self,
-        key: &CacheKey,
-        old: &StoredResponse,
-        now_ms: u64,
-    ) -> Option<Arc<StoredResponse>> {
-        let mut all = self.variants(key).into_iter();
-        all.find(|own| own.is_kept(now_ms) && own.varies_by == old.varies_by)
+    pub fn successor(&self, old: &StoredResponse, now_ms: u64) -> Option<Arc<StoredResponse>> {
+        let mut all = self.variants(&old.key).into_iter();
+        all.find(|own| own.is_kept(now_ms) && own.is_same_variant(old) && own.is_public == old.is_public)
     }
 
     fn variants(&self, key: &CacheKey) -> Vec<Arc<StoredResponse>> {
@@ -243,7 +296,7 @@ impl ResponseCache {
         let all = newest.map(Arc::new).into_iter().chain(others);
         let responses: Arc<[_]> = all.take(VARIANTS_MAX).collect();
         match responses.iter().map(|own| own.size_bytes() as u64).sum::<u64>() {
-            0 => _ = self.remove(&key),
+            0 => _ = self.responses.remove(&key),
             size_bytes => self.responses.insert(
                 key,
                 Variants {
@@ -254,9 +307,15 @@ impl ResponseCache {
         }
     }
 
-    /// Whether there was one.
-    pub fn remove(&self, key: &CacheKey) -> bool {
-        self.responses.remove(key).is_some()
+    /// What a purge of any key of the same resource ends.
+    pub fn resource_version(&self, key: &CacheKey) -> Version {
+        self.versions.current(&key[..RESOURCE_BYTES])
+    }
+
+    /// Removes the responses under this key, and ends those under the other keys of its resource.
+    pub fn purge(&self, key: &CacheKey) {
+        self.versions.invalidate(&key[..RESOURCE_BYTES]);
+        self.responses.remove(key);
     }
 
     pub fn clear(&self) {
@@ -288,24 +347,17 @@ mod tests {
         let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), value.as_bytes().to_vec());
         StoredResponse {
             status: 200,
-            key_text: HeaderValue::from_static(""),
-            headers: Vec::new(),
-            content_type: None,
             body: Bytes::from_static(body.as_bytes()),
             varies_by: varies_by.iter().map(pair).collect(),
-            is_edited_later: false,
-            is_filtered: false,
             stored_at_ms: 100,
-            initial_age_s: 0,
             lifetime: Lifetime::fixed(10),
-            version: Version::default(),
             removed_at_ms: 110,
-            must_revalidate: false,
+            ..StoredResponse::under(CacheKey::default())
         }
     }
 
     fn body(cache: &ResponseCache, language: &'static str, now_ms: u64) -> Option<Bytes> {
-        let found = cache.get(&CacheKey::default(), &|_| language.into(), now_ms);
+        let found = cache.get(&CacheKey::default(), 0, &|_| language.into(), now_ms);
         found.map(|response| response.body.clone())
     }
 
@@ -323,16 +375,13 @@ mod tests {
     fn requests_that_differ_in_a_header_of_vary_get_their_own_responses() {
         let cache = ResponseCache::default();
         for language in ["de", "en"] {
-            cache.insert(
-                CacheKey::default(),
-                response(language, &[("accept-language", language)]),
-            );
+            cache.insert(response(language, &[("accept-language", language)]));
         }
         assert_eq!(body(&cache, "de", 109).as_deref(), Some(&b"de"[..]));
         assert_eq!(body(&cache, "en", 109).as_deref(), Some(&b"en"[..]));
         assert_eq!(body(&cache, "fr", 109), None);
         assert_eq!(body(&cache, "de", 110), None, "its time is over");
-        assert!(cache.remove(&CacheKey::default()) && !cache.remove(&CacheKey::default()));
+        cache.purge(&CacheKey::default());
         assert_eq!(body(&cache, "de", 109), None);
     }
 
@@ -341,7 +390,7 @@ mod tests {
         let cache = ResponseCache::default();
         for number in 0..100 {
             let value = number.to_string();
-            cache.insert(CacheKey::default(), response("", &[("cookie", &value)]));
+            cache.insert(response("", &[("cookie", &value)]));
         }
         let variants = cache.responses.get(&CacheKey::default()).expect("responses");
         assert_eq!(variants.responses.len(), VARIANTS_MAX);
@@ -352,9 +401,9 @@ mod tests {
         const LIMIT: u64 = 4 << 20;
         let cache = ResponseCache::with_capacity(LIMIT);
         for number in 0..10_000_u32 {
-            let mut key = CacheKey::default();
-            key[..4].copy_from_slice(&number.to_be_bytes());
-            cache.insert(key, response("some bytes", &[]));
+            let mut stored = response("some bytes", &[]);
+            stored.key[..4].copy_from_slice(&number.to_be_bytes());
+            cache.insert(stored);
             assert!(cache.used_bytes() <= LIMIT, "{}", cache.used_bytes());
         }
         assert!(cache.used_bytes() > LIMIT / 2, "{}", cache.used_bytes());
@@ -369,7 +418,7 @@ mod tests {
         large.body = vec![0; BODY_MAX_BYTES].into();
         let store = |_: usize| {
             cache.clear();
-            cache.insert(CacheKey::default(), large.clone());
+            cache.insert(large.clone());
             body(&cache, "", 100)
         };
         let unsent: Vec<_> = (0..40).filter_map(store).collect();
@@ -383,7 +432,7 @@ mod tests {
         let cache = ResponseCache::default();
         let mut large = response("", &[]);
         large.body = vec![0; BODY_MAX_BYTES].into();
-        cache.insert(CacheKey::default(), large);
+        cache.insert(large);
         assert!(cache.newest(&CacheKey::default(), 100).is_some());
     }
 }

@@ -4,19 +4,23 @@
 //! Plugins with a lower priority may still change the request. So a response that depends on headers, or whose
 //! request they changed or may reroute, is looked up after them. Kong: other responses are sent without them.
 
+mod storable;
+
 use super::{
     cache::{BODY_MAX_BYTES, CacheKey, PLUGIN, ResponseCache, StoredResponse, key_text},
-    cache_control::{Directives, Lifetime, age_s},
+    cache_control::Directives,
     coalescing::{Fetch, Turn, Waiter},
+    forwarded::Forwarded,
     invalidation::Version,
-    key::{Forwarded, KeyRules, is_rerouted_later},
+    key::{KeyRules, Keys, is_rerouted_later},
     media_type::MediaType,
     request_body::RequestBody,
     revalidation,
     stored_head::{StoredHead, remove_written},
     storing::{Form, Storing},
+    vary::Vary,
 };
-use http::{HeaderName, HeaderValue, header};
+use http::{HeaderName, HeaderValue, Version as HttpVersion, header};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::{
@@ -25,7 +29,7 @@ use std::sync::{
 };
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Phases, PluginError, Reply, ReplyBody,
-    Response, ScriptValue, Shared, Source,
+    Response, ScriptValue, Shared,
 };
 use troop_stdx::clock::now_ms;
 
@@ -36,13 +40,11 @@ const STORING: &str = "proxy-cache response";
 const BODY: &str = "proxy-cache request";
 /// Name of the [`StoredHead`] that the service sent.
 const UNFILTERED: &str = "proxy-cache head";
+/// Name of the [`Vary`] of the service's own head and of the unfiltered one.
+const VARY: &str = "proxy-cache vary";
 
-/// For a `cache_ttl` of null.
-const TTL_DEFAULT_S: u64 = 300;
-
-/// Without `storage_ttl`, a response that can be revalidated stays so much longer than it is fresh. nginx keeps unused
-/// ones as long.
-const REVALIDATION_S: u64 = 600;
+/// Only the service can evaluate these conditions (RFC 9111 §4.3.2).
+const PRECONDITIONS: [&str; 2] = ["if-match", "if-unmodified-since"];
 
 /// With these, a client asks for less than the whole response.
 const CONDITIONS: [&str; 3] = ["if-none-match", "if-modified-since", "range"];
@@ -86,7 +88,7 @@ enum Lookup {
     /// With the URL that the request changes if it succeeds.
     Bypass(Option<Vec<u8>>),
     /// Later plugins have yet to run. With the response headers that earlier ones wrote.
-    First(CacheKey, Edits),
+    First(Keys, Edits),
     Forwarded(Wanted),
 }
 
@@ -110,7 +112,7 @@ enum Revalidation {
 /// The response that was looked for.
 #[derive(Clone)]
 struct Wanted {
-    key: CacheKey,
+    keys: Keys,
     forwarded: Forwarded,
     is_authenticated: bool,
     /// Whether later plugins changed the key, or may change that of an equal request.
@@ -122,8 +124,8 @@ struct Wanted {
     /// The stored response that is too old for this request.
     stale: Option<Arc<StoredResponse>>,
     revalidation: Revalidation,
-    /// From before the request, so that a response which a write has overtaken is not stored.
-    version: Version,
+    /// From before the request, so that a response which a write or a purge has overtaken is not stored.
+    versions: [Version; 2],
     fetch: Arc<Fetch>,
 }
 
@@ -155,15 +157,19 @@ impl CacheHandler {
         if !self.is_cacheable(exchange, &directives) {
             return self.bypass(exchange);
         }
-        let (key, now_ms) = (self.rules.key(exchange, body), now_ms());
-        if let Some(found) = self.cache.newest(&key, now_ms)
+        let (keys, now_ms) = (self.rules.keys(exchange, body), now_ms());
+        if let Some(found) = find(&keys, |key| self.cache.newest(key, now_ms))
             && self.is_for_all(&found)
+            && found.port == exchange.info.published_port
             && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
         {
+            if found.is_marked_private {
+                storable::report_private(exchange.info.route);
+            }
             let presentation = self.presentation(exchange);
             return hit(&found, presentation, &mut exchange.shared, now_ms).into();
         }
-        let lookup = Lookup::First(key, exchange.response_headers.clone());
+        let lookup = Lookup::First(keys, exchange.response_headers.clone());
         exchange.shared.put(LOOKUP, lookup);
         Action::Continue
     }
@@ -172,7 +178,7 @@ impl CacheHandler {
     async fn look_up_again(
         &self,
         exchange: &mut Exchange<'_>,
-        first_key: CacheKey,
+        first_keys: Keys,
         first_edits: Edits,
     ) -> Action {
         let body = exchange.shared.take::<RequestBody>(BODY);
@@ -182,20 +188,23 @@ impl CacheHandler {
         {
             return self.bypass(exchange);
         }
-        let (key, forwarded) = (self.rules.key(exchange, body.as_ref()), Forwarded::of(exchange));
+        let (keys, forwarded) = (self.rules.keys(exchange, body.as_ref()), Forwarded::of(exchange));
         let (presentation, request) = (self.presentation(exchange), exchange.request.edited());
         let header = |name: &str| forwarded.header(&request, name);
         let (mut turn, mut waiter) = (None, Waiter::default());
         // Each turn is followed by another look: the response may have been stored in between.
         let (stale, fetch) = loop {
             let now_ms = now_ms();
-            let found = self.cache.get(&key, &header, now_ms);
+            let found = find(&keys, |key| self.cache.get(key, forwarded.port, &header, now_ms));
             if let Some(found) = &found {
                 let usable_s = match matches!(turn, Some(Turn::Wait(_))) || waiter.has_waited() {
                     true => found.lifetime.updating_s,
                     false => found.lifetime.fresh_s,
                 };
                 if is_usable(found, usable_s, &directives, now_ms) {
+                    if found.is_marked_private {
+                        storable::report_private(exchange.info.route);
+                    }
                     let reply = hit(found, presentation, &mut exchange.shared, now_ms);
                     return self
                         .after_plugins(reply, found, &exchange.response_headers)
@@ -206,7 +215,7 @@ impl CacheHandler {
             if directives.only_if_cached {
                 let mut reply = Reply::empty(504);
                 if presentation.shows_key {
-                    reply.headers.push((CACHE_KEY, key_text(&key)));
+                    reply.headers.push((CACHE_KEY, key_text(&keys.own())));
                 }
                 return reply.into();
             }
@@ -214,13 +223,18 @@ impl CacheHandler {
                 Some(Turn::Fetch(fetch)) => break (found, fetch),
                 Some(Turn::Wait(other)) => waiter.wait(other).await.map(Turn::Fetch),
                 None => {
+                    // Requests with different credentials wait for each other only to renew a `public` response.
+                    let key = found.as_ref().map_or(keys.own(), |stale| stale.key);
                     let newest = self.cache.newest(&key, now_ms);
                     let names = newest.iter().flat_map(|newest| &newest.varies_by);
                     let variant: Vec<_> = names.map(|(name, _)| header(name)).collect();
-                    // A 304, 206 or 101 that cannot be stored says nothing about other requests.
-                    let is_special = (presentation.is_conditional && found.is_none())
-                        || request.first("upgrade").is_some();
-                    Some(self.cache.fetches.join((key, variant, is_special)))
+                    // A 304 or 206 that cannot be stored says nothing about other requests.
+                    let is_special = presentation.is_conditional && found.is_none();
+                    Some(
+                        self.cache
+                            .fetches
+                            .join((key, forwarded.port, variant, is_special)),
+                    )
                 }
             };
         };
@@ -228,10 +242,10 @@ impl CacheHandler {
             .as_ref()
             .is_some_and(|stale| revalidation::ask(stale, &mut exchange.request));
         let wanted = Wanted {
-            key,
+            keys,
             forwarded,
             is_authenticated: exchange.caller().credential_key().is_some(),
-            is_edited_later: first_key != key || is_rerouted_later(exchange),
+            is_edited_later: first_keys != keys || is_rerouted_later(exchange),
             first_edits,
             edits: exchange.response_headers.clone(),
             presentation,
@@ -241,7 +255,10 @@ impl CacheHandler {
             } else {
                 Revalidation::None
             },
-            version: self.cache.versions.current(&self.rules.url(exchange)),
+            versions: [
+                self.cache.versions.current(&self.rules.url(exchange)),
+                self.cache.resource_version(&keys.shared),
+            ],
             fetch: Arc::new(fetch),
         };
         exchange.shared.put(LOOKUP, Lookup::Forwarded(wanted));
@@ -264,6 +281,7 @@ impl CacheHandler {
             && !directives.no_store
             && !directives.no_cache
             && self.rules.tell_apart(exchange)
+            && !needs_the_service(exchange)
     }
 
     /// Whether it is sent without the plugins that run after the cache.
@@ -317,9 +335,7 @@ impl CacheHandler {
     /// `response` does not run for it.
     fn instead_of_failure(&self, shared: &mut Shared, wanted: Wanted) -> Option<Reply> {
         let now_ms = now_ms();
-        let found = self
-            .cache
-            .successor(&wanted.key, wanted.stale.as_ref()?, now_ms)?;
+        let found = self.cache.successor(wanted.stale.as_ref()?, now_ms)?;
         let stored_for_s = found.stored_for_s(now_ms);
         if stored_for_s >= found.lifetime.failing_s {
             return None;
@@ -330,29 +346,38 @@ impl CacheHandler {
         Some(self.after_plugins(reply, &found, &wanted.edits))
     }
 
-    /// Returns the value for `X-Cache-Status`.
-    fn begin_storing(&self, shared: &mut Shared, response: &Response<'_>, wanted: Wanted) -> &'static str {
-        let sent = shared.take::<StoredHead>(UNFILTERED);
+    /// Returns the value for `X-Cache-Status`, and the key.
+    fn begin_storing(
+        &self,
+        shared: &mut Shared,
+        response: &Response<'_>,
+        wanted: Wanted,
+    ) -> (&'static str, CacheKey) {
+        let sent = shared
+            .take::<StoredHead>(UNFILTERED)
+            .zip(shared.take::<Vary>(VARY));
         // Other errors are about the request or the service, not about the resource.
         let supersedes = sent
             .as_ref()
-            .is_some_and(|sent| matches!(sent.status, 200..=303 | 307 | 308 | 401 | 403 | 404 | 410));
-        let Some([unfiltered, filtered]) = sent.and_then(|sent| self.storable(response, &wanted, sent))
-        else {
-            if let Some(stale) = &wanted.stale
-                && supersedes
-                && stale.stored_for_s(now_ms()) >= stale.lifetime.fresh_s
-            {
-                self.cache.update(wanted.key, stale, None);
-            }
+            .is_some_and(|(sent, _)| matches!(sent.status, 200..=303 | 307 | 308 | 401 | 403 | 404 | 410));
+        let forms = sent.and_then(|(sent, vary)| self.storable(response, &wanted, sent, vary));
+        if let Some(stale) = &wanted.stale
+            && forms.as_ref().is_none_or(|[new, _]| new.key != stale.key)
+            && supersedes
+            && stale.stored_for_s(now_ms()) >= stale.lifetime.fresh_s
+        {
+            self.cache.update(stale, None);
+        }
+        let Some([unfiltered, filtered]) = forms else {
             wanted.fetch.end(false);
-            return "Bypass";
+            return ("Bypass", wanted.keys.own());
         };
+        let key = unfiltered.key;
         if let (Some(stale), Revalidation::Confirmed) = (&wanted.stale, wanted.revalidation) {
             let is_shared = unfiltered.lifetime.updating_s > 0;
-            self.cache.update(wanted.key, stale, Some(unfiltered));
+            self.cache.update(stale, Some(unfiltered));
             wanted.fetch.end(is_shared);
-            return "Refresh";
+            return ("Refresh", key);
         }
         let has_body =
             response.request().method() != "HEAD" && unfiltered.status != 204 && filtered.status != 204;
@@ -360,117 +385,73 @@ impl CacheHandler {
             wanted.fetch.end(false);
         }
         let storing = Storing {
-            key: wanted.key,
             fetch: wanted.fetch,
             unfiltered: Some(Form::of(unfiltered, has_body)),
             filtered: Some(Form::of(filtered, has_body)),
             charge: response.body_charge(),
+            is_asked_for_hit: take_question_for_hit(shared),
         };
         match has_body {
             true => shared.put(STORING, storing),
-            false => self.store(shared, storing),
+            false => self.store(storing),
         }
-        if wanted.stale.is_some() { "Refresh" } else { "Miss" }
+        (if wanted.stale.is_some() { "Refresh" } else { "Miss" }, key)
     }
 
-    /// The response without its body, unfiltered and filtered, if it may be stored. That is decided by the head as
-    /// earlier filters left it, so they can make a response cacheable.
-    fn storable(
-        &self,
-        response: &Response<'_>,
-        wanted: &Wanted,
-        sent: StoredHead,
-    ) -> Option<[StoredResponse; 2]> {
-        let (head, request) = (response.arrived(), response.edited_request());
-        let content_type = MediaType::read(std::str::from_utf8(head.first("content-type")?).ok()?)?;
-        // Parts of a resource, and answers to conditional requests, are no answers to other requests.
-        let is_whole = !matches!(response.status(), 206 | 304) && !matches!(sent.status, 206 | 304);
-        if response.source() != Source::Upstream
-            || !is_whole
-            || !self.config.response_code.contains(&response.status())
-            || !self.types.iter().any(|own| own.covers(&content_type))
-            || head.first("set-cookie").is_some()
-        {
-            return None;
-        }
-        let (directives, now_ms) = match self.config.cache_control {
-            true => (Directives::of_response(head), now_ms()),
-            false => (Directives::default(), now_ms()),
-        };
-        if directives.private || directives.no_store || directives.no_cache {
-            return None;
-        }
-        // RFC 9111 §3.5. The key has the caller, but not a credential that the service checks.
-        let is_for_all = directives.public || directives.must_revalidate || directives.s_maxage_s.is_some();
-        let is_private = self.config.cache_control && !is_for_all;
-        if is_private && !wanted.is_authenticated && response.request().first("authorization").is_some() {
-            return None;
-        }
-        let by_credentials = is_private && request.first("authorization").is_some();
-        let lifetime = if self.config.cache_control {
-            directives.lifetime(head, now_ms / 1_000)
-        } else {
-            Lifetime::fixed(self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S))
-        };
-        if lifetime.failing_s == 0 {
-            return None;
-        }
-        let kept_s = match self.config.cache_control && revalidation::has_validator(head) {
-            true => lifetime.failing_s.max(lifetime.fresh_s + REVALIDATION_S),
-            false => lifetime.failing_s,
-        };
-        let storage_ttl_s = self.config.storage_ttl.and_then(|ttl| u64::try_from(ttl).ok());
-        let stored = StoredResponse {
-            status: sent.status,
-            headers: Vec::new(),
-            content_type: None,
-            is_filtered: false,
-            body: bytes::Bytes::new(),
-            key_text: key_text(&wanted.key),
-            varies_by: varies_by(response, wanted, by_credentials)?,
-            is_edited_later: wanted.is_edited_later,
-            stored_at_ms: now_ms,
-            initial_age_s: age_s(head),
-            lifetime,
-            version: wanted.version.clone(),
-            removed_at_ms: now_ms.saturating_add(storage_ttl_s.unwrap_or(kept_s).saturating_mul(1_000)),
-            must_revalidate: directives.must_revalidate,
-        };
-        // The plugins that run before a hit write their headers anew.
-        let repeated = match self.is_for_all(&stored) {
-            true => &wanted.first_edits,
-            false => &wanted.edits,
-        };
-        let with_head = |mut kept: StoredHead, is_filtered| StoredResponse {
-            status: kept.status,
-            content_type: kept.content_type.take(),
-            headers: kept.into_headers(repeated, response.request().method() == "HEAD"),
-            is_filtered,
-            ..stored.clone()
-        };
-        Some([
-            with_head(sent, false),
-            with_head(StoredHead::of(response.status(), head), true),
-        ])
-    }
-
-    /// Kong stores what the filters made of a response. A script that asks whether a response is a hit relies on that.
-    fn store(&self, shared: &Shared, storing: Storing) {
-        let asked = shared.get::<Arc<AtomicBool>>(Shared::ASKED_FOR_HIT);
-        let form = match asked.is_none_or(|asked| asked.load(Relaxed)) {
-            true => storing.filtered,
-            false => storing.unfiltered,
-        };
-        let is_shared = form.and_then(Form::finish).is_some_and(|response| {
+    fn store(&self, storing: Storing) {
+        let fetch = Arc::clone(&storing.fetch);
+        let is_shared = storing.finish().is_some_and(|response| {
             let is_usable = response.lifetime.updating_s > 0;
-            self.cache.insert(storing.key, response) && is_usable
+            self.cache.insert(response) && is_usable
         });
-        storing.fetch.end(is_shared);
+        fetch.end(is_shared);
     }
+}
+
+/// The newer of two responses: the one for the request's credentials, and a `public` one.
+fn find(keys: &Keys, get: impl Fn(&CacheKey) -> Option<Arc<StoredResponse>>) -> Option<Arc<StoredResponse>> {
+    let Some(personal) = &keys.personal else {
+        return get(&keys.shared);
+    };
+    let public = get(&keys.shared).filter(|found| found.is_public);
+    let both = public.into_iter().chain(get(personal));
+    both.max_by_key(|found| found.stored_at_ms)
+}
+
+/// Whether the request asks for something that no stored response can give.
+fn needs_the_service(exchange: &Exchange<'_>) -> bool {
+    let request = &exchange.request;
+    // The gateway would make the status of a gRPC call out of any response of its own.
+    let is_grpc = |kind: &[u8]| kind.starts_with(b"application/grpc");
+    let is_websocket = |protocols: &[u8]| {
+        protocols
+            .windows(9)
+            .any(|own| own.eq_ignore_ascii_case(b"websocket"))
+    };
+    PRECONDITIONS.iter().any(|name| request.has_header(name))
+        || request.first_header("upgrade").is_some_and(is_websocket)
+        || (exchange.info.version == HttpVersion::HTTP_2
+            && request.arrived().first("content-type").is_some_and(is_grpc))
+}
+
+/// Whether a script has asked for [`Shared::PROXY_CACHE_HIT`] since the last call.
+fn take_question_for_hit(shared: &Shared) -> bool {
+    let is_asked = shared.get::<Arc<AtomicBool>>(Shared::ASKED_FOR_HIT);
+    is_asked.is_some_and(|is_asked| is_asked.swap(false, Relaxed))
+}
+
+/// Adds what this head of the response varies by.
+fn remember_vary(shared: &mut Shared, head: &dyn Head) {
+    let mut vary = shared.take::<Vary>(VARY).unwrap_or_default();
+    vary.add_listed(head);
+    shared.put(VARY, vary);
 }
 
 fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Shared, now_ms: u64) -> Reply {
     shared.put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
+    if found.conceals_hit {
+        shared.put(Shared::CONCEALED_HIT, ());
+    }
     let mut reply = replay(found, presentation, shared);
     let headers = &mut reply.headers;
     if presentation.shows_age {
@@ -492,6 +473,9 @@ fn replay(found: &StoredResponse, presentation: Presentation, shared: &mut Share
     if presentation.is_conditional {
         shared.put(Shared::CONDITIONAL, ());
     }
+    if found.trailers.is_some() {
+        shared.trailers.clone_from(&found.trailers);
+    }
     // Room for the three headers of a hit, and for the type, which the gateway adds.
     let mut headers = Vec::with_capacity(found.headers.len() + 4);
     headers.extend_from_slice(&found.headers);
@@ -511,36 +495,6 @@ fn is_too_long_to_wait_for(head: &dyn Head) -> bool {
         || head
             .first("content-type")
             .is_some_and(|own| own.starts_with(b"text/event-stream"))
-}
-
-/// The request headers that `Vary` names, and `Authorization` if the response goes `by_credentials`. `None` if no other
-/// request can get the same response.
-fn varies_by(
-    response: &Response<'_>,
-    wanted: &Wanted,
-    by_credentials: bool,
-) -> Option<Vec<(String, Vec<u8>)>> {
-    let mut names = Vec::from_iter(by_credentials.then(|| "authorization".to_owned()));
-    // The body is still the one that was made for these headers, even if the 304 names fewer.
-    if let (Some(stale), Revalidation::Confirmed) = (&wanted.stale, wanted.revalidation) {
-        names.extend(stale.varies_by.iter().map(|(name, _)| name.clone()));
-    }
-    response.each_header("vary", &mut |value| {
-        let list = String::from_utf8_lossy(value).to_ascii_lowercase();
-        let list = list.split(',').map(str::trim).filter(|name| !name.is_empty());
-        names.extend(list.map(str::to_owned));
-    });
-    if names
-        .iter()
-        .any(|name| name == "*" || name == "x-kong-request-id")
-    {
-        return None;
-    }
-    names.sort_unstable();
-    names.dedup();
-    let with_value = |name: String| (wanted.forwarded.header(&response.edited_request(), &name), name);
-    let pairs = names.into_iter().map(with_value);
-    Some(pairs.map(|(value, name)| (name, value)).collect())
 }
 
 /// Kong: with the body as well. Each script that reads any shared value would pay for a copy of it.
@@ -565,7 +519,7 @@ fn age(found: &StoredResponse, now_ms: u64) -> u64 {
     found.initial_age_s + found.stored_for_s(now_ms)
 }
 
-/// Whether a stored response may be sent for a request with these directives. `usable_s` is of its [`Lifetime`].
+/// Whether a stored response may be sent for a request with these directives. `usable_s` is a part of its lifetime.
 fn is_usable(found: &StoredResponse, usable_s: u64, directives: &Directives, now_ms: u64) -> bool {
     let stored_for_ms = now_ms.saturating_sub(found.stored_at_ms);
     let fresh_for_ms = found.lifetime.fresh_s.saturating_mul(1_000);
@@ -597,14 +551,18 @@ impl Handler for CacheHandler {
 
     fn before_forward<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         if matches!(exchange.shared.get::<Lookup>(LOOKUP), Some(Lookup::First(..)))
-            && let Some(Lookup::First(key, edits)) = exchange.shared.take::<Lookup>(LOOKUP)
+            && let Some(Lookup::First(keys, edits)) = exchange.shared.take::<Lookup>(LOOKUP)
         {
-            return AccessResult::later(async move { Ok(self.look_up_again(exchange, key, edits).await) });
+            return AccessResult::later(async move { Ok(self.look_up_again(exchange, keys, edits).await) });
         }
         AccessResult::CONTINUE
     }
 
     fn replace_response(&self, shared: &mut Shared, upstream: Option<(u16, &dyn Head)>) -> Option<Reply> {
+        // Only here has nothing changed the service's head yet.
+        if let (Some(Lookup::Forwarded(_)), Some((_, head))) = (shared.get::<Lookup>(LOOKUP), upstream) {
+            remember_vary(shared, head);
+        }
         let wanted = match (shared.get::<Lookup>(LOOKUP)?, upstream) {
             (Lookup::Bypass(Some(url)), Some((200..400, _))) => {
                 self.cache.versions.invalidate(url);
@@ -625,10 +583,9 @@ impl Handler for CacheHandler {
 
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {
         if matches!(shared.get::<Lookup>(LOOKUP), Some(Lookup::Forwarded(_))) {
-            let sent = StoredHead::of(status, head);
-            // The filters of gRPC need the trailers, which are not stored.
-            shared.put(Shared::ASKED_FOR_HIT, Arc::new(AtomicBool::new(sent.is_grpc())));
-            shared.put(UNFILTERED, sent);
+            shared.put(Shared::ASKED_FOR_HIT, Arc::new(AtomicBool::new(false)));
+            shared.put(UNFILTERED, StoredHead::of(status, head));
+            remember_vary(shared, head);
         }
     }
 
@@ -639,10 +596,13 @@ impl Handler for CacheHandler {
         let shown = &self.config.response_headers;
         let [shows_status, shows_key] =
             [shown.status, shown.key].map(|own| is_shown(own, &response.edited_request()));
-        let (key, status) = match lookup {
-            Lookup::Bypass(_) => (None, "Bypass"),
-            Lookup::First(key, _) => (Some(key), "Bypass"),
-            Lookup::Forwarded(wanted) => (Some(wanted.key), self.begin_storing(shared, response, wanted)),
+        let (status, key) = match lookup {
+            Lookup::Bypass(_) => ("Bypass", None),
+            Lookup::First(keys, _) => ("Bypass", Some(keys.own())),
+            Lookup::Forwarded(wanted) => {
+                let (status, key) = self.begin_storing(shared, response, wanted);
+                (status, Some(key))
+            }
         };
         if shows_status {
             response.set_header(CACHE_STATUS, HeaderValue::from_static(status));
@@ -658,6 +618,11 @@ impl Handler for CacheHandler {
             && storing.reserve(chunk)
         {
             Form::add(&mut storing.unfiltered, chunk);
+            if let (Some(form), true) = (&mut storing.unfiltered, chunk.last) {
+                form.set_trailers(shared.trailers.clone());
+            }
+            // The changes of filters after the cache are never stored, so their questions do not count.
+            take_question_for_hit(shared);
             shared.put(STORING, storing);
         }
     }
@@ -667,8 +632,9 @@ impl Handler for CacheHandler {
             && storing.reserve(chunk)
         {
             Form::add(&mut storing.filtered, chunk);
+            storing.is_asked_for_hit |= take_question_for_hit(shared);
             match chunk.last {
-                true => self.store(shared, storing),
+                true => self.store(storing),
                 false => shared.put(STORING, storing),
             }
         }

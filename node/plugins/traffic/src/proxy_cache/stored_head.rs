@@ -47,11 +47,6 @@ impl StoredHead {
         }
     }
 
-    pub fn is_grpc(&self) -> bool {
-        let content_type = self.content_type.as_ref();
-        content_type.is_some_and(|own| own.as_bytes().starts_with(b"application/grpc"))
-    }
-
     /// Without the lines that `edits` have written. The length is kept for a response to `HEAD`, where nothing else
     /// tells it.
     pub fn into_headers(mut self, edits: &Edits, is_to_head: bool) -> Vec<(HeaderName, HeaderValue)> {

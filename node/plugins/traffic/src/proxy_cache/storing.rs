@@ -2,23 +2,43 @@
 //! it. Only its last chunk decides which one is stored.
 
 use super::{
-    cache::{BODY_MAX_BYTES, CacheKey, StoredResponse},
+    cache::{BODY_MAX_BYTES, StoredResponse},
     coalescing::Fetch,
 };
+use http::HeaderMap;
 use std::sync::Arc;
 use troop_plugin_api::Chunk;
 use troop_stdx::budget::{Charge, Need, UNCHARGED_MAX_BYTES};
 
 #[derive(Clone)]
 pub(super) struct Storing {
-    pub key: CacheKey,
     pub fetch: Arc<Fetch>,
     pub unfiltered: Option<Form>,
     pub filtered: Option<Form>,
     pub charge: Option<Charge>,
+    /// Whether a filter before the cache has asked if the response is a hit. Such a filter may skip hits.
+    pub is_asked_for_hit: bool,
 }
 
 impl Storing {
+    /// The form to store. `None` if the body broke off or is too large.
+    ///
+    /// Kong stores what the filters made of a response, and some scripts skip hits for that reason. What such a script
+    /// did to the head is kept. A changed body or status is not, because it may be for one client, and the other filters
+    /// would change it twice. The filters are then not told of hits, so that all of them run again.
+    pub fn finish(self) -> Option<StoredResponse> {
+        let mut unfiltered = self.unfiltered?.finish()?;
+        if self.is_asked_for_hit {
+            match self.filtered.and_then(Form::finish) {
+                Some(own) if own.status == unfiltered.status && own.body == unfiltered.body => {
+                    return Some(own);
+                }
+                _ => unfiltered.conceals_hit = true,
+            }
+        }
+        Some(unfiltered)
+    }
+
     /// Whether there is memory to add the chunk to a form. If not, the response is sent without being stored.
     pub fn reserve(&mut self, chunk: &Chunk) -> bool {
         let fits = self.grow(chunk);
@@ -67,8 +87,13 @@ impl Form {
         }
     }
 
+    /// Keeps the trailers for the filters of hits.
+    pub fn set_trailers(&mut self, trailers: Option<Box<HeaderMap>>) {
+        self.response.trailers = trailers;
+    }
+
     /// `None` if the body broke off.
-    pub fn finish(self) -> Option<StoredResponse> {
+    fn finish(self) -> Option<StoredResponse> {
         self.is_complete.then(|| StoredResponse {
             // Without spare capacity, which the cache would not count.
             body: self.body.into_boxed_slice().into(),

@@ -122,6 +122,65 @@ fn each_client_has_its_own_responses() {
 }
 
 #[test]
+fn each_authorization_has_its_own_response_unless_that_is_public_and_fresh() {
+    for (control, second) in [
+        ("max-age=60", "Miss"),
+        ("public, max-age=0", "Miss"),
+        ("public, max-age=60, no-cache", "Miss"),
+        ("public, max-age=60", "Hit"),
+    ] {
+        let cache = cache(&ProxyCache::default(), json!({}));
+        let get = |value| {
+            exchange(
+                "/x",
+                vec![("authorization", value)],
+                vec![("cache-control", control)],
+            )
+        };
+        for (value, expected) in [("a", "Miss"), ("b", second), ("a", "Hit"), ("b", "Hit")] {
+            check(&cache, &get(value), expected);
+        }
+    }
+}
+
+#[test]
+fn a_purge_removes_the_responses_of_all_credentials() {
+    let plugin = ProxyCache::default();
+    let cache = cache(&plugin, json!({}));
+    let get = |target, value| exchange(target, vec![("authorization", value)], vec![]);
+    check(&cache, &get("/x", "b"), "Miss");
+    check(&cache, &get("/y", "a"), "Miss");
+    let headers = get("/x", "a").run(&*cache).response_headers;
+    let (_, key) = headers
+        .into_iter()
+        .find(|(name, _)| name == "x-cache-key")
+        .expect("a key");
+    assert_eq!(
+        ask(&plugin, Method::GET, &format!("/proxy-cache/{key}")).0,
+        StatusCode::OK
+    );
+    plugin.receive(Some(&Bytes::from(key)));
+    for (target, value, expected) in [("/x", "a", "Miss"), ("/x", "b", "Miss"), ("/y", "a", "Hit")] {
+        check(&cache, &get(target, value), expected);
+    }
+}
+
+#[test]
+fn every_argument_counts_that_a_service_may_read_as_a_listed_one() {
+    for (names, target, expected) in [
+        (json!([]), "/x?z=1", "Miss"),
+        (json!(["q"]), "/x?z=1", "Hit"),
+        (json!(["q"]), "/x?Q=1", "Miss"),
+        (json!(["q"]), "/x?%71%5B%5D=1", "Miss"),
+        (json!(["q"]), "/x?z=1;q=1", "Miss"),
+    ] {
+        let cache = cache(&ProxyCache::default(), json!({"vary_query_params": names}));
+        check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+        check(&cache, &exchange(target, vec![], vec![]), expected);
+    }
+}
+
+#[test]
 fn what_a_trusted_proxy_reports_of_the_address_distinguishes_requests() {
     for name in ["x-forwarded-host", "x-forwarded-port", "x-forwarded-prefix"] {
         for (is_trusted, second) in [(true, "Miss"), (false, "Hit")] {
@@ -171,7 +230,11 @@ fn configured_headers_and_those_of_vary_distinguish_requests() {
 #[test]
 fn responses_that_others_must_not_get_are_not_stored() {
     let cache = cache(&ProxyCache::default(), json!({"content_type": ["*/*"]}));
-    for response in [vec![("set-cookie", "a=1")], vec![("vary", "*")]] {
+    for response in [
+        vec![("set-cookie", "a=1")],
+        vec![("vary", "*")],
+        vec![("vary", "cookie; origin")],
+    ] {
         for _ in 0..2 {
             check(&cache, &exchange("/x", vec![], response.clone()), "Bypass");
         }

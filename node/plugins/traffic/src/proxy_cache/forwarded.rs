@@ -1,0 +1,63 @@
+//! The value of a request header as the service reads it, also of those that the gateway itself writes.
+
+use super::key_parts::KeyParts;
+use http::{HeaderValue, Version};
+use troop_plugin_api::{ClientAddr, Exchange, Head, is_same_field};
+
+pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
+
+/// What the gateway tells the service about the connection, as far as it is no part of every key.
+#[derive(Clone)]
+pub(super) struct Forwarded {
+    client: ClientAddr,
+    peer: ClientAddr,
+    version: Version,
+    /// The port of the listener, which the service gets in `X-Forwarded-Port`.
+    pub port: u16,
+    /// A plugin's value for `X-Forwarded-For`.
+    addresses: Option<HeaderValue>,
+}
+
+impl Forwarded {
+    pub fn of(exchange: &Exchange<'_>) -> Self {
+        let upstream = exchange.request.edits().upstream.iter();
+        let mut edited = upstream.flat_map(|upstream| &upstream.forwarded);
+        let addresses = edited.rfind(|(name, _)| name == FORWARDED_FOR);
+        Forwarded {
+            client: exchange.info.client.address,
+            peer: exchange.info.peer.address,
+            version: exchange.info.version,
+            port: exchange.info.published_port,
+            addresses: addresses.map(|(_, value)| value.clone()),
+        }
+    }
+
+    /// Everything that decides what the service reads as the header `name`, which is in lower case. `request` has the
+    /// changes of plugins.
+    pub fn header(&self, request: &dyn Head, name: &str) -> Vec<u8> {
+        let is_named = |own: &[u8]| is_same_field(own, name.as_bytes());
+        let (mut parts, mut is_listed) = (KeyParts::default(), false);
+        request.each(&mut |own, value| {
+            if is_named(own.as_bytes()) {
+                parts.add(own);
+                parts.add(value);
+            } else if own == "connection" {
+                is_listed |= value
+                    .split(|byte| *byte == b',')
+                    .map(<[u8]>::trim_ascii)
+                    .any(is_named);
+            }
+        });
+        // The service does not get the client's value then, and its response is not the one for that value.
+        if is_listed {
+            parts.end_list();
+        }
+        if is_named(b"x-real-ip") || is_named(FORWARDED_FOR.as_bytes()) {
+            parts.add(format!("{} {}", self.client, self.peer));
+            self.addresses.iter().for_each(|value| parts.add(value));
+        } else if name == "via" {
+            parts.add(format!("{:?}", self.version));
+        }
+        parts.into_bytes()
+    }
+}

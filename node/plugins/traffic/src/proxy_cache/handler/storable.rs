@@ -1,0 +1,141 @@
+//! Whether a response may be stored, for whom, and for how long.
+//! The head as earlier filters left it decides, so an operator's plugin can make a response cacheable.
+
+use super::{CacheHandler, Revalidation, Wanted};
+use crate::proxy_cache::{
+    cache::StoredResponse,
+    cache_control::{Directives, Lifetime, age_s},
+    media_type::MediaType,
+    revalidation,
+    stored_head::StoredHead,
+    vary::Vary,
+};
+use troop_plugin_api::{Head, Matched, Response, Source};
+use troop_stdx::clock::now_ms;
+use troop_telemetry::incident::{self, IncidentKind};
+
+/// For a `cache_ttl` of null.
+const TTL_DEFAULT_S: u64 = 300;
+
+/// Without `storage_ttl`, a response that can be revalidated stays so much longer than it is fresh. nginx keeps unused
+/// ones as long.
+const REVALIDATION_S: u64 = 600;
+
+impl CacheHandler {
+    /// The response without its body, unfiltered and filtered, if it may be stored. `sent` is the unfiltered head, and
+    /// `vary` has the lists of the earlier stages.
+    pub(super) fn storable(
+        &self,
+        response: &Response<'_>,
+        wanted: &Wanted,
+        sent: StoredHead,
+        mut vary: Vary,
+    ) -> Option<[StoredResponse; 2]> {
+        let (head, now_ms) = (response.arrived(), now_ms());
+        if !self.is_of_stored_kind(response, sent.status) {
+            return None;
+        }
+        let directives = Directives::of_response(head);
+        let allowed = directives.lifetime(head, now_ms / 1_000);
+        let is_allowed = directives.allow_storing() && allowed.failing_s > 0;
+        // RFC 9111 §3.5, for a credential that only the service checks.
+        let has_unchecked = !wanted.is_authenticated && response.request().first("authorization").is_some();
+        if self.config.cache_control && (!is_allowed || (has_unchecked && !directives.allow_credentials())) {
+            return None;
+        }
+        // Without `cache_control` the lifetime is ignored, but `public, max-age=0` is sent with personal files.
+        let is_public = directives.public && is_allowed && (self.config.cache_control || allowed.fresh_s > 0);
+        let lifetime = match self.config.cache_control {
+            true => allowed,
+            false => Lifetime::fixed(self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S)),
+        };
+        let mut key = if is_public {
+            wanted.keys.shared
+        } else {
+            wanted.keys.own()
+        };
+        vary.add_listed(head);
+        let confirmed = wanted.stale.as_ref();
+        let confirmed = confirmed.filter(|_| wanted.revalidation == Revalidation::Confirmed);
+        if let Some(stale) = confirmed {
+            // The body is still the one that was made for these headers and credentials, whatever the 304 says.
+            stale.varies_by.iter().for_each(|(name, _)| vary.add(name));
+            if stale.key != key && stale.key == wanted.keys.shared {
+                return None;
+            }
+            key = stale.key;
+        }
+        let stored = StoredResponse {
+            port: wanted.forwarded.port,
+            status: sent.status,
+            varies_by: vary.with_values(&wanted.forwarded, &response.edited_request())?,
+            is_public,
+            is_marked_private: directives.private || directives.no_store,
+            is_edited_later: wanted.is_edited_later,
+            conceals_hit: confirmed.is_some_and(|stale| stale.conceals_hit),
+            stored_at_ms: now_ms,
+            initial_age_s: age_s(head),
+            lifetime,
+            versions: wanted.versions.clone(),
+            removed_at_ms: now_ms.saturating_add(self.kept_s(lifetime, head).saturating_mul(1_000)),
+            must_revalidate: directives.must_revalidate,
+            ..StoredResponse::under(key)
+        };
+        if stored.is_marked_private {
+            response.read_info(&mut |info| report_private(info.route));
+        }
+        // The plugins that run before a hit write their headers anew.
+        let repeated = match self.is_for_all(&stored) {
+            true => &wanted.first_edits,
+            false => &wanted.edits,
+        };
+        let with_head = |mut kept: StoredHead, is_filtered| StoredResponse {
+            status: kept.status,
+            content_type: kept.content_type.take(),
+            headers: kept.into_headers(repeated, response.request().method() == "HEAD"),
+            is_filtered,
+            ..stored.clone()
+        };
+        Some([
+            with_head(sent, false),
+            with_head(StoredHead::of(response.status(), head), true),
+        ])
+    }
+
+    /// Whether it is a whole response of the service, with a configured status and type and without a cookie.
+    fn is_of_stored_kind(&self, response: &Response<'_>, unfiltered_status: u16) -> bool {
+        let head = response.arrived();
+        let content_type = head.first("content-type");
+        let content_type = content_type.and_then(|own| MediaType::read(std::str::from_utf8(own).ok()?));
+        // Parts of a resource, and answers to conditional requests, are no answers to other requests.
+        let is_whole = |status| !matches!(status, 206 | 304 | 416);
+        response.source() == Source::Upstream
+            && is_whole(response.status())
+            && is_whole(unfiltered_status)
+            && self.config.response_code.contains(&response.status())
+            && content_type.is_some_and(|sent| self.types.iter().any(|own| own.covers(&sent)))
+            && head.first("set-cookie").is_none()
+    }
+
+    /// Seconds until the response is removed.
+    fn kept_s(&self, lifetime: Lifetime, head: &dyn Head) -> u64 {
+        let configured = self.config.storage_ttl.and_then(|ttl| u64::try_from(ttl).ok());
+        configured.unwrap_or(
+            match self.config.cache_control && revalidation::has_validator(head) {
+                true => lifetime.failing_s.max(lifetime.fresh_s + REVALIDATION_S),
+                false => lifetime.failing_s,
+            },
+        )
+    }
+}
+
+/// Kong: without `cache_control`, a private response is stored like any other. That stays, but the verdict names it.
+#[cold]
+pub(super) fn report_private(route: Option<Matched<'_>>) {
+    if let Some(Matched { id, name, .. }) = route {
+        incident::report(IncidentKind::PrivateCached, id, || match name {
+            Some(name) => format!("route {name}"),
+            None => format!("route {id}"),
+        });
+    }
+}
