@@ -2,6 +2,7 @@
 
 mod bodies;
 mod callers;
+mod invisible_cache;
 mod logins;
 
 use aws_lc_rs::hmac;

@@ -10,18 +10,23 @@ use std::{collections::BTreeMap, net::SocketAddr};
 pub struct CookieJar(pub BTreeMap<String, String>);
 
 impl CookieJar {
-    /// Sends a request with the cookies, and keeps those of the response.
-    #[track_caller]
-    pub fn send(&mut self, address: SocketAddr, mut request: Request) -> Response {
+    /// The request with the cookies.
+    pub fn add_to(&self, request: Request) -> Request {
         let cookies: Vec<_> = self
             .0
             .iter()
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        if !cookies.is_empty() {
-            request = request.header("Cookie", &cookies.join("; "));
+        match cookies.is_empty() {
+            true => request,
+            false => request.header("Cookie", &cookies.join("; ")),
         }
-        let response = wire::send(address, &request).expect("a response");
+    }
+
+    /// Sends a request with the cookies, and keeps those of the response.
+    #[track_caller]
+    pub fn send(&mut self, address: SocketAddr, request: Request) -> Response {
+        let response = wire::send(address, &self.add_to(request)).expect("a response");
         let set = response
             .headers
             .iter()

@@ -38,9 +38,13 @@ use troop_tests::{
 
 pub const USERS: [&str; 2] = ["ann", "bob"];
 
+/// A third user. Where credentials belong to consumers, this user's are further credentials of `ann`.
+pub const SECOND_LOGIN: &str = "ann2";
+
 pub struct Logins {
     pub node: Node,
-    plain: SocketAddr,
+    /// Two listeners without TLS.
+    pub plain: [SocketAddr; 2],
     tls: SocketAddr,
     files: TlsFiles,
     ca_id: Value,
@@ -51,13 +55,20 @@ pub struct Logins {
     key: EcdsaKeyPair,
     /// By user. The cache keeps sessions apart, so each user logs in once.
     jars: RefCell<HashMap<String, CookieJar>>,
+    /// The provider's tokens by user. Each signature would differ from the last.
+    tokens: RefCell<HashMap<String, String>>,
 }
 
 impl Logins {
     /// The route `/login` to `service` begins sessions.
     pub fn start(service: SocketAddr) -> Self {
-        let (files, plain, tls) = (TlsFiles::make(), ports::free(), ports::free());
-        let node = Node::single(&[("proxy_listen", &format!("{plain}, {tls} ssl"))]);
+        Logins::start_with(service, &[])
+    }
+
+    pub fn start_with(service: SocketAddr, settings: &[(&str, &str)]) -> Self {
+        let (files, plain, tls) = (TlsFiles::make(), [ports::free(), ports::free()], ports::free());
+        let listeners = format!("{}, {}, {tls} ssl", plain[0], plain[1]);
+        let node = Node::single(&[settings, &[("proxy_listen", &listeners)]].concat());
         files.add("node", "node.test");
         let own =
             json!({"cert": files.read("node.pem"), "key": files.read("node.key"), "snis": ["node.test"]});
@@ -70,8 +81,11 @@ impl Logins {
         create(&node, "/consumers", json!({"username": "everybody"}));
         for user in USERS {
             files.add(user, user);
-            add_consumer(&node, user);
+            create(&node, "/consumers", json!({"username": user}));
+            add_credentials(&node, user, user);
         }
+        files.add(SECOND_LOGIN, SECOND_LOGIN);
+        add_credentials(&node, USERS[0], SECOND_LOGIN);
         node.admin().publish("login", service, "/login");
         add_plugin(&node, "login", "key-auth", &json!({}));
         add_plugin(&node, "login", "session", &json!({"secret": SECRET}));
@@ -93,6 +107,7 @@ impl Logins {
             provider,
             key,
             jars: RefCell::default(),
+            tokens: RefCell::default(),
         }
     }
 
@@ -100,12 +115,12 @@ impl Logins {
     pub fn configs(&self) -> Value {
         let (authorizer, directory) = (self.authorizer.address(), self.directory.address());
         let issuer = self.provider.issuer();
-        let htpasswd = USERS.map(|user| format!("{user}:{{PLAIN}}{SECRET}")).join("\n");
+        let htpasswd = [USERS[0], USERS[1], SECOND_LOGIN].map(|user| format!("{user}:{{PLAIN}}{SECRET}"));
         json!({
             "basic-auth": {},
             "forward-auth": {"url": format!("http://{authorizer}/"), "response_headers": ["X-User"]},
             "hmac-auth": {"clock_skew": 2_000_000_000},
-            "htpasswd-auth": {"htpasswd": htpasswd},
+            "htpasswd-auth": {"htpasswd": htpasswd.join("\n")},
             "jwt": {},
             "jwt-keycloak": {"allowed_iss": [issuer], "algorithm": "ES256"},
             "key-auth": {},
@@ -132,12 +147,21 @@ impl Logins {
 
     /// Sends a request with the user's credential for this plugin.
     pub fn send(&self, plugin: &str, user: &str, request: Request) -> Response {
+        let request = self.with_credential(plugin, user, request);
+        match plugin {
+            "mtls-auth" => self.send_with_certificate(user, &request),
+            _ => wire::send(self.plain[0], &request).expect("a response"),
+        }
+    }
+
+    /// Adds the user's credential for this plugin, unless that is a certificate. It is the same each time.
+    pub fn with_credential(&self, plugin: &str, user: &str, request: Request) -> Request {
         let bearer = |token: &str| {
             request
                 .clone()
                 .header("Authorization", &format!("Bearer {token}"))
         };
-        let request = match plugin {
+        match plugin {
             "basic-auth" | "htpasswd-auth" | "ldap-auth" => {
                 let pair = STANDARD.encode(format!("{user}:{SECRET}"));
                 request.header("Authorization", &format!("Basic {pair}"))
@@ -151,27 +175,28 @@ impl Logins {
                         .sign(&SystemRandom::new(), text.as_bytes())
                         .expect("a signature")
                 };
-                bearer(&token("ES256", &self.provider.issuer(), user, sign))
+                let mut tokens = self.tokens.borrow_mut();
+                let own = tokens.entry(user.to_owned());
+                bearer(own.or_insert_with(|| token("ES256", &self.provider.issuer(), user, sign)))
             }
             "key-auth" => request.header("apikey", user),
-            "mtls-auth" => return self.send_with_certificate(user, &request),
+            "mtls-auth" => request,
             "oauth2" => bearer(user),
             "session" => {
                 let mut jars = self.jars.borrow_mut();
                 let jar = jars.entry(user.to_owned()).or_insert_with(|| {
                     let mut jar = CookieJar::default();
-                    jar.send(self.plain, Request::get("/login").header("apikey", user))
+                    jar.send(self.plain[0], Request::get("/login").header("apikey", user))
                         .expecting(200);
                     jar
                 });
-                return jar.send(self.plain, request);
+                jar.add_to(request)
             }
             _ => panic!("the users have no credential for {plugin}"),
-        };
-        wire::send(self.plain, &request).expect("a response")
+        }
     }
 
-    fn send_with_certificate(&self, user: &str, request: &Request) -> Response {
+    pub fn send_with_certificate(&self, user: &str, request: &Request) -> Response {
         let mut roots = RootCertStore::empty();
         roots
             .add(self.files.certificate("authorities"))
@@ -191,9 +216,9 @@ impl Logins {
     }
 }
 
-fn add_consumer(node: &Node, user: &str) {
-    create(node, "/consumers", json!({"username": user}));
-    let add = |kind: &str, credential: Value| create(node, &format!("/consumers/{user}/{kind}"), credential);
+fn add_credentials(node: &Node, consumer: &str, user: &str) {
+    let add =
+        |kind: &str, credential: Value| create(node, &format!("/consumers/{consumer}/{kind}"), credential);
     add("basic-auth", json!({"username": user, "password": SECRET}));
     add("hmac-auth", json!({"username": user, "secret": SECRET}));
     add("jwt", json!({"key": user, "secret": SECRET}));

@@ -1,0 +1,159 @@
+//! Two properties of `proxy-cache`, over generated routes, plugins, pages and requests.
+//!
+//! 1. With `cache_control` and a service that marks its responses correctly, every client gets the same status and body
+//!    as from the same route without the cache.
+//! 2. With any settings, two credentials never get the same response of the service unless it is `public`.
+//!
+//! `CACHE_SEEDS=1000-2000 ./ci test -p troop-tests invisible_cache` tries other seeds.
+
+mod plugins;
+mod scenario;
+mod service;
+
+use super::{add_plugin, create, logins::Logins};
+use plugins::PluginChoices;
+use scenario::{Scenario, Step};
+use service::{Page, SERIAL, Service};
+use std::{collections::HashMap, env, ops::RangeInclusive};
+use troop_tests::{response::Response, wire};
+
+const SEEDS_IN_CI: RangeInclusive<u64> = 1..=60;
+
+/// How often the cases occurred without which the properties would hold trivially.
+#[derive(Debug, Default)]
+struct Coverage {
+    requests: usize,
+    hits: usize,
+    revalidations: usize,
+    hits_of_other_credentials: usize,
+}
+
+struct Rig {
+    service: Service,
+    logins: Logins,
+    coverage: Coverage,
+}
+
+#[test]
+fn a_route_answers_the_same_with_the_cache_and_keeps_credentials_apart() {
+    let service = Service::start();
+    let logins = Logins::start_with(service.address(), &[("trusted_ips", "127.0.0.1")]);
+    let choices = PluginChoices::of(&logins, service.address());
+    let mut rig = Rig {
+        service,
+        logins,
+        coverage: Coverage::default(),
+    };
+    let failures: Vec<_> = seeds()
+        .filter_map(|seed| {
+            let failure = rig.run(&Scenario::generate(seed, &choices)).err()?;
+            Some(format!("CACHE_SEEDS={seed}-{seed} replays this: {failure}"))
+        })
+        .take(3)
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    let coverage = rig.coverage;
+    // A replay of a few seeds may lack a case.
+    if seeds().count() >= SEEDS_IN_CI.count() {
+        assert!(coverage.hits * 10 > coverage.requests, "{coverage:?}");
+        assert!(coverage.revalidations >= 20, "{coverage:?}");
+        assert!(coverage.hits_of_other_credentials >= 10, "{coverage:?}");
+    }
+}
+
+fn seeds() -> RangeInclusive<u64> {
+    let Ok(given) = env::var("CACHE_SEEDS") else {
+        return SEEDS_IN_CI;
+    };
+    let (first, last) = given.split_once('-').expect("CACHE_SEEDS is FIRST-LAST");
+    first.parse().expect("a number")..=last.parse().expect("a number")
+}
+
+impl Rig {
+    /// Sends all requests before the route gets the cache, and again afterwards.
+    fn run(&mut self, scenario: &Scenario) -> Result<(), String> {
+        let (node, name) = (&self.logins.node, &scenario.name);
+        let service = serde_json::json!({"name": name, "url": format!("http://{}", self.service.address())});
+        create(node, "/services", service);
+        create(node, &format!("/services/{name}/routes"), scenario.route.clone());
+        for (plugin, config) in &scenario.plugins {
+            add_plugin(node, name, plugin, config);
+        }
+        let uncached = self.send_all(scenario);
+        add_plugin(node, name, "proxy-cache", &scenario.cache);
+        let cached = self.send_all(scenario);
+        for entity in ["routes", "services"] {
+            node.admin().delete(&format!("/{entity}/{name}")).expecting(204);
+        }
+        for ((page, steps), (uncached, cached)) in scenario.pages.iter().zip(uncached.iter().zip(&cached)) {
+            self.coverage
+                .check(scenario, page, steps, uncached, cached)
+                .map_err(|failure| format!("{failure}\n{page:?}\n{}", scenario.describe()))?;
+        }
+        Ok(())
+    }
+
+    /// The responses for each page.
+    fn send_all(&self, scenario: &Scenario) -> Vec<Vec<Response>> {
+        let visit = |(number, (page, steps)): (usize, &(Page, Vec<Step>))| {
+            self.service.serve(page);
+            let path = format!("/{}/{number}", scenario.name);
+            steps.iter().map(|step| self.send(&path, step)).collect()
+        };
+        scenario.pages.iter().enumerate().map(visit).collect()
+    }
+
+    fn send(&self, path: &str, step: &Step) -> Response {
+        let (mut request, mut certificate) = (step.request(path), None);
+        for (plugin, user) in step.credentials.users() {
+            request = self.logins.with_credential(plugin, user, request);
+            certificate = certificate.or((plugin == "mtls-auth").then_some(user));
+        }
+        match certificate {
+            Some(user) => self.logins.send_with_certificate(user, &request),
+            None => wire::send(self.logins.plain[step.listener], &request).expect("a response"),
+        }
+    }
+}
+
+impl Coverage {
+    /// A failure names the two requests that suffice for it: the one that stored a response, and the one that got it.
+    fn check(
+        &mut self,
+        scenario: &Scenario,
+        page: &Page,
+        steps: &[Step],
+        uncached: &[Response],
+        cached: &[Response],
+    ) -> Result<(), String> {
+        let mut fetched_by = HashMap::new();
+        for (step, (uncached, cached)) in steps.iter().zip(uncached.iter().zip(cached)) {
+            let status = cached.header("X-Cache-Status");
+            self.requests += 1;
+            self.hits += usize::from(status == Some("Hit"));
+            self.revalidations += usize::from(status == Some("Refresh"));
+            let serial = cached.header(SERIAL);
+            let first: &Step = serial.map_or(step, |serial| fetched_by.entry(serial).or_insert(step));
+            let requests = || format!("stored by {first:?}\nsent to {step:?}");
+            if first.credentials != step.credentials {
+                self.hits_of_other_credentials += 1;
+                if !page.is_public() {
+                    return Err(format!("two credentials share a response\n{}", requests()));
+                }
+            }
+            // RFC 9110 §14.2: any server may send the whole response in place of a range.
+            let ignores_range = matches!((uncached.status, cached.status), (206, 200));
+            let (expected, seen) = (answer(uncached), answer(cached));
+            if scenario.obeys_the_service() && !ignores_range && expected != seen {
+                return Err(format!("{seen:?} instead of {expected:?}\n{}", requests()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Status and body, without the request id that the gateway's errors have.
+fn answer(response: &Response) -> (u16, String) {
+    let id = response.required_header("X-Kong-Request-Id");
+    (response.status, response.text().replace(id, ""))
+}
