@@ -333,11 +333,10 @@ mod tests {
             "/default/services/s/routes",
             Some(("/services/{services}/routes", &["s"])),
         );
+        check("/default", Some(("/", &[])));
+        check("/default/", Some(("/", &[])));
         for unknown in [
             "",
-            "/default",
-            "/default/",
-            "/default/troop/records",
             "/default/default/services",
             "/defaultservices",
             "services",

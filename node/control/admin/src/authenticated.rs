@@ -13,6 +13,7 @@ use crate::{
     response::{Body, Response},
     response_headers::ResponseInfo,
     server::Service,
+    workspace,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt as _, future::BoxFuture};
@@ -152,8 +153,9 @@ impl Authenticated {
             (Some(_), None) => Err(needs_token("this is no Admin token of troop")),
             (None, _) => Err(needs_token("this needs an Admin token")),
         };
+        let is_health = workspace::without_prefix(head.uri.path()) == HEALTH;
         let is_open = head.method == Method::OPTIONS
-            || (matches!(head.method, Method::GET | Method::HEAD) && head.uri.path() == HEALTH);
+            || (matches!(head.method, Method::GET | Method::HEAD) && is_health);
         found.or_else(|error| {
             if is_open {
                 Ok(Caller::unknown())
@@ -198,7 +200,7 @@ impl Authenticated {
         };
         let is_tentative = head.extensions.remove::<TentativeRead>().is_some();
         let writes = !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
-        let path = head.uri.path();
+        let path = workspace::without_prefix(head.uri.path());
         // Endpoints are found with a slash at the end, too.
         let is_export = EXPORTS.contains(&path.strip_suffix('/').unwrap_or(path));
         let audit_log = self.audit_log().filter(|_| writes || !is_tentative);

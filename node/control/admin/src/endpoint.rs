@@ -11,14 +11,12 @@ use crate::{
         query::{self, Query},
         request_options::RequestOptions,
     },
+    workspace,
 };
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method};
 use std::{cmp::Reverse, collections::HashMap, fmt, sync::Arc};
 use troop_writer::{Author, Batch, IdempotencyKey};
-
-/// The only workspace, as a prefix of paths.
-const WORKSPACE: &str = "/default";
 
 pub(crate) type Handler =
     Box<dyn for<'a> Fn(&'a ApiContext, &'a ApiRequest) -> BoxFuture<'a, ApiResult> + Send + Sync>;
@@ -255,14 +253,9 @@ impl Endpoints {
         }
     }
 
-    /// The endpoint of `path`, and its variable segments. One trailing slash is ignored.
-    ///
-    /// Clients of Kong Enterprise name the workspace before the entity: `/default/services`.
+    /// The endpoint of `path`, and its variable segments. The workspace and one trailing slash are ignored.
     pub fn find(&self, path: &str) -> Option<(&Endpoint, Vec<Param>)> {
-        let in_workspace = || {
-            let found = self.find_exactly(path.strip_prefix(WORKSPACE)?)?;
-            found.0.is_of_an_entity().then_some(found)
-        };
+        let in_workspace = || self.find_exactly(workspace::below(path)?);
         self.find_exactly(path).or_else(in_workspace)
     }
 

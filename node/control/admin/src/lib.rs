@@ -35,6 +35,7 @@ mod server;
 mod status_api;
 mod traced;
 mod web_pages;
+mod workspace;
 mod write;
 mod write_warnings;
 

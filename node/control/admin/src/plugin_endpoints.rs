@@ -11,11 +11,11 @@ use crate::{
     response::{self, Body, Response},
     response_headers::{Sender, add_headers, error_response},
     server::Service,
-    web_pages,
+    web_pages, workspace,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderValue, Method, Request, StatusCode, header, request};
+use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request};
 use serde_json::Value;
 use std::{sync::Arc, time::Instant};
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
@@ -28,6 +28,16 @@ pub struct WithPluginEndpoints {
 impl WithPluginEndpoints {
     pub fn new(inner: Arc<dyn Service>, plugins: Arc<dyn AdminEndpoints>) -> Arc<Self> {
         Arc::new(WithPluginEndpoints { inner, plugins })
+    }
+
+    /// The target without the workspace, if that leads to an endpoint of a plugin.
+    fn below_workspace(&self, target: &Uri) -> Option<Uri> {
+        let path = workspace::below(target.path())?;
+        if self.plugins.methods(target.path()).is_some() || self.plugins.methods(path).is_none() {
+            return None;
+        }
+        let query = target.query().map(|query| format!("?{query}"));
+        format!("{path}{}", query.unwrap_or_default()).parse().ok()
     }
 
     /// The endpoint has other methods. The inner service may have this one.
@@ -134,9 +144,13 @@ fn with_methods(options: Response, own: Vec<Method>) -> Response {
 }
 
 impl Service for WithPluginEndpoints {
-    fn respond(&self, request: Request<Bytes>) -> BoxFuture<'_, Response> {
-        if request.method() == Method::GET && request.uri().path() == "/endpoints" {
+    fn respond(&self, mut request: Request<Bytes>) -> BoxFuture<'_, Response> {
+        if request.method() == Method::GET && workspace::without_prefix(request.uri().path()) == "/endpoints"
+        {
             return Box::pin(self.list(request));
+        }
+        if let Some(target) = self.below_workspace(request.uri()) {
+            *request.uri_mut() = target;
         }
         let Some(methods) = self.plugins.methods(request.uri().path()) else {
             return self.inner.respond(request);

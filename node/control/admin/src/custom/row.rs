@@ -122,7 +122,7 @@ impl EndpointDef {
         self
     }
 
-    /// It only reads and writes records, as derived endpoints do: it works in a batch and below `/default`.
+    /// It only reads and writes records, as derived endpoints do: it works in a batch.
     pub(super) const fn of_entities(mut self) -> Self {
         self.is_of_entities = true;
         self.takes_dry_run().takes_idempotency_key().takes_guard()

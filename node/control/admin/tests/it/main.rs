@@ -47,5 +47,6 @@ mod teams;
 mod test_admin;
 mod unlisted_fields;
 mod warnings;
+mod workspace;
 #[path = "../support/writes.rs"]
 mod writes;

@@ -75,6 +75,17 @@ async fn a_plugin_replaces_single_methods_of_a_path() {
 }
 
 #[tokio::test]
+async fn a_plugin_gets_requests_below_default_without_that_prefix() {
+    let service = WithPluginEndpoints::new(TestAdmin::new().admin, Arc::new(Echo));
+    for (method, target) in [("POST", "/services"), ("GET", "/own?a=1")] {
+        let request = Request::builder().method(method).uri(format!("/default{target}"));
+        assert_eq!(send(&*service, request, "").await.body()["target"], target);
+    }
+    let paths = send(&*service, Request::get("/default/endpoints"), "").await;
+    assert!(paths.body()["data"].as_array().unwrap().contains(&json!("/own")));
+}
+
+#[tokio::test]
 async fn a_plugin_gets_no_write_that_should_be_a_dry_run() {
     let service = WithPluginEndpoints::new(TestAdmin::new().admin, Arc::new(Echo));
     let request = |method: &str, path: &str| Request::builder().method(method).uri(path);

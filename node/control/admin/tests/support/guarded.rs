@@ -98,6 +98,15 @@ impl Guarded {
         }
     }
 
+    /// The status alone, since some bodies do not end. A write has an empty object as its body.
+    pub async fn status(&self, authorization: &str, method: &str, path: &str) -> u16 {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header("authorization", authorization);
+        let request = request.header("content-type", "application/json");
+        let response = self.service.respond(request.body("{}".into()).unwrap()).await;
+        response.status().as_u16()
+    }
+
     /// All events, also later ones.
     pub async fn events(&self, token: &str) -> BoxStream<'static, Bytes> {
         let request = Request::get("/events?since=0").header("kong-admin-token", token);
