@@ -48,6 +48,7 @@ mod edges_after_restore;
 mod encryption;
 mod entity_commands;
 mod exit_transformer;
+mod expiry;
 mod failed_disks;
 mod failover;
 mod feature_level_5;

@@ -2,7 +2,7 @@
 //! A record that expires has a `ttl` in seconds; the others have no `ttl`.
 
 use crate::{catalog::Catalog, catalog::decode, error::CatalogError, expiry, layout};
-use troop_schema::Record;
+use troop_schema::{Entity, Record};
 use troop_store::{ReadView, Revision, scan_all};
 use uuid::Uuid;
 
@@ -31,12 +31,34 @@ impl Catalog {
         now_ms: u64,
         take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
     ) -> Result<(), CatalogError> {
+        self.each_shown(view, entity, now_ms, expiry::show_plain, take)
+    }
+
+    /// As [`Catalog::each`], for records that may be written back later: one that expires has `expires_at_ms` too.
+    pub fn each_with_expiry(
+        &self,
+        view: &dyn ReadView,
+        entity: &str,
+        now_ms: u64,
+        take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
+    ) -> Result<(), CatalogError> {
+        self.each_shown(view, entity, now_ms, expiry::show_exactly, take)
+    }
+
+    fn each_shown(
+        &self,
+        view: &dyn ReadView,
+        entity: &str,
+        now_ms: u64,
+        show: fn(&Entity, &mut Record, u64),
+        take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
+    ) -> Result<(), CatalogError> {
         let entity = self.entity(entity)?;
         for row in scan_all(view, &layout::records(entity.name()), ROWS_PER_READ) {
             let (key, row) = row?;
             let mut record = decode(&row.value)?;
             if let Some(id) = layout::tail_id(&key).filter(|_| !expiry::is_expired(&record, now_ms)) {
-                expiry::show_plain(entity, &mut record, now_ms);
+                show(entity, &mut record, now_ms);
                 take(id, record)?;
             }
         }

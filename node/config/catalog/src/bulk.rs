@@ -16,7 +16,7 @@ use crate::{
 };
 use indexmap::IndexSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use troop_schema::{Child, Entity, Record};
+use troop_schema::{Child, Entity, Record, ttl::TTL};
 use troop_store::{Ensure, Guard, Key, Op, ReadView, Revision, scan_all};
 use uuid::Uuid;
 
@@ -261,9 +261,13 @@ impl BulkWrite {
         before: Option<Stored>,
         mut record: Record,
     ) -> Result<(), CatalogError> {
-        let ttl = match expiry::take(entity, &mut record)? {
-            RequestedTtl::Unset => RequestedTtl::Never,
-            ttl => ttl,
+        // Beside a time of expiry, `ttl` only says what was left when the record was read.
+        let ttl = match expiry::at_ms(&record) {
+            Some(_) if entity.has_ttl() => {
+                record.remove(TTL);
+                RequestedTtl::Unset
+            }
+            _ => expiry::take(entity, &mut record)?,
         };
         refuse_nulls(entity, &record)?;
         // Kong: a record of a document that has no end has no `ttl` either, where one of the Admin API has

@@ -4,10 +4,12 @@
 
 use crate::error::CatalogError;
 use serde_json::Value;
-use troop_schema::{Entity, Record};
+pub(crate) use troop_schema::ttl::expires_at_ms as at_ms;
+use troop_schema::{
+    Entity, Record,
+    ttl::{EXPIRES_AT, TTL, seconds_left},
+};
 
-const EXPIRES_AT: &str = "expires_at_ms";
-const TTL: &str = "ttl";
 /// Kong: three years and some.
 const TTL_MAX_SECONDS: u64 = 100_000_000;
 
@@ -78,10 +80,6 @@ pub(crate) fn keep(stored: &Record, record: &mut Record) {
     }
 }
 
-pub(crate) fn at_ms(record: &Record) -> Option<u64> {
-    record.get(EXPIRES_AT)?.as_u64()
-}
-
 pub(crate) fn is_expired(record: &Record, now_ms: u64) -> bool {
     at_ms(record).is_some_and(|at_ms| at_ms <= now_ms)
 }
@@ -99,10 +97,17 @@ pub(crate) fn show_plain(entity: &Entity, record: &mut Record, now_ms: u64) {
     }
 }
 
+/// As [`show_plain`], but the time of expiry stays beside the seconds left.
+pub(crate) fn show_exactly(entity: &Entity, record: &mut Record, now_ms: u64) {
+    let end_ms = at_ms(record);
+    show_plain(entity, record, now_ms);
+    record.extend(end_ms.map(|end_ms| (EXPIRES_AT.to_owned(), end_ms.into())));
+}
+
 /// Replaces the time of expiry by the seconds left.
 pub(crate) fn show(entity: &Entity, record: &mut Record, now_ms: u64) {
     if entity.has_ttl() {
-        let left = at_ms(record).map(|at_ms| at_ms.saturating_sub(now_ms) / 1000);
+        let left = at_ms(record).map(|at_ms| seconds_left(at_ms, now_ms));
         if record.remove(EXPIRES_AT).is_some() {
             record.insert(TTL.to_owned(), left.map_or(Value::Null, Value::from));
         }

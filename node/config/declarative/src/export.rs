@@ -11,6 +11,7 @@ use crate::{
     packed::PackedRecord,
     records::{Records, referred_id},
     text::write::{self, Member},
+    ttl,
 };
 use serde_json::{Value, json};
 use std::{
@@ -137,6 +138,7 @@ impl<'a> Export<'a> {
 
 fn written(entity: &Entity, record: &Record) -> Record {
     let mut record = record.clone();
+    ttl::for_export(entity, &mut record);
     for foreign in entity.foreigns() {
         if let Some(reference) = record.get_mut(foreign.field)
             && let Some(id) = reference.get("id").cloned()
@@ -207,7 +209,7 @@ impl<'a> Tree<'a> {
         };
         for (field, _) in entity
             .self_filled_fields()
-            .filter(|(_, auto)| is_timestamp(*auto))
+            .filter(|(_, auto)| is_left_out(entity, *auto))
         {
             out.remove(field);
         }
@@ -260,6 +262,7 @@ fn is_nested_in(entity: &Entity, foreign: &Foreign) -> bool {
             .is_some_and(|field| field.is_required())
 }
 
-fn is_timestamp(auto: Auto) -> bool {
-    matches!(auto, Auto::CreatedAt | Auto::UpdatedAt)
+/// An access token is valid for some time from its creation, so it must not be created anew.
+fn is_left_out(entity: &Entity, auto: Auto) -> bool {
+    auto == Auto::UpdatedAt || (auto == Auto::CreatedAt && !entity.is_made_at_run_time())
 }

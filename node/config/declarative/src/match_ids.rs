@@ -9,12 +9,15 @@ use crate::{
     load::{Document, RecordOrigin},
     order::parents_first,
     packed::PackedRecord,
-    records::{Records, TTL, referred_id},
+    records::{Records, referred_id},
     ttl,
 };
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
-use troop_schema::{Auto, Entity, Record, Registry, Sent, WriteContext};
+use troop_schema::{
+    Auto, Entity, Record, Registry, Sent, WriteContext,
+    ttl::{EXPIRES_AT, TTL},
+};
 use uuid::Uuid;
 
 /// Old id to new id, by schema.
@@ -25,14 +28,15 @@ impl Document {
     ///
     /// Without it, a [`crate::diff`] replaces records that were created through the Admin API, where ids are
     /// random. Secrets are hashed here, and nowhere else: the hash of a password depends on the id of its
-    /// owner.
+    /// owner. A record whose time of expiry has passed is left out unless it exists, and so is what refers to it.
     pub fn matching_ids(
         mut self,
         registry: &Registry,
         current: &Records,
         context: &mut WriteContext<'_>,
     ) -> Document {
-        let now = context.unix_seconds();
+        let now_ms = context.now_ms();
+        let mut expired = HashSet::new();
         let mut renamed = Renamed::new();
         let mut records = Records::new();
         for entity in parents_first(registry) {
@@ -52,6 +56,11 @@ impl Document {
                 record.insert("id".to_owned(), id.to_string().into());
                 let stored = current.get(entity.name(), &id);
                 let stored = stored.as_ref();
+                let has_ended = stored.is_none() && ttl::has_expired(entity, &record, now_ms);
+                if has_ended || refers_to_any(entity, &record, &expired) {
+                    expired.insert((entity.name(), id));
+                    continue;
+                }
                 // An export has asterisks in the place of secrets that its reader may not see. They stay what they are.
                 let is_masked = entity.hashes() && registry.redacted(entity, record.clone()) == record;
                 // A secret that was added by hand to an export with hashes is not hashed yet.
@@ -65,8 +74,8 @@ impl Document {
                     let given = record.clone();
                     convert(registry, entity, &mut record, Some(&given));
                 }
+                ttl::keep_remaining(entity, &mut record, stored, now_ms);
                 if let Some(stored) = stored {
-                    ttl::keep_remaining(entity, &mut record, stored, now);
                     keep_auto_filled(entity, &mut record, &one.origin, stored);
                 }
                 records.put(entity.name(), id, &record);
@@ -113,6 +122,14 @@ impl DesiredRecord {
     fn gives_its_id(&self) -> bool {
         !self.origin.auto_filled.contains(&"id")
     }
+}
+
+fn refers_to_any(entity: &Entity, record: &Record, parents: &HashSet<(&'static str, Uuid)>) -> bool {
+    !parents.is_empty()
+        && entity.foreigns().any(|foreign| {
+            let parent = record.get(foreign.field).and_then(referred_id);
+            parent.is_some_and(|id| parents.contains(&(foreign.reference, id)))
+        })
 }
 
 fn update_reference(record: &mut Record, field: &str, reference: &'static str, renamed: &Renamed) {
@@ -227,6 +244,7 @@ pub(crate) fn names(entity: &Entity, record: &Record, auto_filled: &[&str]) -> V
 fn content(entity: &Entity, record: &Record) -> String {
     let mut record = record.clone();
     record.remove(TTL);
+    record.remove(EXPIRES_AT);
     for (field, _) in entity.self_filled_fields() {
         record.remove(field);
     }

@@ -4,7 +4,7 @@ use crate::packed::PackedRecord;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
-use troop_schema::{Entity, MEMBERSHIPS, Record, Registry, managed::is_managed};
+use troop_schema::{Entity, MEMBERSHIPS, Record, Registry, managed::is_managed, ttl::TTL};
 use uuid::Uuid;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -16,8 +16,8 @@ pub struct NoId {
 
 /// Records by schema and id. They are kept packed, and each access unpacks a copy.
 ///
-/// Secrets are included. `ttl` holds the remaining seconds of a record that expires; other records have no
-/// such member.
+/// Secrets are included. A record that expires has its remaining seconds in `ttl`, its time of expiry in
+/// `expires_at_ms`, or both. Other records have neither member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Records(BTreeMap<&'static str, BTreeMap<Uuid, PackedRecord>>);
 
@@ -174,9 +174,6 @@ impl Records {
         self.packed(entity, id).is_some()
     }
 }
-
-/// Member with the remaining seconds of a record.
-pub(crate) const TTL: &str = "ttl";
 
 pub(crate) fn id_of(record: &Record) -> Option<Uuid> {
     as_id(record.get("id")?)

@@ -14,7 +14,10 @@
 use crate::change::{Change, ChangeSet, ChangeStep};
 use serde_json::{Value, json};
 use std::fmt::Write;
-use troop_schema::{Auto, Entity, Record, Registry};
+use troop_schema::{
+    Auto, Entity, Record, Registry,
+    ttl::{EXPIRES_AT, TTL},
+};
 use troop_stdx::escaped;
 
 /// Longer values are cut off.
@@ -170,7 +173,11 @@ fn fields(out: &mut Vec<FieldChange>, entity: &Entity, sides: &Sides<'_>) {
         let mut filled = entity.self_filled_fields();
         filled.any(|(field, auto)| field == name && auto == Auto::UpdatedAt)
     };
-    let names = sides.names().unwrap_or_default();
+    let mut names = sides.names().unwrap_or_default();
+    // The node computes the time of expiry from a new `ttl`.
+    if entity.has_ttl() && sides.after.get(TTL).is_some() && sides.after.get(EXPIRES_AT).is_none() {
+        names.retain(|name| *name != EXPIRES_AT);
+    }
     for name in names.into_iter().filter(|name| !clock(name)) {
         difference(out, name, &sides.member(name));
     }

@@ -1,29 +1,95 @@
-//! Compares the `ttl` of a document with the remaining seconds of the stored record.
-//!
-//! The remaining time shrinks by itself, and the store does not know when it was set. So a `ttl` counts as
-//! unchanged if it can have been set at any time since the record was created. A change to a longer `ttl`
-//! within that range is not noticed.
+//! When the records of a document end. A document gives a `ttl`, which counts from when it is applied, or a time of
+//! expiry, as exports do. Stored records have both members, and the time of expiry is the one that is written.
 
-use crate::records::TTL;
+use crate::records::Records;
 use serde_json::Value;
-use troop_schema::{Entity, Record};
+use troop_schema::{
+    Entity, FieldErrors, Record, Registry,
+    ttl::{EXPIRES_AT, TTL, can_have_been_set, expires_at_ms, seconds_left},
+};
 
-/// Both sides count whole seconds, and the clocks of two machines differ.
-const SLACK_SECONDS: f64 = 3.0;
+/// Kong: three years and some.
+const TTL_MAX_SECONDS: f64 = 100_000_000.0;
 
-/// Replaces the `ttl` of a record by the stored one if the two are compatible.
-pub(crate) fn keep_remaining(entity: &Entity, record: &mut Record, stored: &Record, now: u64) {
+/// From 2001 to 2286. A time in seconds would be long past, and its record would be left out without a word.
+const PLAUSIBLE_MS: std::ops::Range<u64> = 1_000_000_000_000..10_000_000_000_000;
+
+/// Removes the member that says when the record ends, and returns it. It is no field. Kong: a `ttl` of zero means none.
+pub(crate) fn take(entity: &Entity, body: &mut Record, errors: &mut FieldErrors) -> Option<(String, Value)> {
+    if !entity.has_ttl() {
+        return None;
+    }
+    let ttl = body.remove(TTL).filter(|ttl| !ttl.is_null());
+    if let Some(at_ms) = body.remove(EXPIRES_AT).filter(|at_ms| !at_ms.is_null()) {
+        if ttl.is_some() {
+            errors.set(EXPIRES_AT, "cannot be set together with 'ttl'");
+        } else if !at_ms.as_u64().is_some_and(|at_ms| PLAUSIBLE_MS.contains(&at_ms)) {
+            errors.set(EXPIRES_AT, "expected milliseconds since 1970");
+        }
+        return Some((EXPIRES_AT.to_owned(), at_ms));
+    }
+    let ttl = ttl?;
+    match ttl.as_f64() {
+        Some(seconds) if seconds.fract() != 0.0 => errors.set(TTL, "expected an integer"),
+        Some(0.0) => {}
+        Some(seconds) if (0.0..=TTL_MAX_SECONDS).contains(&seconds) => return Some((TTL.to_owned(), ttl)),
+        Some(_) => errors.set(TTL, format!("value should be between 0 and {TTL_MAX_SECONDS}")),
+        None => errors.set(TTL, "expected an integer"),
+    }
+    None
+}
+
+pub(crate) fn has_expired(entity: &Entity, record: &Record, now_ms: u64) -> bool {
+    entity.has_ttl() && expires_at_ms(record).is_some_and(|at_ms| at_ms <= now_ms)
+}
+
+/// Gives a record of a document the end of the stored one, if the two agree. The seconds left shrink by themselves, and
+/// that is no change.
+pub(crate) fn keep_remaining(entity: &Entity, record: &mut Record, stored: Option<&Record>, now_ms: u64) {
     if !entity.has_ttl() {
         return;
     }
-    let number = |record: &Record, field: &str| record.get(field).and_then(Value::as_f64);
-    let given = number(record, TTL);
-    let left = number(stored, TTL);
-    let age = number(stored, "created_at").map_or(0.0, |created_at| (now as f64 - created_at).max(0.0));
-    if let (Some(given), Some(left)) = (given, left)
-        && (left - SLACK_SECONDS..=left + age + SLACK_SECONDS).contains(&given)
-    {
-        record.extend(stored.get(TTL).map(|left| (TTL.to_owned(), left.clone())));
+    let ttl = |record: &Record| record.get(TTL).and_then(Value::as_f64);
+    let agrees = |stored: &&Record| match (expires_at_ms(record), ttl(record).zip(ttl(stored))) {
+        (Some(at_ms), _) => expires_at_ms(stored) == Some(at_ms),
+        (None, Some((given, left))) => can_have_been_set(given, left, stored, now_ms / 1000),
+        (None, None) => false,
+    };
+    if let Some(stored) = stored.filter(agrees) {
+        for name in [TTL, EXPIRES_AT] {
+            record.extend(stored.get(name).map(|value| (name.to_owned(), value.clone())));
+        }
+    } else if let Some(at_ms) = expires_at_ms(record) {
+        record.insert(TTL.to_owned(), seconds_left(at_ms, now_ms).into());
+    }
+}
+
+/// The seconds left would count anew whenever the export is applied.
+pub(crate) fn for_export(entity: &Entity, record: &mut Record) {
+    if entity.has_ttl() && record.contains_key(EXPIRES_AT) {
+        record.remove(TTL);
+    }
+}
+
+impl Records {
+    /// Makes records equal to those of `other` in their seconds left, where both were read at different times and end
+    /// at the same one.
+    pub fn count_down_like(&mut self, registry: &Registry, other: &Records, now_ms: u64) {
+        for entity in registry.entities().filter(|entity| entity.has_ttl()) {
+            let own = self.of(entity.name()).map(|(id, record)| (*id, record));
+            let ending: Vec<_> = own
+                .filter(|(_, record)| record.contains_key(EXPIRES_AT))
+                .collect();
+            for (id, mut record) in ending {
+                keep_remaining(
+                    entity,
+                    &mut record,
+                    other.get(entity.name(), &id).as_ref(),
+                    now_ms,
+                );
+                self.put(entity.name(), id, &record);
+            }
+        }
     }
 }
 
@@ -31,7 +97,6 @@ pub(crate) fn keep_remaining(entity: &Entity, record: &mut Record, stored: &Reco
 mod tests {
     use super::*;
     use serde_json::json;
-    use troop_schema::Registry;
 
     /// The resulting `ttl`, 100 s after the record was created.
     #[track_caller]
@@ -40,7 +105,7 @@ mod tests {
         let keys = registry.entity("keyauth_credentials").unwrap();
         let mut record = Record::from_iter([(TTL.to_owned(), given)]);
         let stored = json!({"created_at": 1_000, TTL: left});
-        keep_remaining(keys, &mut record, stored.as_object().unwrap(), 1_100);
+        keep_remaining(keys, &mut record, stored.as_object(), 1_100_000);
         assert_eq!(record[TTL], expected);
     }
 

@@ -14,15 +14,13 @@ use crate::{
     load_errors::LoadErrors,
     packed::PackedRecord,
     path::Path,
-    records::{TTL, id_of},
+    records::id_of,
     reference::{self, Dangling, Index, PLACEHOLDER_ID},
+    ttl,
 };
 use serde_json::{Value, json};
 use troop_schema::{Auto, Entity, FieldError, FieldErrors, Record, Registry, Sent, WriteContext};
 use uuid::Uuid;
-
-/// Kong: three years and some.
-const TTL_MAX_SECONDS: f64 = 100_000_000.0;
 
 /// A record that is valid by itself.
 pub(crate) struct Validated<'r> {
@@ -113,7 +111,7 @@ impl<'r> Validator<'r, '_, '_> {
 
     fn record(&mut self, item: &Item<'r>, errors: &mut FieldErrors) -> Option<Validated<'r>> {
         let mut body = item.given.clone();
-        let ttl = take_ttl(item.entity, &mut body, errors);
+        let end = ttl::take(item.entity, &mut body, errors);
         let auto_filled = auto_filled(item.entity, &body);
         if !matches!(item.id, Id::Given(_)) {
             body.insert("id".to_owned(), item.id.text().into());
@@ -125,7 +123,7 @@ impl<'r> Validator<'r, '_, '_> {
             body.insert(parent.field.to_owned(), json!({ "id": id }));
         }
         let mut record = self.validated(item.entity, body, errors)?;
-        record.extend(ttl.map(|ttl| (TTL.to_owned(), ttl)));
+        record.extend(end);
         Some(Validated {
             entity: item.entity,
             path: item.path.clone(),
@@ -167,22 +165,6 @@ impl<'r> Validator<'r, '_, '_> {
             }
         }
     }
-}
-
-/// Removes the `ttl` of a record whose schema has one; it is no field. Kong: zero means none.
-fn take_ttl(entity: &Entity, body: &mut Record, errors: &mut FieldErrors) -> Option<Value> {
-    if !entity.has_ttl() {
-        return None;
-    }
-    let ttl = body.remove(TTL).filter(|ttl| !ttl.is_null())?;
-    match ttl.as_f64() {
-        Some(seconds) if seconds.fract() != 0.0 => errors.set(TTL, "expected an integer"),
-        Some(0.0) => {}
-        Some(seconds) if (0.0..=TTL_MAX_SECONDS).contains(&seconds) => return Some(ttl),
-        Some(_) => errors.set(TTL, format!("value should be between 0 and {TTL_MAX_SECONDS}")),
-        None => errors.set(TTL, "expected an integer"),
-    }
-    None
 }
 
 fn auto_filled(entity: &Entity, body: &Record) -> Vec<&'static str> {

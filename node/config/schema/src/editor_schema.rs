@@ -41,6 +41,8 @@ fn entity_schema(entity: &Entity, all: &mut Value) -> Value {
     let mut schema = writer.shape(entity.shape(), "");
     if entity.has_ttl() {
         schema["properties"]["ttl"] = writer.field(&typedef::ttl(), "ttl");
+        let end = Field::integer().describe("Time of expiry, in milliseconds since 1970, instead of `ttl`.");
+        schema["properties"][crate::ttl::EXPIRES_AT] = writer.field(&end, crate::ttl::EXPIRES_AT);
     }
     let (mut cases, mut names) = (Vec::new(), Vec::new());
     for subschema in entity.subschemas_by_name() {

@@ -46,6 +46,7 @@ mod record;
 mod registry;
 mod rule;
 mod transform;
+pub mod ttl;
 pub mod typedef;
 mod validate;
 mod validation_error;

@@ -13,7 +13,10 @@ use std::{
 };
 use troop_api_types::changes::ChangeSetState;
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
-use troop_schema::{Entity, Record};
+use troop_schema::{
+    Entity, Record,
+    ttl::{EXPIRES_AT, TTL},
+};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
 use uuid::Uuid;
@@ -328,15 +331,16 @@ fn name_of(change: &Value) -> String {
 
 /// Records must be complete: they are validated without adding defaults.
 fn validated(catalog: &Catalog, entity: &Entity, mut record: Record) -> Result<Record, ChangeError> {
-    const TTL: &str = "ttl";
-    let ttl = if entity.has_ttl() {
-        record.remove(TTL)
-    } else {
-        None
-    };
+    let members = [TTL, EXPIRES_AT].into_iter().filter(|_| entity.has_ttl());
+    let expiry: Record = members.filter_map(|name| record.remove_entry(name)).collect();
+    if expiry.get(EXPIRES_AT).is_some_and(|at_ms| !at_ms.is_u64()) {
+        return Err(ChangeError::Invalid(format!(
+            "{EXPIRES_AT}: expected milliseconds since 1970"
+        )));
+    }
     let validated = catalog.registry().validated(entity, record, false);
     let mut record = validated.map_err(CatalogError::from)?;
-    record.extend(ttl.map(|ttl| (TTL.to_owned(), ttl)));
+    record.extend(expiry);
     Ok(record)
 }
 

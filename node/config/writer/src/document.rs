@@ -379,7 +379,7 @@ pub fn records(catalog: &Catalog, view: &dyn ReadView, now_ms: u64) -> Result<Re
     let (mut records, has_controller) = (Records::new(), has_controller(view)?);
     for entity in catalog.registry().entities() {
         let name = entity.name();
-        catalog.each(view, name, now_ms, &mut |id, record| {
+        catalog.each_with_expiry(view, name, now_ms, &mut |id, record| {
             if has_controller && is_managed(name, &record) {
                 return Ok(());
             }

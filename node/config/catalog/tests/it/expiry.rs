@@ -35,6 +35,14 @@ fn readers_get_the_seconds_left() {
 }
 
 #[test]
+fn the_last_second_is_not_shown_as_zero_which_would_mean_no_end() {
+    let catalog = catalog();
+    catalog.insert("keyauth_credentials", key("k", json!(2))).unwrap();
+    advance_clock(&catalog, 1999);
+    assert_eq!(catalog.find("keyauth_credentials", "k").unwrap()["ttl"], 1);
+}
+
+#[test]
 fn a_bad_ttl_is_an_invalid_option() {
     let catalog = catalog();
     for bad in [json!(-1), json!(100_000_001), json!(1.5), json!("x")] {

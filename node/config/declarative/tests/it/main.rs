@@ -6,6 +6,7 @@ mod changes;
 mod credentials;
 mod dialect;
 mod errors;
+mod expiry;
 mod fixture;
 mod ids;
 mod loading;

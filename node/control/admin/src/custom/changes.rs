@@ -8,7 +8,7 @@ use crate::{
     context::ApiContext,
     custom::{
         guards::mark,
-        row::{Content, EndpointDef, handler},
+        row::{Content, EndpointDef, Parameter, handler},
     },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
@@ -42,6 +42,10 @@ use troop_writer::{applied_at, joined, no_change};
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/records", Needs::AnyRole, handler!(records))
         .summary("All entities as they are stored, at one revision")
+        .parameters(&[Parameter::text(
+            "expiry",
+            "With `1`, an entity with a `ttl` also has its time of expiry, `expires_at_ms`.",
+        )])
         .responds(200, Content::Text("application/x-ndjson")),
     EndpointDef::post("/troop/changes", Needs::Write, handler!(open))
         .summary("Open a change set")
@@ -152,13 +156,17 @@ async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 
 async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
+    // The commands of earlier releases would take the time of expiry for a field.
+    let with_expiry = request.query.is_on("expiry");
     api.ready_to_read(request).await?;
     let (store, catalog) = (Arc::clone(&api.store), Arc::clone(&api.catalog));
     let node_info = Arc::clone(&api.node_info);
     let reading = spawn_blocking(move || {
         // The schemas of plugins, for tools that compare a file with the records.
         let plugins = node_info.installed_plugins();
-        read(&*store, |view| record_lines(&catalog, view, plugins, is_limited))
+        read(&*store, |view| {
+            record_lines(&catalog, view, plugins, is_limited, with_expiry)
+        })
     });
     let record_lines = joined(reading.await)?;
     Ok(response::lines(stream::iter(record_lines).boxed()))
@@ -170,6 +178,7 @@ fn record_lines(
     view: &dyn ReadView,
     plugins: BTreeMap<String, BTreeMap<String, String>>,
     limited_by_role: bool,
+    with_expiry: bool,
 ) -> Result<Vec<Bytes>, ApiError> {
     let mut record_lines = Vec::new();
     let mut head = RecordsHead {
@@ -184,8 +193,13 @@ fn record_lines(
         head.plugins.insert(code.name, code.files);
     }
     let mut piece = format!("{}\n", json!(head)).into_bytes();
+    let each = if with_expiry {
+        Catalog::each_with_expiry
+    } else {
+        Catalog::each
+    };
     for entity in catalog.registry().entities() {
-        catalog.each(view, entity.name(), now_ms(), &mut |_, record| {
+        each(catalog, view, entity.name(), now_ms(), &mut |_, record| {
             if head.omits_kubernetes && troop_schema::managed::is_managed(entity.name(), &record) {
                 return Ok(());
             }

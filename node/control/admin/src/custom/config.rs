@@ -24,7 +24,7 @@ use tokio::task::spawn_blocking;
 use troop_api_types::history::PreviewHead;
 use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
 use troop_impact::Change;
-use troop_schema::{Entity, NamedChildren, Record};
+use troop_schema::{Entity, NamedChildren, Record, ttl::EXPIRES_AT};
 use troop_stdx::clock::now_ms;
 use troop_store::read;
 use troop_writer::{Loaded, Source, joined, loaded_fingerprint, records, roles::masked};
@@ -113,6 +113,10 @@ fn loaded(api: &ApiContext, document: &Document, info: ResponseInfo) -> Response
         let mut names = entity.names().map(|names| (names.field, nested(document, names)));
         let mut is_empty = true;
         for (id, mut record) in document.records().of(entity.name()) {
+            // Kong: the response has `ttl` alone.
+            if entity.has_ttl() {
+                record.remove(EXPIRES_AT);
+            }
             if hides_secrets {
                 record = masked(registry, entity, record);
             }

@@ -7,7 +7,6 @@ use troop_declarative::Records;
 use troop_schema::{Flavor, Record, Registry};
 
 use crate::args::{KnownPlugins, Tables, Target};
-use crate::command::status::scoped;
 use crate::error::CommandError;
 use crate::http::RESPONSE_MAX_BYTES;
 
@@ -24,7 +23,8 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Reads the records from a node; with `local`, that node's own state without asking the leader.
     pub(crate) fn take(target: &Target, tables: Tables<'_>, local: bool) -> Result<Self, CommandError> {
-        let body = target.download(&scoped("/troop/records", local))?;
+        let consistency = if local { "&consistency=local" } else { "" };
+        let body = target.download(&format!("/troop/records?expiry=1{consistency}"))?;
         read(body, tables, RESPONSE_MAX_BYTES as u64).map_err(|error| match error {
             ReadError::CutOff(error) => target.cut_off(error),
             ReadError::Invalid(reason) => CommandError::Document(format!(

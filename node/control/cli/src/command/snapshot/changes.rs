@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use troop_declarative::diff as differences;
+use troop_stdx::clock::now_ms;
 
 use crate::args::{Tables, Target};
 use crate::command::config::apply::{ApplyMode, Difference, apply as apply_changes, show};
@@ -39,6 +40,7 @@ pub(super) fn apply(
         if omits_kubernetes {
             wanted.drop_managed();
         }
+        wanted.count_down_like(&registry, &records, now_ms());
         let changes = differences(&registry, &records, &wanted);
         Ok(Difference {
             revision,
@@ -84,6 +86,7 @@ pub(super) fn diff(
     if omits_kubernetes {
         older.drop_managed();
     }
+    older.count_down_like(&registry, &newer, now_ms());
     let changes = differences(&registry, &older, &newer);
     show(&changes, &registry, target.output, output)?;
     Ok(if changes.is_empty() {

@@ -116,7 +116,8 @@ impl SnapshotRecords {
                 let inserted = records.insert(entity, record);
                 inserted.map_err(|_| CatalogError::NotFound(id))
             };
-            let read = self.with_view(|view| catalog.each(view, entity.name(), now_ms, &mut insert));
+            let read =
+                self.with_view(|view| catalog.each_with_expiry(view, entity.name(), now_ms, &mut insert));
             read.map_err(|error| CommandError::Document(error.message()))?;
         }
         records.drop_made_at_run_time(registry);
