@@ -7,7 +7,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::sync::Arc;
-use troop_schema::{Entity, FieldError, FieldErrors, NamedChildren, Record, Registry};
+use troop_schema::{Entity, FieldError, FieldErrors, KnownFields, NamedChildren, Record, Registry};
 use troop_store::{ReadView, Revision};
 use uuid::Uuid;
 
@@ -16,6 +16,8 @@ pub struct Catalog {
     registry: Arc<Registry>,
     /// Hashed values arrive hashed and are stored unchanged.
     as_sent: bool,
+    /// Set if one of Kong's tools writes.
+    pub(crate) tool: Option<KnownFields>,
     /// The last change of plugin code whose schemas the registry has.
     pub(crate) code_at: Revision,
 }
@@ -61,6 +63,7 @@ impl Catalog {
         Catalog {
             registry,
             as_sent: false,
+            tool: None,
             code_at: Revision::ZERO,
         }
     }
@@ -72,6 +75,16 @@ impl Catalog {
     pub fn storing_as_sent(&self) -> Self {
         Catalog {
             as_sent: true,
+            ..self.clone()
+        }
+    }
+
+    /// The same catalog for one of Kong's tools. A replacement keeps the own fields that the tool does not know, and
+    /// the time of expiry unless it has a new `ttl`.
+    #[must_use]
+    pub fn for_tool(&self, known: KnownFields) -> Self {
+        Catalog {
+            tool: Some(known),
             ..self.clone()
         }
     }

@@ -3,6 +3,7 @@
 use crate::{
     layout::{self, IndexRow},
     level_marks,
+    replacement::Unnamed,
 };
 use troop_schema::{Entity, Record};
 use troop_store::{Ensure, Guard, Key, Op, RequestId, Revision, Txn};
@@ -17,6 +18,7 @@ pub struct PreparedWrite {
     pub id: Uuid,
     /// The record as the response shows it; of a delete, as it was.
     pub record: Record,
+    pub unnamed: Unnamed,
 }
 
 impl PreparedWrite {
@@ -27,6 +29,7 @@ impl PreparedWrite {
             ensures: Vec::new(),
             id,
             record: Record::new(),
+            unnamed: Unnamed::None,
         }
     }
 

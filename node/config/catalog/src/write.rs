@@ -10,6 +10,7 @@ use crate::{
     layout,
     prepared_write::PreparedWrite,
     read::is_unique_below,
+    replacement::Unnamed,
     unique::refuse_nulls,
 };
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ impl Catalog {
     ) -> Result<PreparedWrite, CatalogError> {
         let entity = self.entity(entity)?;
         self.check_code_of(entity, view)?;
-        let ttl = expiry::take(entity, &mut body)?;
+        let mut ttl = expiry::take(entity, &mut body)?;
         let found = self.found_by_name(view, selector, &mut body, context)?;
         let selector = found.as_ref().unwrap_or(selector);
         let before = self.load_named(view, entity, selector, context.now_ms())?;
@@ -115,23 +116,23 @@ impl Catalog {
         let names = self.take_names(view, entity, &mut body, owner, context.now_ms())?;
         let protocols = body.get("protocols").cloned();
         set_key_fields(entity, &mut body, selector, before.as_ref());
+        let unnamed = before.as_ref().map_or(Unnamed::None, |stored| {
+            self.carry_over(entity, &stored.record, &mut body, &mut ttl, context.now_ms())
+        });
         let record = self.registry().new_record(entity, body.clone(), context)?;
         let candidate = Candidate {
             entity,
             record,
             sent: body,
             protocols,
-            ttl: if ttl == RequestedTtl::Unset {
-                RequestedTtl::Never
-            } else {
-                ttl
-            },
+            ttl,
             names: Some(names.unwrap_or_default()),
             before,
             updating: false,
             new_parent: None,
         };
-        self.prepare(view, candidate, context)
+        let prepared = self.prepare(view, candidate, context)?;
+        Ok(PreparedWrite { unnamed, ..prepared })
     }
 
     /// As [`Catalog::upsert`], for a record below `parent`: its name may be unique there only.

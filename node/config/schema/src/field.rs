@@ -81,6 +81,7 @@ pub struct Field {
     pub(crate) immutable: bool,
     pub(crate) accepts_single: bool,
     pub(crate) is_unlisted: bool,
+    pub(crate) is_own: bool,
     /// Accepted beside the values of [`Rule::OneOf`].
     pub(crate) unlisted_values: Vec<Value>,
     /// A field beside it that is not required while this one has a value.
@@ -111,6 +112,7 @@ impl Field {
             immutable: false,
             accepts_single: false,
             is_unlisted: false,
+            is_own: false,
             unlisted_values: Vec::new(),
             instead_of: None,
             soft_reference: None,
@@ -246,6 +248,13 @@ impl Field {
     /// while it has another value than its default, so tools that were made for that edition see what they know.
     pub fn unlisted(mut self) -> Self {
         self.is_unlisted = true;
+        self.own()
+    }
+
+    /// A field that Kong's tools may not know, so that a `PUT` of theirs keeps it. Every unlisted field is one. In a
+    /// plugin with the name of one of Kong Enterprise, mark what that plugin lacks.
+    pub fn own(mut self) -> Self {
+        self.is_own = true;
         self
     }
 

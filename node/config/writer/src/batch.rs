@@ -165,7 +165,7 @@ mod tests {
             ops,
             ensures,
             id: Uuid::nil(),
-            record: troop_schema::Record::new(),
+            ..PreparedWrite::of_record(troop_schema::Record::new())
         }
     }
 

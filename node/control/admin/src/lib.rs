@@ -19,6 +19,7 @@ mod hint;
 mod history;
 mod impact;
 mod inventory;
+mod kong_tools;
 mod logged_path;
 mod node;
 pub mod openapi;

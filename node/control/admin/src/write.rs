@@ -11,7 +11,7 @@ use crate::{
     node::traits::Served,
     parsing::request_options::Match,
     response_headers::ResponseInfo,
-    write_warnings,
+    write_warnings::{self, DroppedFields},
 };
 use http::Method;
 use std::{
@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::time::timeout;
-use troop_catalog::PreparedWrite;
+use troop_catalog::{PreparedWrite, Unnamed};
 use troop_impact::Change;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
@@ -166,7 +166,9 @@ impl ApiContext {
             Some(prepared) if request.method != Method::DELETE => write_warnings::of_values(self, prepared),
             _ => Vec::new(),
         };
+        let dropped = result.prepared.as_ref().map(DroppedFields::of);
         let mut response = respond(result)?;
+        dropped.unwrap_or_default().add_to(&mut response);
         write_warnings::append(&mut response, &warnings);
         Ok(response)
     }
@@ -191,7 +193,8 @@ impl ApiContext {
         if request.options.guard.is_some() && !request.options.dry_run {
             self.writer().add_guard(&mut prepared, &request.author(), view)?;
         }
-        let is_sent = matches!(request.method, Method::POST | Method::PUT);
+        let is_sent =
+            matches!(request.method, Method::POST | Method::PUT) && prepared.unnamed != Unnamed::Kept;
         if !is_sent && self.role.limits().is_some_and(|rights| !rights.secrets) {
             masked_write(self.registry(), &mut prepared);
         }

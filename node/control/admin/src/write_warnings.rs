@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::{task::spawn_blocking, time::timeout};
-use troop_catalog::{CatalogError, PreparedWrite};
+use troop_catalog::{CatalogError, PreparedWrite, Unnamed};
 use troop_lint::{Subject, Warning};
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, Op, Revision, read};
@@ -19,6 +19,38 @@ const UNCHECKED: &str = "the change is stored, but was not checked for mistakes;
 /// Proxies in front of the Admin API refuse heads of more than some kilobytes.
 const WARNINGS_MAX: usize = 3;
 const WARNING_MAX_CHARS: usize = 600;
+
+/// The warnings that replacements have dropped fields. No lint can find that afterwards, so they stay in the
+/// extensions of the response, and come before all others.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DroppedFields(Vec<String>);
+
+impl DroppedFields {
+    pub(crate) fn of(prepared: &PreparedWrite) -> Self {
+        let Unnamed::Dropped(paths) = &prepared.unnamed else {
+            return Self::default();
+        };
+        DroppedFields(vec![format!(
+            "PUT drops fields of {} that its body did not name: {}; use PATCH to keep them, or send them as null",
+            prepared.id,
+            paths.join(", ")
+        )])
+    }
+
+    /// Adds those of an operation of a batch.
+    pub(crate) fn collect_from(&mut self, response: &Response) {
+        if let Some(DroppedFields(warnings)) = response.extensions().get() {
+            self.0.extend_from_slice(warnings);
+        }
+    }
+
+    pub(crate) fn add_to<B>(self, response: &mut http::Response<B>) {
+        if !self.0.is_empty() {
+            append(response, &self.0);
+            response.extensions_mut().insert(self);
+        }
+    }
+}
 
 /// None for a role with a part of the entities: changes of others may have been compiled together with its own.
 pub(crate) fn warnings_of(api: &ApiContext, revision: Revision) -> Vec<String> {
@@ -58,6 +90,8 @@ fn report<B>(
     {
         // They include those about its values, after the graver ones.
         response.headers_mut().remove(WARNING);
+        let dropped: Option<DroppedFields> = response.extensions_mut().remove();
+        dropped.unwrap_or_default().add_to(response);
         warnings.extend(found.iter().take(WARNINGS_MAX).map(Warning::to_string));
     }
     append(response, &warnings);

@@ -23,6 +23,7 @@ pub(crate) fn fields() -> [(&'static str, Field); 4] {
             typedef::timeout_above_zero()
                 .required()
                 .default(TIMEOUT_MS)
+                .own()
                 .describe("Time for the whole call, in milliseconds."),
         ),
         (
@@ -32,11 +33,14 @@ pub(crate) fn fields() -> [(&'static str, Field); 4] {
         (
             "ssl_trusted_certificate",
             typedef::certificate()
+                .own()
                 .describe("CAs of the server, in PEM; null for those that the node trusts."),
         ),
         (
             "client_certificate_id",
-            typedef::uuid().describe("Id of the certificate that the server gets if it asks for one."),
+            typedef::uuid()
+                .own()
+                .describe("Id of the certificate that the server gets if it asks for one."),
         ),
     ]
 }

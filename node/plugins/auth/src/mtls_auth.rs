@@ -57,7 +57,10 @@ impl Plugin for MtlsAuth {
             trust_fields(),
             consumer_fields(),
             revocation_fields(),
-            nginx_fields(),
+            nginx_fields()
+                .into_iter()
+                .map(|(name, field)| (name, field.own()))
+                .collect(),
         ];
         PluginSchema::new(self.name(), fields.into_iter().flatten().collect())
             .without_consumer()
@@ -179,6 +182,7 @@ fn revocation_fields() -> Fields {
         (
             "crl",
             list.referenceable()
+                .own()
                 .masked(Masking::Never)
                 .describe("Revocation lists in PEM. What they list is refused in every mode."),
         ),

@@ -94,7 +94,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "identity_headers",
-            names_field().describe(
+            names_field().own().describe(
                 "Headers that only the policy may give the service. The client's own values are always removed.",
             ),
         ),

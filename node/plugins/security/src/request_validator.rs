@@ -90,6 +90,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "array_length_compat",
             flag(true)
+                .own()
                 .describe("Whether `minLength` and `maxLength` also limit the number of elements of lists."),
         ),
         (

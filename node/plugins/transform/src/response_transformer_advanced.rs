@@ -71,6 +71,10 @@ impl Plugin for ResponseTransformerAdvanced {
                 let body = Field::string().describe("Text that takes the place of the whole body.");
                 members.push(("body", body));
             }
+            // Kong's Terraform provider has `rename.json` only in the plain plugin.
+            if let ("rename", Some(("json", json))) = (name, members.first_mut()) {
+                *json = json.clone().own();
+            }
             members.push(("if_status", statuses::field()));
             fields.push((name, Field::record(members).describe(about)));
         }

@@ -16,6 +16,7 @@ use crate::{
     },
     response::{self, Response},
     response_headers::ResponseInfo,
+    write_warnings::DroppedFields,
 };
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
@@ -81,7 +82,11 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 now: since,
             });
         }
-        let (pending, results) = prepare_all(api, request, &operations).await?;
+        let (pending, results, dropped) = prepare_all(api, request, &operations).await?;
+        let warned = |mut response| {
+            dropped.add_to(&mut response);
+            response
+        };
         let record = Record::from_iter([("results".to_owned(), results.into())]);
         let mut prepared = prepared(request, pending, record, if_revision);
         if request.options.dry_run {
@@ -94,11 +99,14 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 .insert("impact".to_owned(), json!(api.impact(changes).await?));
         }
         if prepared.ops.is_empty() || request.options.dry_run {
-            return Ok(response_of(prepared.record, ResponseInfo::at(since)));
+            return Ok(warned(response_of(prepared.record, ResponseInfo::at(since))));
         }
         let record = prepared.record.clone();
         if let Some(revision) = writer.commit(prepared, request.author(), since, within).await? {
-            return Ok(response_of(record, api.wait_served(request, revision).await?));
+            return Ok(warned(response_of(
+                record,
+                api.wait_served(request, revision).await?,
+            )));
         }
     }
     Err(ChangeError::Contended {
@@ -122,9 +130,10 @@ async fn prepare_all(
     api: &ApiContext,
     request: &ApiRequest,
     operations: &[Operation],
-) -> Result<(PendingWrites, Vec<Value>), ApiError> {
+) -> Result<(PendingWrites, Vec<Value>, DroppedFields), ApiError> {
     let batch = Arc::new(Batch::default());
     let (mut results, mut bytes) = (Vec::with_capacity(operations.len()), 0);
+    let mut dropped = DroppedFields::default();
     for (at, operation) in operations.iter().enumerate() {
         let response = operation.respond(api, request, &batch).await;
         let response = response.and_then(|response| {
@@ -142,9 +151,10 @@ async fn prepare_all(
             at,
             error: Box::new(error),
         })?;
+        dropped.collect_from(&response);
         results.push(result(&response));
     }
-    Ok((batch.finish(), results))
+    Ok((batch.finish(), results, dropped))
 }
 
 fn result(response: &Response) -> Value {

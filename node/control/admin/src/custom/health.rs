@@ -229,11 +229,9 @@ fn broadcast(overrides: &[HealthOverride], target: &Found) -> PreparedWrite {
         not_before_ms: None,
     };
     PreparedWrite {
-        guards: Vec::new(),
         ops: overrides.iter().map(emit).collect(),
-        ensures: Vec::new(),
         id: target.id,
-        record: target.record.clone(),
+        ..PreparedWrite::of_record(target.record.clone())
     }
 }
 

@@ -5,6 +5,7 @@ use crate::{
     context::ApiContext,
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
+    kong_tools,
     options::Database,
     response::{self, Response},
     response_headers::ResponseInfo,
@@ -191,12 +192,16 @@ impl<'a> Scope<'a> {
             .ok_or(ApiError::NotFound)
     }
 
-    /// With `?transform=0` it stores values as sent.
+    /// With `?transform=0` it stores values as sent. For one of Kong's tools it keeps own fields.
     pub(crate) fn catalog_for_write(&self) -> Cow<'a, Catalog> {
-        if self.request.options.as_sent {
+        let catalog = if self.request.options.as_sent {
             Cow::Owned(self.api.catalog.storing_as_sent())
         } else {
-            Cow::Borrowed(&self.api.catalog)
+            Cow::Borrowed(&*self.api.catalog)
+        };
+        match kong_tools::known_fields(&self.request.headers) {
+            Some(known) => Cow::Owned(catalog.for_tool(known)),
+            None => catalog,
         }
     }
 

@@ -26,6 +26,7 @@ mod masked_values;
 mod member_control;
 mod members;
 mod openapi;
+mod own_fields;
 mod plugin_endpoints;
 mod protected_plugins;
 mod reference_pages;

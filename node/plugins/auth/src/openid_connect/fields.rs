@@ -60,7 +60,7 @@ fn provider() -> Fields {
             "ssl_verify",
             flag(true).describe("Whether the certificate of the provider is verified."),
         ),
-        ("ssl_trusted_certificate", trusted_certificate()),
+        ("ssl_trusted_certificate", trusted_certificate().own()),
         (
             "timeout",
             Field::number()
@@ -277,7 +277,9 @@ fn authorization() -> Fields {
         ),
         (
             "consumer_claim",
-            texts().describe("Path to the claim that names the consumer; null for none."),
+            texts()
+                .own()
+                .describe("Path to the claim that names the consumer; null for none."),
         ),
         (
             "consumer_by",

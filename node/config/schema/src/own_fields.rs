@@ -1,0 +1,125 @@
+//! The [own fields](Field::own) of a stored record that the body of a replacement does not name.
+//! A name with any value, also null, is the client's decision.
+
+use crate::{
+    entity::Entity,
+    field::{Field, Kind},
+    layers::Layers,
+    record::{Record, is_blank},
+};
+use serde_json::Value;
+
+/// The paths of the own fields that a client can send, so that it means to remove those that it leaves out. A path
+/// that ends with a dot stands for everything below it.
+#[derive(Clone, Debug, Default)]
+pub struct KnownFields(pub Vec<&'static str>);
+
+impl KnownFields {
+    fn contains(&self, path: &str) -> bool {
+        let fits = |known: &&str| *known == path || (known.ends_with('.') && path.starts_with(known));
+        self.0.iter().any(fits)
+    }
+}
+
+impl Entity {
+    /// Copies into `body` the own fields of `stored` that it does not name and that the client does not know. Returns
+    /// their paths.
+    pub fn keep_own_fields(&self, body: &mut Record, stored: &Record, known: &KnownFields) -> Vec<String> {
+        let mut layers = self.layers(body);
+        // The configuration of one plugin means nothing to another.
+        if layers.subschema.map(std::ptr::from_ref) != self.layers(stored).subschema.map(std::ptr::from_ref) {
+            layers.subschema = None;
+        }
+        let mut keeper = Keeper {
+            known,
+            kept: Vec::new(),
+        };
+        keeper.record(layers, body, stored, "");
+        keeper.kept.sort_unstable();
+        keeper.kept.dedup();
+        keeper.kept
+    }
+}
+
+struct Keeper<'a> {
+    known: &'a KnownFields,
+    kept: Vec<String>,
+}
+
+impl Keeper<'_> {
+    fn record(&mut self, layers: Layers<'_>, sent: &mut Record, stored: &Record, prefix: &str) {
+        for (name, field) in layers.fields() {
+            let Some(old) = stored.get(name) else { continue };
+            let path = format!("{prefix}{name}");
+            if let Some(new) = sent.get_mut(name) {
+                self.value(field, new, old, &path);
+            } else if field.is_own {
+                let is_default = field
+                    .default
+                    .as_ref()
+                    .map_or(is_blank(old), |default| default == old);
+                // An unlisted field is stored only while it has an effect.
+                if (field.is_unlisted || !is_default) && !self.known.contains(&path) {
+                    sent.insert(name.to_owned(), old.clone());
+                    self.kept.push(path);
+                }
+            } else if field.required && field.default.is_none() {
+                // Such a record is made from the defaults of its fields if it is not sent.
+                let mut made = Value::Object(Record::new());
+                self.value(field, &mut made, old, &path);
+                if made.as_object().is_some_and(|made| !made.is_empty()) {
+                    sent.insert(name.to_owned(), made);
+                }
+            }
+        }
+    }
+
+    fn value(&mut self, field: &Field, sent: &mut Value, stored: &Value, path: &str) {
+        match (&field.kind, sent, stored) {
+            (Kind::Record(shape), Value::Object(sent), Value::Object(stored)) => {
+                self.record(Layers::plain(shape), sent, stored, &format!("{path}."));
+            }
+            (Kind::Array(element) | Kind::Set(element), Value::Array(sent), Value::Array(stored))
+                if has_own(element) =>
+            {
+                for (at, old) in counterparts(sent, stored) {
+                    self.value(element, &mut sent[at], &stored[old], path);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn has_own(field: &Field) -> bool {
+    match &field.kind {
+        Kind::Record(shape) => shape.fields().any(|(_, field)| field.is_own || has_own(field)),
+        Kind::Array(element) | Kind::Set(element) => has_own(element),
+        _ => false,
+    }
+}
+
+/// Pairs of positions: an element that is sent, and the stored one that it replaces. Elements have no ids. So those
+/// that did not change are paired first, and the others in their order if as many are left on both sides.
+fn counterparts(sent: &[Value], stored: &[Value]) -> Vec<(usize, usize)> {
+    let mut free: Vec<usize> = (0..stored.len()).collect();
+    let (mut pairs, mut changed) = (Vec::new(), Vec::new());
+    for (at, element) in sent.iter().enumerate() {
+        match free.iter().position(|old| is_part_of(element, &stored[*old])) {
+            Some(found) => pairs.push((at, free.remove(found))),
+            None => changed.push(at),
+        }
+    }
+    if changed.len() == free.len() {
+        pairs.extend(changed.into_iter().zip(free));
+    }
+    pairs
+}
+
+fn is_part_of(sent: &Value, stored: &Value) -> bool {
+    match sent {
+        Value::Object(members) => members.iter().all(|(name, own)| is_part_of(own, &stored[name])),
+        Value::Number(number) => number.as_f64() == stored.as_f64(),
+        _ => sent == stored || (is_blank(sent) && is_blank(stored)),
+    }
+}
