@@ -84,6 +84,21 @@ impl Pki {
         String::from_utf8(list).expect("PEM")
     }
 
+    /// The index as a list of `root` that was made, and is followed by the next one, so many hours from now.
+    pub fn list_between(&self, made_h: i64, next_h: i64) -> String {
+        let time = |hours: i64| {
+            let mut date = Command::new("date");
+            date.args(["-u", "+%Y%m%d%H%M%SZ", "-d", &format!("{hours} hours")]);
+            let text = String::from_utf8(date.output().expect("date").stdout);
+            text.expect("digits").trim().to_owned()
+        };
+        let (made, next) = (time(made_h), time(next_h));
+        let list = self.openssl(&format!(
+            "ca -config ca.cnf -cert root.pem -keyfile root.key -gencrl -crl_lastupdate {made} -crl_nextupdate {next}"
+        ));
+        String::from_utf8(list).expect("PEM")
+    }
+
     /// Writes the index as a list of `root`, with these fields in its issuing distribution point.
     pub fn partial_list(&self, file: &str, scope: &str) {
         let extension = format!("[list]\nissuingDistributionPoint=critical,@scope\n[scope]\n{scope}\n");

@@ -268,3 +268,103 @@ fn a_revoked_intermediate_authority_refuses_its_clients() {
         );
     }
 }
+
+#[test]
+fn a_downloaded_list_counts_until_a_newer_one_replaces_it() {
+    let gateway = with_modes();
+    let (pki, served) = (&gateway.pki, Arc::new(Mutex::new((200, String::new()))));
+    let chosen = Arc::clone(&served);
+    let server = HttpServer::start(move |_| {
+        let (status, body) = chosen.lock().expect("a response").clone();
+        response(status, body)
+    });
+    let serve = |status: u16, body: &str| *served.lock().expect("a response") = (status, body.to_owned());
+    let point = format!("crlDistributionPoints=URI:http://{}/list", server.address());
+    let (older, less_old) = (pki.list_between(-5, 5), pki.list_between(-1, 5));
+    pki.partial_list("partial", "onlyCA=TRUE");
+    let future = pki.list_between(5, 9);
+    pki.root("stranger");
+    let failures = [
+        (503, String::new()),
+        (200, "garbage".to_owned()),
+        (200, pki.list("stranger")),
+        (200, older),
+        (200, future),
+        (200, pki.read("partial")),
+    ];
+    // Each is first seen after the failure, so the node knows it from the list alone.
+    let revoked = ["a", "b", "c", "d", "e", "f"];
+    pki.issue("ann", "root", &point);
+    for name in revoked {
+        pki.issue(name, "root", &point);
+        pki.index("revoke", name);
+    }
+    serve(200, &pki.list_between(-3, 5));
+    assert_eq!(by_mode(&gateway, "ann"), GOOD);
+    for (at, ((status, body), name)) in failures.iter().zip(revoked).enumerate() {
+        serve(*status, body);
+        assert_eq!(by_mode(&gateway, name), REVOKED, "{at}");
+        // The last list is of the CA and current, but says nothing about clients.
+        let expected = if name == "f" { UNKNOWN } else { GOOD };
+        assert_eq!(by_mode(&gateway, "ann"), expected, "{at}");
+    }
+    serve(503, "");
+    gateway.protect("later", json!({}));
+    assert_eq!(gateway.status("later", "a"), 401);
+
+    // The CA takes the revocations back, but only with a list that is later than all others.
+    serve(200, &less_old);
+    assert_eq!(by_mode(&gateway, "a"), REVOKED);
+    pki.write("index.txt", "");
+    eventually(DEADLINE, "a later list", || {
+        serve(200, &pki.list("root"));
+        match by_mode(&gateway, "a") {
+            GOOD => Ok(()),
+            statuses => Err(format!("{statuses:?}")),
+        }
+    });
+}
+
+#[test]
+fn an_expired_list_still_revokes_and_clears_nobody() {
+    let gateway = with_modes();
+    let (pki, server) = (&gateway.pki, list_server(&gateway));
+    let point = format!("crlDistributionPoints=URI:http://{}/list", server.address());
+    for name in ["ann", "bob"] {
+        pki.issue(name, "root", &point);
+    }
+    pki.index("revoke", "bob");
+    pki.write("list", pki.list_between(-2, -1));
+    assert_eq!(by_mode(&gateway, "ann"), UNKNOWN);
+    pki.write("list", "");
+    assert_eq!(
+        ["ann", "bob"].map(|name| by_mode(&gateway, name)),
+        [UNKNOWN, REVOKED]
+    );
+}
+
+#[test]
+fn an_earlier_ocsp_response_does_not_undo_a_revocation() {
+    let gateway = with_modes();
+    let (pki, replayed) = (gateway.pki.clone(), Arc::new(Mutex::new(None::<Vec<u8>>)));
+    let chosen = Arc::clone(&replayed);
+    let responder = HttpServer::start(move |request| {
+        let replayed = chosen.lock().expect("a response").clone();
+        response(200, replayed.unwrap_or_else(|| pki.ocsp(&request.body, "root")))
+    });
+    let pki = &gateway.pki;
+    let extension = format!("authorityInfoAccess=OCSP;URI:http://{}/", responder.address());
+    pki.issue("ann", "root", &extension);
+    pki.index("valid", "ann");
+    assert_eq!(by_mode(&gateway, "ann"), GOOD);
+    let good = std::fs::read(pki.path("response.der")).expect("the last response");
+    pki.index("revoke", "ann");
+    assert_eq!(by_mode(&gateway, "ann"), REVOKED);
+    for (route, body) in [("replayed", good), ("failed", Vec::new())] {
+        *replayed.lock().expect("a response") = Some(body);
+        assert_eq!(by_mode(&gateway, "ann"), REVOKED, "{route}");
+        // A changed plugin is a new instance.
+        gateway.protect(route, json!({}));
+        assert_eq!(gateway.status(route, "ann"), 401, "{route}");
+    }
+}

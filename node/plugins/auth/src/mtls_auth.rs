@@ -7,6 +7,7 @@ mod consumers;
 mod crl;
 mod der;
 mod handler;
+mod memory;
 mod ocsp;
 mod revocation;
 pub(super) mod subject;
@@ -30,9 +31,6 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
 
 /// For all instances together. An entry has a few kilobytes.
 const CERTIFICATES_MAX: usize = 16 * 1024;
-
-/// A list may have a million entries.
-const LISTS_MAX: usize = 64;
 
 /// Of the times for which something is cached: thirty days.
 const CACHE_MAX_S: u32 = 30 * 86_400;
@@ -82,7 +80,8 @@ impl Plugin for MtlsAuth {
                 chains: SecretCache::new(CERTIFICATES_MAX),
                 revocation: Arc::new(revocation::Caches {
                     statuses: SecretCache::new(CERTIFICATES_MAX),
-                    lists: SecretCache::new(LISTS_MAX),
+                    downloads: SecretCache::new(CERTIFICATES_MAX),
+                    memory: memory::Memory::default(),
                 }),
             })
         });

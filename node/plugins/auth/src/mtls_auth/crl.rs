@@ -7,7 +7,7 @@ use super::{
     ocsp::{CLOCKS_DIFFER_MAX_S, Status, http_url},
 };
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject as _};
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 use x509_parser::{
     asn1_rs::FromDer as _,
     certificate::X509Certificate,
@@ -20,6 +20,7 @@ use x509_parser::{
 /// A bit for each. The lowest is unused.
 const ALL_REASONS: u16 = 0x1fe;
 
+#[derive(Clone)]
 pub(super) struct RevocationList {
     /// The name, in DER.
     issuer: Vec<u8>,
@@ -27,12 +28,14 @@ pub(super) struct RevocationList {
     /// When it was made and when the next one is due, in seconds since 1970.
     from_s: i64,
     until_s: i64,
+    /// Orders lists of the same second: the length of the CRL number, and its bytes.
+    number: Option<(usize, Vec<u8>)>,
     /// The error says why it clears no certificate.
     scope: Result<Scope, &'static str>,
 }
 
 /// For what a list is complete.
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Scope {
     lacks_clients: bool,
     lacks_authorities: bool,
@@ -45,6 +48,7 @@ struct Scope {
 #[derive(Default)]
 pub(super) struct Coverage {
     reasons: u16,
+    from_s: Option<i64>,
     until_s: Option<i64>,
 }
 
@@ -121,13 +125,47 @@ impl RevocationList {
                 .reason_code()
                 .is_none_or(|(_, code)| code != ReasonCode::RemoveFromCRL)
         });
+        let number = list.crl_number().map(|number| number.to_bytes_be());
         RevocationList {
+            number: number.map(|bytes| (bytes.len(), bytes)),
             issuer: list.issuer().as_raw().to_vec(),
             serials: revoked.map(|entry| entry.raw_serial().into()).collect(),
             from_s: list.last_update().timestamp(),
             until_s: list.next_update().map_or(i64::MAX, |time| time.timestamp()),
             scope: Scope::of(list),
         }
+    }
+
+    /// What is known after this list was downloaded from where `held` came. A revocation is taken back only by a later
+    /// list of the same scope: anybody on the way can serve another one that the CA has signed.
+    pub fn after(self, held: &Arc<Self>, now_s: i64) -> Arc<Self> {
+        let can_clear = |list: &Self| list.scope.is_ok() && list.from_s - CLOCKS_DIFFER_MAX_S <= now_s;
+        let order = (self.from_s, &self.number).cmp(&(held.from_s, &held.number));
+        let stays = can_clear(held) && (!can_clear(&self) || order.is_lt());
+        let are_alike = can_clear(held) && can_clear(&self) && self.scope == held.scope;
+        if stays && (are_alike || self.serials.is_subset(&held.serials)) {
+            return Arc::clone(held);
+        }
+        if are_alike && order.is_gt() {
+            return Arc::new(self);
+        }
+        let joined = |mut list: Self, other: &Self| {
+            let missing: Vec<_> = other.serials.difference(&list.serials).cloned().collect();
+            list.serials.extend(missing);
+            Arc::new(list)
+        };
+        match stays {
+            true => joined(Self::clone(held), &self),
+            false => joined(self, held),
+        }
+    }
+
+    pub fn entries(&self) -> usize {
+        self.serials.len()
+    }
+
+    pub fn revokes(&self, certificate: &X509Certificate<'_>) -> bool {
+        self.has_issuer_of(certificate) && self.serials.contains(certificate.raw_serial())
     }
 
     pub fn is_current(&self, now_s: i64) -> bool {
@@ -149,8 +187,8 @@ impl RevocationList {
         if !self.has_issuer_of(certificate) {
             return Err("the list is of another CA");
         }
-        if self.serials.contains(certificate.raw_serial()) {
-            return Ok(Status::Revoked);
+        if self.revokes(certificate) {
+            return Ok(Status::Revoked { from_s: self.from_s });
         }
         if !self.is_current(now_s) {
             return Err("the list has expired, or is not valid yet");
@@ -158,9 +196,10 @@ impl RevocationList {
         let scope = self.scope.as_ref().map_err(|reason| *reason)?;
         let until_s = self.until_s.min(coverage.until_s.unwrap_or(i64::MAX));
         coverage.reasons |= scope.reasons_for(certificate, url);
-        coverage.until_s = Some(until_s);
+        let from_s = self.from_s.min(coverage.from_s.unwrap_or(i64::MAX));
+        (coverage.from_s, coverage.until_s) = (Some(from_s), Some(until_s));
         match coverage.reasons {
-            ALL_REASONS => Ok(Status::Good(until_s)),
+            ALL_REASONS => Ok(Status::Good { from_s, until_s }),
             _ => Err("the list is not the complete one for the certificate"),
         }
     }

@@ -33,10 +33,18 @@ const AGE_MAX_S: i64 = 3_600;
 /// Certificates in a response that may be the responder's.
 const RESPONDERS_MAX: usize = 4;
 
+/// What a CA says about a certificate. `from_s` is when it said so, in seconds since 1970.
 pub(super) enum Status {
-    /// Until then, in seconds since 1970.
-    Good(i64),
-    Revoked,
+    Good { from_s: i64, until_s: i64 },
+    Revoked { from_s: i64 },
+}
+
+impl Status {
+    /// Of a certificate that nobody can revoke.
+    pub const UNCHECKED: Status = Status::Good {
+        from_s: i64::MIN,
+        until_s: i64::MAX,
+    };
 }
 
 /// Which certificate is meant.
@@ -119,10 +127,11 @@ impl Question {
         let mut answers = basic.tbs_response_data.responses.iter();
         let answer = answers.find(|answer| self.has_id(&answer.cert_id));
         let answer = answer.ok_or("the response is about another certificate")?;
+        let from_s = seconds(answer.this_update);
         match answer.cert_status {
-            CertStatus::Revoked(_) => Ok(Status::Revoked),
+            CertStatus::Revoked(_) => Ok(Status::Revoked { from_s }),
             CertStatus::Good(_) => good_until(answer, now_s)
-                .map(Status::Good)
+                .map(|until_s| Status::Good { from_s, until_s })
                 .ok_or("the response is not current"),
             CertStatus::Unknown(_) => Err("the responder does not know the certificate"),
         }
@@ -149,8 +158,11 @@ fn is_trusted(signed: &[u8], certificates: &[Certificate], issuer: &X509Certific
     is_signed_by(signed, issuer) || certificates.take(RESPONDERS_MAX).any(is_appointed_signer)
 }
 
+fn seconds(time: OcspGeneralizedTime) -> i64 {
+    time.0.to_unix_duration().as_secs().cast_signed()
+}
+
 fn good_until(answer: &SingleResponse, now_s: i64) -> Option<i64> {
-    let seconds = |time: OcspGeneralizedTime| time.0.to_unix_duration().as_secs().cast_signed();
     let from_s = seconds(answer.this_update);
     let until_s = answer.next_update.map_or(from_s + AGE_MAX_S, seconds);
     let (from_s, until_s) = (from_s - CLOCKS_DIFFER_MAX_S, until_s + CLOCKS_DIFFER_MAX_S);

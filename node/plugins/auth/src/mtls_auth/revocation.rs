@@ -1,10 +1,11 @@
 //! Whether a certificate of a verified chain is revoked: by the configured lists, then by the OCSP responders and lists
 //! that it names. The calls run in the background, and all requests with one certificate wait for the same ones.
-//! A certificate that was revoked stays so until a server says otherwise.
+//! A certificate that was revoked stays so until its CA says otherwise, in a later list or response.
 
 use super::{
     crl::{Coverage, RevocationList, distribution_points, list_urls},
     der,
+    memory::Memory,
     ocsp::{Question, Status, responders},
 };
 use bytes::Bytes;
@@ -70,7 +71,9 @@ enum Place {
 /// Of all instances.
 pub(super) struct Caches {
     pub statuses: SecretCache<Known>,
-    pub lists: SecretCache<Arc<RevocationList>>,
+    /// The lists that an instance has downloaded within its `cert_cache_ttl`.
+    pub downloads: SecretCache<()>,
+    pub memory: Memory,
 }
 
 #[derive(Clone)]
@@ -91,7 +94,7 @@ enum Finding {
 pub(super) struct Revocation {
     mode: Mode,
     own_lists: Vec<RevocationList>,
-    /// Part of the keys of the caches: what one configuration has found out says nothing for another.
+    /// Part of the keys of the caches: each configuration has its own lists, proxies and times.
     salt: [u8; 16],
     ttl_s: u64,
     ocsp_client: HttpClient,
@@ -175,8 +178,15 @@ impl Revocation {
                 let was_unknown = before
                     .as_ref()
                     .is_some_and(|known| matches!(known.finding, Finding::Unknown(_)));
-                let begin =
-                    || Some(Arc::clone(self).find(key, place, certificate.to_vec(), issuer.to_vec(), before));
+                let begin = || {
+                    Some(Arc::clone(self).find(
+                        key,
+                        place,
+                        certificate.to_vec(),
+                        issuer.to_vec(),
+                        before.is_none(),
+                    ))
+                };
                 let call = self
                     .checks
                     .join("certificate revocation", key, begin)
@@ -203,31 +213,28 @@ impl Revocation {
         place: Place,
         own: Vec<u8>,
         issuer: Vec<u8>,
-        before: Option<Known>,
+        is_new: bool,
     ) -> Known {
-        let is_new = before.is_none();
-        let was_revoked = before.is_some_and(|before| matches!(before.finding, Finding::Revoked));
-        let (status, expires_s) = match der::certificate(&own) {
-            Some(own) if !self.is_revocable(place, &own) => {
+        let (status, expires_s) = match der::certificate(&own).zip(der::certificate(&issuer)) {
+            Some((own, _)) if !self.is_revocable(place, &own) => {
                 if is_new && place == Place::Intermediate && self.mode == Mode::Strict {
                     self.warn_of_unchecked(&own);
                 }
-                (Ok(Status::Good(i64::MAX)), own.validity().not_after.timestamp())
+                (Ok(Status::UNCHECKED), own.validity().not_after.timestamp())
             }
-            Some(own) => (
-                self.status(place, &own, &issuer, was_revoked).await,
+            Some((own, issuer)) => (
+                self.status(place, &own, &issuer).await,
                 own.validity().not_after.timestamp(),
             ),
             None => (Err("it is malformed".to_owned()), 0),
         };
         let mut until_s = now_s() + self.ttl_s;
         let finding = match status {
-            Ok(Status::Good(end_s)) => {
+            Ok(Status::Good { until_s: end_s, .. }) => {
                 until_s = until_s.min(end_s.unsigned_abs());
                 Finding::Good
             }
-            Ok(Status::Revoked) => Finding::Revoked,
-            Err(_) if was_revoked => Finding::Revoked,
+            Ok(Status::Revoked { .. }) => Finding::Revoked,
             Err(reason) => {
                 if self.mode == Mode::Strict {
                     until_s = until_s.min(now_s() + STRICT_RETRY_S);
@@ -235,10 +242,9 @@ impl Revocation {
                 Finding::Unknown(reason)
             }
         };
-        let kept_until_s = match finding {
-            Finding::Revoked => expires_s.unsigned_abs(),
-            _ if place == Place::Intermediate => expires_s.unsigned_abs(),
-            Finding::Good | Finding::Unknown(_) => until_s,
+        let kept_until_s = match place {
+            Place::Intermediate => expires_s.unsigned_abs(),
+            Place::Client | Place::Trusted => until_s,
         };
         let known = Known { finding, until_s };
         self.caches.statuses.put(key, known.clone(), kept_until_s);
@@ -249,49 +255,88 @@ impl Revocation {
         self: &Arc<Self>,
         place: Place,
         own: &X509Certificate<'_>,
-        issuer: &[u8],
-        was_revoked: bool,
+        issuer: &X509Certificate<'_>,
     ) -> Result<Status, String> {
         let mut configured = Err("it names no OCSP responder and no list with HTTP");
         let mut coverage = Coverage::default();
         for list in self.own_lists.iter().filter(|list| list.has_issuer_of(own)) {
             match list.status(own, None, &mut coverage, now()) {
-                Ok(Status::Revoked) => return Ok(Status::Revoked),
+                Ok(revoked @ Status::Revoked { .. }) => return Ok(revoked),
                 status => configured = configured.or(status),
             }
         }
         if place == Place::Trusted {
-            return Ok(Status::Good(i64::MAX));
+            return Ok(Status::UNCHECKED);
         }
-        let servers_max = if self.mode == Mode::Skip { 0 } else { SERVERS_MAX };
+        if self.mode == Mode::Skip {
+            return configured.map_err(str::to_owned);
+        }
         let mut reasons = Vec::new();
-        for url in responders(own).into_iter().take(servers_max) {
-            match self.ask_responder(&url, own, issuer).await {
-                Ok(status) => return Ok(status),
+        let said = self.ask_servers(own, issuer, &mut reasons).await;
+        if said.is_none() && !reasons.is_empty() {
+            warn_of_failure(own, &reasons.join("; "));
+        }
+        let known = said
+            .or_else(|| self.by_held_lists(own, issuer))
+            .or_else(|| self.caches.memory.revocation(own, issuer));
+        match known {
+            Some(status) => Ok(status),
+            None if reasons.is_empty() => configured.map_err(str::to_owned),
+            None => configured.map_err(|_| reasons.join("; ")),
+        }
+    }
+
+    /// The first answer that counts. `reasons` gets those for which others did not.
+    async fn ask_servers(
+        self: &Arc<Self>,
+        own: &X509Certificate<'_>,
+        issuer: &X509Certificate<'_>,
+        reasons: &mut Vec<String>,
+    ) -> Option<Status> {
+        let memory = &self.caches.memory;
+        let weighed = |said| Ok::<_, String>(memory.weigh(own, issuer, said, now())?);
+        let urls: Vec<_> = list_urls(own).into_iter().take(SERVERS_MAX).collect();
+        // No other server clears what a list has revoked.
+        let revokes = |url: &&String| memory.list(url, issuer).is_some_and(|list| list.revokes(own));
+        for url in urls.iter().filter(revokes) {
+            match self.list(url, issuer).await {
+                Ok(list) if !list.revokes(own) => {}
+                Ok(_) => return None,
+                Err(reason) => {
+                    reasons.push(format!("CRL: {reason}"));
+                    return None;
+                }
+            }
+        }
+        for url in responders(own).into_iter().take(SERVERS_MAX) {
+            match self.ask_responder(&url, own, issuer).await.and_then(weighed) {
+                Ok(status) => return Some(status),
                 Err(reason) => reasons.push(format!("OCSP: {reason}")),
             }
         }
         // Anew, because the configured lists may be older than any of these.
         let mut coverage = Coverage::default();
-        for url in list_urls(own).into_iter().take(servers_max) {
-            let list = self.list(url.clone(), issuer).await;
-            match list.and_then(|list| Ok(list.status(own, Some(&url), &mut coverage, now())?)) {
-                Ok(status) => return Ok(status),
+        for url in &urls {
+            let list = self.list(url, issuer).await;
+            let said = list.and_then(|list| Ok(list.status(own, Some(url), &mut coverage, now())?));
+            match said.and_then(weighed) {
+                Ok(status) => return Some(status),
                 Err(reason) => reasons.push(format!("CRL: {reason}")),
             }
         }
-        if reasons.is_empty() {
-            return configured.map_err(str::to_owned);
-        }
-        let (reason, serial) = (reasons.join("; "), own.raw_serial_as_string());
-        tracing::warn!(
-            plugin = "mtls-auth",
-            serial,
-            reason,
-            "revocation of a client certificate cannot be checked"
-        );
-        troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
-        configured.ok().filter(|_| !was_revoked).ok_or(reason)
+        None
+    }
+
+    /// By the lists that were downloaded before. One clears a certificate until its next update, and revokes it beyond.
+    fn by_held_lists(&self, own: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> Option<Status> {
+        let (memory, mut coverage) = (&self.caches.memory, Coverage::default());
+        let urls = list_urls(own).into_iter().take(SERVERS_MAX);
+        let said = urls.filter_map(|url| {
+            let list = memory.list(&url, issuer)?;
+            list.status(own, Some(&url), &mut coverage, now()).ok()
+        });
+        let gravest = said.max_by_key(|status| matches!(status, Status::Revoked { .. }))?;
+        memory.weigh(own, issuer, gravest, now()).ok()
     }
 
     /// Many private roots publish nothing about their intermediate CAs.
@@ -324,30 +369,29 @@ impl Revocation {
         &self,
         url: &str,
         own: &X509Certificate<'_>,
-        issuer: &[u8],
+        issuer: &X509Certificate<'_>,
     ) -> Result<Status, String> {
-        let issuer = der::certificate(issuer).ok_or("the CA is malformed")?;
-        let question = Question::about(own, &issuer).ok_or("its serial number is malformed")?;
+        let question = Question::about(own, issuer).ok_or("its serial number is malformed")?;
         let body = question.to_request().ok_or("the request cannot be encoded")?;
         let request = Request::post(url).header(CONTENT_TYPE, "application/ocsp-request");
         let response = fetch(&self.ocsp_client, request, body.into()).await?;
-        Ok(question.read_response(&response, &issuer, now())?)
+        Ok(question.read_response(&response, issuer, now())?)
     }
 
-    async fn list(self: &Arc<Self>, url: String, issuer: &[u8]) -> Result<Arc<RevocationList>, String> {
-        let key = self
-            .caches
-            .lists
-            .hash_bytes("list", [&self.salt[..], url.as_bytes(), issuer]);
-        if let Some(cached) = self
-            .caches
-            .lists
-            .get(key)
-            .filter(|cached| cached.value.is_current(now()))
-        {
-            return Ok(Arc::clone(&cached.value));
+    async fn list(
+        self: &Arc<Self>,
+        url: &str,
+        issuer: &X509Certificate<'_>,
+    ) -> Result<Arc<RevocationList>, String> {
+        let Caches {
+            downloads, memory, ..
+        } = &*self.caches;
+        let key = downloads.hash_bytes("list", [&self.salt[..], url.as_bytes(), issuer.as_raw()]);
+        let recent = downloads.get(key).and_then(|_| memory.list(url, issuer));
+        if let Some(list) = recent.filter(|list| list.is_current(now())) {
+            return Ok(list);
         }
-        let begin = || Some(Arc::clone(self).download(key, url, issuer.to_vec()));
+        let begin = || Some(Arc::clone(self).download(key, url.to_owned(), issuer.as_raw().to_vec()));
         let call = self
             .downloads
             .join("revocation list", key, begin)
@@ -361,16 +405,27 @@ impl Revocation {
         url: String,
         issuer: Vec<u8>,
     ) -> Result<Arc<RevocationList>, String> {
-        let bytes = fetch(&self.list_client, Request::get(url), Bytes::new()).await?;
+        let bytes = fetch(&self.list_client, Request::get(&url), Bytes::new()).await?;
+        let caches = Arc::clone(&self.caches);
         let parsing = spawn_blocking(move || {
-            RevocationList::downloaded(&bytes, &der::certificate(&issuer).ok_or("the CA is malformed")?)
+            let issuer = der::certificate(&issuer).ok_or("the CA is malformed")?;
+            let list = RevocationList::downloaded(&bytes, &issuer);
+            list.map(|list| caches.memory.add_list(&url, &issuer, list, now()))
         });
-        let list = Arc::new(parsing.await.map_err(|error| error.to_string())??);
-        self.caches
-            .lists
-            .put(key, Arc::clone(&list), now_s() + self.ttl_s);
+        let list = parsing.await.map_err(|error| error.to_string())??;
+        self.caches.downloads.put(key, (), now_s() + self.ttl_s);
         Ok(list)
     }
+}
+
+fn warn_of_failure(own: &X509Certificate<'_>, reason: &str) {
+    tracing::warn!(
+        plugin = "mtls-auth",
+        serial = own.raw_serial_as_string(),
+        reason,
+        "revocation of a client certificate cannot be checked"
+    );
+    troop_telemetry::background::retrying("mtls-auth cannot check revocations", &reason);
 }
 
 fn now() -> i64 {
