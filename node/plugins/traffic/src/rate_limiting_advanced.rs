@@ -85,6 +85,7 @@ fn fields() -> [(&'static str, Field); 7] {
             "counter_key",
             Field::string()
                 .one_of(["consumer.id", "consumer.username", "consumer.custom_id"])
+                .own()
                 .describe("What stands for a consumer in the names of counters; null for its id."),
         ),
         (
