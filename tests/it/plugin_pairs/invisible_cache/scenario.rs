@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use troop_tests::wire::Request;
 
 const PAGES: usize = 4;
-const REQUESTS_PER_PAGE: usize = 10;
+const RANDOM_REQUESTS_PER_PAGE: usize = 9;
 
 const HOSTS: [&str; 5] = [
     "shop.test",
@@ -284,10 +284,17 @@ fn steps(random: &mut StdRng, page: &Page, logins: &[String]) -> Vec<Step> {
     first.credentials.vary(random);
     first.vary(random, page, queries);
     let mut steps = vec![first];
-    while steps.len() < REQUESTS_PER_PAGE {
+    while steps.len() < RANDOM_REQUESTS_PER_PAGE {
         let mut next = pick(random, &steps);
         next.vary(random, page, queries);
         steps.push(next);
     }
+    // By chance alone, two spellings of a query would seldom meet on a page that is stored.
+    let first = steps[0].clone();
+    let others = queries.iter().filter(|query| **query != first.query);
+    steps.extend(others.map(|query| Step {
+        query,
+        ..first.clone()
+    }));
     steps
 }
