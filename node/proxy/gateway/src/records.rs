@@ -1,13 +1,14 @@
 //! Stored records as the data plane reads them: only the fields it uses, typed.
 //!
-//! The schema filled in every field when the record was written, so most fields are required here. Other
-//! fields are ignored.
+//! The schema filled in every field when the record was written, so most fields are required here. A field that was
+//! set to null has its default, unless its type is an `Option`. Other fields are ignored.
 
 use crate::{
     policy::{Backend, Filters, Retry, RouteTimeouts},
     tls::certified_keys::CertifiedKeyError,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::Number;
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
 use troop_balancer::TargetError;
@@ -15,6 +16,21 @@ use troop_expression::ExpressionError;
 use troop_router::{MatchFields, RouteError};
 use troop_schema::Record;
 use uuid::Uuid;
+
+pub(crate) fn read<T: DeserializeOwned>(entity: &str, bytes: &[u8]) -> Result<T, CompileError> {
+    // Few records need a default, and the others are read without a tree of values.
+    Ok(serde_json::from_slice(bytes).or_else(|_| {
+        let mut record = serde_json::from_slice(bytes)?;
+        troop_schema::fill_nulls(entity, &mut record);
+        serde_json::from_value(record)
+    })?)
+}
+
+/// Kong: an integer without bounds may be any whole floating-point number.
+fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    let number = Option::<Number>::deserialize(from)?;
+    Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
+}
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 pub(crate) struct Reference {
@@ -72,6 +88,7 @@ pub(crate) struct RouteRecord {
     pub sources: Option<Vec<EndpointRecord>>,
     #[serde(default)]
     pub destinations: Option<Vec<EndpointRecord>>,
+    #[serde(default, deserialize_with = "saturating")]
     pub regex_priority: Option<i64>,
     pub path_handling: Option<String>,
     /// Seconds of Unix time; may be stored as an integer or a fraction.

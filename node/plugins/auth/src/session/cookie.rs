@@ -27,11 +27,7 @@ pub(super) struct CookieFormat {
 }
 
 impl CookieFormat {
-    pub fn new(
-        config: &Attributes,
-        field: &'static str,
-        name: Option<String>,
-    ) -> Result<Self, Misconfigured> {
+    pub fn new(config: &Attributes, field: &'static str, name: String) -> Result<Self, Misconfigured> {
         let mut attributes = String::new();
         if let Some(domain) = config.cookie_domain.as_deref() {
             attributes += &format!("; Domain={domain}");
@@ -47,7 +43,6 @@ impl CookieFormat {
         if config.cookie_http_only != Some(false) {
             attributes += "; HttpOnly";
         }
-        let name = name.ok_or_else(|| wrong(field, "missing"))?;
         let format = CookieFormat { name, attributes };
         format
             .value("", None)

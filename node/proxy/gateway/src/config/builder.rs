@@ -23,10 +23,9 @@ use crate::{
     },
     records::{
         AuthorityRecord, CertificateRecord, CompileError, KeyRecord, PluginRecord, RouteRecord,
-        ServiceRecord, TargetRecord, UpstreamRecord,
+        ServiceRecord, TargetRecord, UpstreamRecord, read,
     },
 };
-use serde::de::DeserializeOwned;
 use std::{collections::BTreeSet, sync::Arc};
 use troop_plugin_api::Scope;
 use troop_router::Router;
@@ -41,10 +40,6 @@ pub(crate) struct ConfigBuilder {
     /// Certificates and authorities that were written or deleted.
     changed_certificates: BTreeSet<Uuid>,
     streams_changed: bool,
-}
-
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CompileError> {
-    Ok(serde_json::from_slice(bytes)?)
 }
 
 fn may_hold_vault_reference(bytes: &[u8]) -> bool {
@@ -78,18 +73,18 @@ impl ConfigBuilder {
     /// Applies a written record. `false` for an entity that is not part of the configuration.
     pub fn put(&mut self, schema: &str, bytes: &[u8]) -> Result<bool, CompileError> {
         match schema {
-            "certificates" => self.put_certificate(&Arc::new(read(bytes)?))?,
-            "snis" => self.config.certificates.put_sni(read(bytes)?),
-            "ca_certificates" => self.put_authority(read(bytes)?)?,
-            "keys" => self.put_key(&Arc::new(read(bytes)?)),
-            "listeners" => self.config.listeners.put(read(bytes)?),
-            "services" => self.put_service_record(read(bytes)?)?,
+            "certificates" => self.put_certificate(&Arc::new(read(schema, bytes)?))?,
+            "snis" => self.config.certificates.put_sni(read(schema, bytes)?),
+            "ca_certificates" => self.put_authority(read(schema, bytes)?)?,
+            "keys" => self.put_key(&Arc::new(read(schema, bytes)?)),
+            "listeners" => self.config.listeners.put(read(schema, bytes)?),
+            "services" => self.put_service_record(read(schema, bytes)?)?,
             "routes" => self.put_route(bytes)?,
             "plugins" => self.put_plugin(bytes)?,
             "upstreams" => self.put_upstream(bytes)?,
             "targets" => self.put_target(bytes)?,
             "vaults" => {
-                self.config.vaults.put(read(bytes)?);
+                self.config.vaults.put(read(schema, bytes)?);
                 self.vaults_changed = true;
             }
             _ => return Ok(false),
@@ -365,7 +360,7 @@ impl ConfigBuilder {
     }
 
     fn put_route(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: RouteRecord = read(bytes)?;
+        let record: RouteRecord = read("routes", bytes)?;
         let id = record.id;
         let stream = StreamEntry::compile(&record, self.plugin_registry.flavor())?;
         let compiled = RouteEntry::compile(record, self.plugin_registry.flavor())?;
@@ -413,7 +408,7 @@ impl ConfigBuilder {
     }
 
     fn put_plugin(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: PluginRecord = read(bytes)?;
+        let record: PluginRecord = read("plugins", bytes)?;
         let record = Arc::new(record);
         // Also a plugin that cannot be compiled now: the vault that it needs may be created later.
         if may_hold_vault_reference(bytes) {
@@ -485,7 +480,7 @@ impl ConfigBuilder {
     }
 
     fn put_upstream(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: UpstreamRecord = read(bytes)?;
+        let record: UpstreamRecord = read("upstreams", bytes)?;
         if let Some(old) = self.config.upstream_records.get(&record.id)
             && old.name != record.name
         {
@@ -515,7 +510,7 @@ impl ConfigBuilder {
     }
 
     fn put_target(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: TargetRecord = read(bytes)?;
+        let record: TargetRecord = read("targets", bytes)?;
         let entry = TargetEntry::compile(&record)?;
         self.remove_target(record.id);
         let upstream = record.upstream.id;

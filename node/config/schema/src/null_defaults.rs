@@ -1,0 +1,47 @@
+//! Gives stored fields that are null their defaults.
+//!
+//! Kong: a field that is not required accepts null, also if it has a default, and is stored and shown as null. So the
+//! default is applied when a record is read for use, which also covers records that are stored already.
+
+use crate::{
+    entities,
+    field::{Field, Kind, Shape},
+};
+use serde_json::Value;
+use std::{collections::BTreeMap, sync::LazyLock};
+use troop_expression::Flavor;
+
+/// Replaces each null in a record of a built-in entity, at any depth, if its field has a default. The `config` of a
+/// plugin stays as it is, because its plugin reads it.
+pub fn fill_nulls(entity: &str, record: &mut Value) {
+    // This flavor has all fields of routes.
+    static SHAPES: LazyLock<BTreeMap<&str, Shape>> = LazyLock::new(|| {
+        let tables = entities::all(&BTreeMap::new(), Flavor::Expressions);
+        tables
+            .iter()
+            .map(|table| (table.name(), table.shape().clone()))
+            .collect()
+    });
+    if let Some(shape) = SHAPES.get(entity) {
+        fill_record(shape, record);
+    }
+}
+
+fn fill_record(shape: &Shape, record: &mut Value) {
+    for (name, field) in shape.fields() {
+        if let Some(value) = record.get_mut(name) {
+            fill_value(field, value);
+        }
+    }
+}
+
+fn fill_value(field: &Field, value: &mut Value) {
+    match (field.kind(), value) {
+        (_, value @ Value::Null) => *value = field.declared_default().cloned().unwrap_or_default(),
+        (Kind::Record(shape), record) => fill_record(shape, record),
+        (Kind::Array(element) | Kind::Set(element), Value::Array(list)) => {
+            list.iter_mut().for_each(|value| fill_value(element, value));
+        }
+        _ => {}
+    }
+}

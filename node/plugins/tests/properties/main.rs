@@ -1,0 +1,8 @@
+//! Properties of the gateway with the bundled plugins, over generated configurations and sequences of changes.
+//!
+//! Everything runs in this process. The gateways reach only servers of the test, also for DNS.
+
+mod accepted;
+mod node;
+mod rounds;
+mod values;
