@@ -68,7 +68,7 @@ metrics! {
     PROPAGATION_SECONDS: Histogram = "troop_propagation_seconds";
     /// Time to compile one batch of configuration changes, or the whole configuration at the start.
     CONFIG_BUILD_SECONDS: Histogram = "troop_config_build_seconds";
-    /// Stored entities that the gateway could not compile. The previous version of such an entity stays in use.
+    /// Stored entities that the gateway could not compile. `troop status` names them.
     RECORDS_SKIPPED_TOTAL: Counter = "troop_records_skipped_total";
     /// Addresses of Kubernetes Services that this node has, counted once for each port.
     ENDPOINTS: Gauge = "troop_endpoints";

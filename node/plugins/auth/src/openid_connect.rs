@@ -82,6 +82,10 @@ impl CertificateRequests {
 }
 
 impl CertificateSource for CertificateRequests {
+    fn needs_instance(&self) -> bool {
+        true
+    }
+
     fn asks_clients(&self) -> bool {
         self.0.load().iter().any(|engine| engine.strong_count() > 0)
     }

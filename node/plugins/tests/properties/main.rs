@@ -3,6 +3,8 @@
 //! Everything runs in this process. The gateways reach only servers of the test, also for DNS.
 
 mod accepted;
+mod changes;
+mod following;
 mod node;
 mod rounds;
 mod values;

@@ -7,6 +7,7 @@
 mod builder;
 pub(crate) mod causes;
 mod certificate_requests;
+pub(crate) mod certificate_sources;
 mod certificates;
 pub(crate) mod changes;
 pub(crate) mod compile;

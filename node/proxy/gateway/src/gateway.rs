@@ -12,6 +12,7 @@ use crate::{
         upstream::UpstreamStatus,
     },
     config::{
+        certificate_sources::CertificateSources,
         load_guard::LoadGuard,
         metrics::ConfigMetrics,
         plugin_set::Plugins,
@@ -520,11 +521,7 @@ fn client_tls(
     if !is_needed && !options.listener_bounds.allows_any() {
         return Ok(None);
     }
-    let own = plugins.own();
-    let sources: Vec<_> = own
-        .iter()
-        .filter_map(|plugin| plugin.certificate_source())
-        .collect();
+    let sources = CertificateSources::of(&plugins.own());
     let acceptors = |tls: &TlsOptions| TlsAcceptors::new(tls, &config_watcher.config, &sources).map(Some);
     match acceptors(&options.tls) {
         // No port of the settings uses these files, and there may never be a listener that does.

@@ -147,6 +147,32 @@ pub(crate) struct PluginRecord {
     pub consumer_group: Option<Reference>,
     pub ordering: Option<Arc<OrderingRecord>>,
     pub tags: Option<Vec<String>>,
+    #[serde(skip)]
+    pub is_unreadable: bool,
+}
+
+impl PluginRecord {
+    /// Says where an instance applies whose record cannot be read as a whole. A limit that cannot be read is none.
+    pub fn unreadable(id: Uuid, bytes: &[u8]) -> Self {
+        let record: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let reference = |field: &str| Reference::deserialize(&record[field]).ok();
+        let all_protocols = || vec!["http".to_owned(), "tcp".to_owned()];
+        PluginRecord {
+            id,
+            name: record["name"].as_str().unwrap_or("without a name").to_owned(),
+            instance_name: None,
+            enabled: record["enabled"] != false,
+            config: None,
+            protocols: Some(Vec::deserialize(&record["protocols"]).unwrap_or_else(|_| all_protocols())),
+            route: reference("route"),
+            service: reference("service"),
+            consumer: reference("consumer"),
+            consumer_group: reference("consumer_group"),
+            ordering: None,
+            tags: None,
+            is_unreadable: true,
+        }
+    }
 }
 
 /// The plugins that an instance runs before and after.
@@ -349,7 +375,7 @@ pub(crate) enum CompileError {
     Expression(#[from] ExpressionError),
     #[error(transparent)]
     Target(#[from] TargetError),
-    /// Unlike after the other errors, the record took the place of its previous version. The log has the reason.
+    /// The record was read, and the configuration has the reason why it cannot be used.
     #[error("the record cannot be used on this node")]
     Unusable,
     #[error(transparent)]

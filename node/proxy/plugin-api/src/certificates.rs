@@ -28,6 +28,12 @@ impl CertificateRequest {
 
 /// Called during handshakes, so it must not block.
 pub trait CertificateSource: Send + Sync {
+    /// Whether the source counts only while the served configuration has a usable instance of its plugin. That is
+    /// right for a source that instances fill, since it is empty on a node that has started without them.
+    fn needs_instance(&self) -> bool {
+        false
+    }
+
     /// The certificate for a server name that has none in the configuration.
     fn certificate(&self, _name: &str) -> Option<Arc<CertifiedKey>> {
         None

@@ -285,6 +285,10 @@ fn challenge_certificate(name: &str, authorization: &str) -> Option<Arc<Certifie
 }
 
 impl CertificateSource for Known {
+    fn needs_instance(&self) -> bool {
+        true
+    }
+
     fn certificate(&self, name: &str) -> Option<Arc<CertifiedKey>> {
         if let Some(found) = self.certificates.load().get(name) {
             return Some(Arc::clone(&found.key));

@@ -22,8 +22,8 @@ use crate::{
         vaults::{Vaults, is_reference},
     },
     records::{
-        AuthorityRecord, CertificateRecord, CompileError, KeyRecord, PluginRecord, RouteRecord,
-        ServiceRecord, TargetRecord, UpstreamRecord, read,
+        AuthorityRecord, CONFIG_ENTITIES, CertificateRecord, CompileError, KeyRecord, PluginRecord,
+        RouteRecord, ServiceRecord, TargetRecord, UpstreamRecord, read,
     },
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -61,17 +61,48 @@ impl ConfigBuilder {
         }
     }
 
-    /// Says why the previous version of a record stays in use. `None` ends that.
-    pub fn set_outdated(&mut self, id: Uuid, problem: Option<&str>) {
-        self.config.unusable.set("outdated", id, problem);
-    }
-
     pub fn vaults(&self) -> &Vaults {
         &self.config.vaults
     }
 
-    /// Applies a written record. `false` for an entity that is not part of the configuration.
-    pub fn put(&mut self, schema: &str, bytes: &[u8]) -> Result<bool, CompileError> {
+    /// Applies a record that was written, or with `None` deleted. One that cannot be compiled also replaces its previous
+    /// version, which a node that starts now would not have either. The configuration then keeps the reason.
+    pub fn apply(&mut self, schema: &str, id: Uuid, written: Option<&[u8]>) -> Result<(), CompileError> {
+        let Some(schema) = CONFIG_ENTITIES.into_iter().find(|own| *own == schema) else {
+            return Ok(());
+        };
+        self.config.unusable.set(schema, id, None);
+        let Some(bytes) = written else {
+            self.remove(schema, id);
+            return Ok(());
+        };
+        self.put(schema, bytes).inspect_err(|error| {
+            if !matches!(error, CompileError::Unusable) {
+                self.put_unreadable(schema, id, bytes, error);
+            }
+        })
+    }
+
+    /// A plugin and a certificate stay, and fail what depends on them. Any other entity is left out.
+    fn put_unreadable(&mut self, schema: &'static str, id: Uuid, bytes: &[u8], error: &CompileError) {
+        self.remove(schema, id);
+        if schema == "plugins" {
+            // The reason of the error may quote a secret.
+            let record = PluginRecord::unreadable(id, bytes);
+            return self.set_plugin_instance(id, self.plugin_registry.compile(&record, &self.config.vaults));
+        }
+        let problem = if schema == "certificates" {
+            self.config.certificates.put_unusable(id);
+            format!(
+                "certificate {id} fails handshakes for its names, and requests that need it: the record cannot be read"
+            )
+        } else {
+            format!("{schema}/{id} is not served: {error}")
+        };
+        self.config.unusable.set(schema, id, Some(&problem));
+    }
+
+    fn put(&mut self, schema: &str, bytes: &[u8]) -> Result<(), CompileError> {
         match schema {
             "certificates" => self.put_certificate(&Arc::new(read(schema, bytes)?))?,
             "snis" => self.config.certificates.put_sni(read(schema, bytes)?),
@@ -87,18 +118,16 @@ impl ConfigBuilder {
                 self.config.vaults.put(read(schema, bytes)?);
                 self.vaults_changed = true;
             }
-            _ => return Ok(false),
+            _ => {}
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Applies a deleted record. `false` for an entity that is not part of the configuration.
-    pub fn remove(&mut self, schema: &str, id: Uuid) -> bool {
+    fn remove(&mut self, schema: &str, id: Uuid) {
         match schema {
             "certificates" => {
                 self.config.certificates.remove(id);
                 self.config.vaults.assign("certificates", id);
-                self.config.unusable.set("certificates", id, None);
                 self.changed_certificates.insert(id);
             }
             "ca_certificates" => {
@@ -108,13 +137,12 @@ impl ConfigBuilder {
             "keys" => {
                 self.config.keys.remove(&id);
                 self.config.vaults.assign("keys", id);
-                self.config.unusable.set("keys", id, None);
             }
             "snis" => self.config.certificates.remove_sni(id),
             "listeners" => self.config.listeners.remove(id),
             "services" => {
                 self.config.tls_services.remove(&id);
-                self.remove_service(id);
+                self.replace_service(id, None);
             }
             "routes" => self.remove_route(id),
             "plugins" => {
@@ -128,9 +156,8 @@ impl ConfigBuilder {
                 self.config.vaults.remove(id);
                 self.vaults_changed = true;
             }
-            _ => return false,
+            _ => {}
         }
-        true
     }
 
     /// The new configuration, and the upstreams that were rebuilt.
@@ -202,16 +229,25 @@ impl ConfigBuilder {
         Ok(self.config.upstream_tls.put_authority(&record)?)
     }
 
-    fn put_service_record(&mut self, record: ServiceRecord) -> Result<(), CompileError> {
-        let tls_key = UpstreamTlsKey::of(&record, &self.plugin_registry.verification);
-        let service = self.compile_service(&record, &tls_key)?;
+    fn put_service_record(&mut self, record: Arc<ServiceRecord>) -> Result<(), CompileError> {
+        let (id, tls_key) = (
+            record.id,
+            UpstreamTlsKey::of(&record, &self.plugin_registry.verification),
+        );
+        let service = self.compile_service(&record, &tls_key);
+        // Also a service that cannot be compiled now: the certificate that it needs may change later.
         if tls_key.is_custom() {
-            self.config.tls_services.insert(record.id, Arc::new(record));
+            self.config.tls_services.insert(id, record);
         } else {
-            self.config.tls_services.remove(&record.id);
+            self.config.tls_services.remove(&id);
         }
-        self.put_service(service);
-        Ok(())
+        let problem = service
+            .as_ref()
+            .err()
+            .map(|error| format!("services/{id} is not served: {error}"));
+        self.config.unusable.set("services", id, problem.as_deref());
+        self.replace_service(id, service.ok().map(Arc::new));
+        problem.map_or(Ok(()), |_| Err(CompileError::Unusable))
     }
 
     fn compile_service(
@@ -235,24 +271,15 @@ impl ConfigBuilder {
         Ok(service)
     }
 
-    /// Rebuilds what uses changed certificates or authorities. What cannot be rebuilt stays as it was.
+    /// Rebuilds what uses changed certificates or authorities.
     fn rebuild_tls(&mut self) {
         let changed = std::mem::take(&mut self.changed_certificates);
         self.config.upstream_tls.invalidate(&changed);
         for record in self.config.tls_services.clone().values() {
             let tls_key = UpstreamTlsKey::of(record, &self.plugin_registry.verification);
-            if !tls_key.uses_any_of(&changed) {
-                continue;
-            }
-            match self.compile_service(record, &tls_key) {
-                Ok(service) => {
-                    self.set_outdated(record.id, None);
-                    self.put_service(service);
-                }
-                Err(error) => {
-                    let problem = format!("service {} keeps its previous TLS settings: {error}", record.id);
-                    self.set_outdated(record.id, Some(&problem));
-                }
+            if tls_key.uses_any_of(&changed) {
+                // A problem is noted and logged there.
+                let _ = self.put_service_record(Arc::clone(record));
             }
         }
         let uses_changed = |record: &UpstreamRecord| {
@@ -308,14 +335,6 @@ impl ConfigBuilder {
                 .unusable
                 .set("ca_certificates", id, problem.as_deref());
         }
-    }
-
-    fn put_service(&mut self, service: Service) {
-        self.replace_service(service.id, Some(Arc::new(service)));
-    }
-
-    fn remove_service(&mut self, id: Uuid) {
-        self.replace_service(id, None);
     }
 
     /// Rebuilds the routes that use it, by its id, its old name or its new one.

@@ -51,6 +51,10 @@ impl Certificates {
         result
     }
 
+    pub fn put_unusable(&mut self, id: Uuid) {
+        self.keys.insert(id, Arc::new(CertifiedKeys::UNUSABLE));
+    }
+
     pub fn remove(&mut self, id: Uuid) {
         self.keys.remove(&id);
         self.vault_dependents.remove(&id);

@@ -146,13 +146,9 @@ fn apply(builder: &mut ConfigBuilder, event: &EventBody) -> Result<(), String> {
         return Ok(());
     };
     let id = Uuid::from_slice(id).unwrap_or_default();
-    let Some(json) = entity else {
-        builder.remove(schema, id);
-        return Ok(());
-    };
-    match builder.put(schema, json) {
+    match builder.apply(schema, id, entity.as_deref()) {
         // The configuration keeps the reason of the latter.
-        Ok(_) | Err(CompileError::Unusable) => Ok(()),
+        Ok(()) | Err(CompileError::Unusable) => Ok(()),
         Err(error) => Err(format!("{schema}/{id} cannot be compiled: {error}")),
     }
 }

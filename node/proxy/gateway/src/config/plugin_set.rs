@@ -1,7 +1,7 @@
 //! The plugins that can be configured, and the schemas with them, as one immutable value. When code in the
 //! store changes, each node compiles it before it serves the revision, and replaces the value as a whole.
-//! Code that a node cannot compile is reported. Its former version continues to run there, and cannot be
-//! configured.
+//! Code that a node cannot compile is reported. Its instances fail their requests there, as they would after a
+//! restart, and it cannot be configured.
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -47,7 +47,7 @@ pub(crate) struct PluginSet {
 struct StoredPlugin {
     revision: Revision,
     name: String,
-    /// The last version that could be compiled.
+    /// `None` if the code cannot be compiled.
     plugin: Option<Arc<dyn Plugin>>,
     /// Why the code of this revision cannot be used.
     error: Option<String>,
@@ -246,9 +246,7 @@ impl Plugins {
             };
             let bytes = bytes.to_vec();
             let plugin = self.compiled(&current, &StoredCode { id, revision, bytes });
-            if plugin.error.is_none() || self.replaceable.contains(&plugin.name.as_str()) {
-                changed.push(plugin.name.clone());
-            }
+            changed.push(plugin.name.clone());
             stored.insert(id, plugin);
         }
         self.set(stored, code_at, changed)
@@ -299,9 +297,9 @@ impl Plugins {
                     plugin = name,
                     revision = %code.revision,
                     error,
-                    "plugin from the cluster cannot be compiled on this node; its former version stays in use"
+                    "plugin from the cluster cannot be compiled on this node"
                 );
-                (known.and_then(|known| known.plugin.clone()), Some(error))
+                (None, Some(error))
             }
         };
         Arc::new(StoredPlugin {
@@ -370,7 +368,6 @@ impl PluginSet {
     }
 
     fn configurable(&self) -> impl Iterator<Item = &Arc<dyn Plugin>> {
-        let usable = self.stored.values().filter(|stored| stored.error.is_none());
-        usable.filter_map(|stored| stored.plugin.as_ref())
+        self.stored.values().filter_map(|stored| stored.plugin.as_ref())
     }
 }

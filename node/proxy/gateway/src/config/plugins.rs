@@ -286,6 +286,9 @@ impl PluginRegistry {
         scope: Scope,
         vaults: &Vaults,
     ) -> Result<Arc<dyn Handler>, String> {
+        if record.is_unreadable {
+            return Err("its record cannot be read".to_owned());
+        }
         let egress = match record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG) {
             false => Egress::Any,
             true if schema.is_described() => Egress::ExternalOnly,
@@ -467,6 +470,11 @@ impl PluginInstances {
 
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
+    }
+
+    pub fn has_usable(&self, plugin: Position) -> bool {
+        let scopes = self.by_position.get(&plugin);
+        scopes.is_some_and(|scopes| scopes.values().any(|instance| instance.unusable.is_none()))
     }
 
     /// One that an `ordering` has moved does not: it may guard the authentication, which envelopes pass too.

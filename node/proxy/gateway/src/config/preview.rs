@@ -28,9 +28,10 @@ pub(crate) fn routers(
     let mut builder = ConfigBuilder::new(config.clone(), plugin_registry);
     for Change { entity, id, after } in changes {
         let put = match (entity.as_str(), after) {
-            ("routes" | "services", None) => Ok(builder.remove(entity, *id)),
-            ("routes", Some(route)) => builder.put(entity, route),
-            ("services", Some(service)) => without_tls(service).and_then(|own| builder.put(entity, &own)),
+            ("services", Some(service)) => {
+                without_tls(service).and_then(|own| builder.apply(entity, *id, Some(&own)))
+            }
+            ("routes" | "services", _) => builder.apply(entity, *id, after.as_deref()),
             _ => continue,
         };
         put.map_err(|error| format!("{entity}/{id}: {error}"))?;

@@ -1,6 +1,6 @@
-//! Plugin instances, certificates and keys that this node cannot use, most often for a missing secret.
+//! Entities that this node cannot use, most often for a missing secret.
 //!
-//! They stay in the configuration and fail what depends on them. Left out, a plugin would let everybody pass and a
+//! Plugin instances and certificates stay in the configuration and fail what depends on them. Left out, a plugin would let everybody pass and a
 //! certificate would give way to another; an earlier version would last only until the next restart.
 
 use crate::{config::vaults::Unresolved, records::PluginRecord};

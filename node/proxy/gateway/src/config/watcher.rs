@@ -2,7 +2,7 @@
 //!
 //! Order: clear changed entries from the lookup cache, swap the configuration, then announce the revision as
 //! served. Every request that starts after that uses it. A record that cannot be compiled is logged and
-//! counted. Its previous version stays in use, but a plugin or certificate fails what depends on it.
+//! counted, and replaces its previous version all the same. A plugin or certificate then fails what depends on it.
 
 mod serving;
 
@@ -25,7 +25,7 @@ use crate::{
         rollout::{Attempt, RolloutContext},
     },
     lookup::{cache::LookupCache, record_writer::addressee},
-    records::{CONFIG_ENTITIES, CompileError, Reference},
+    records::CONFIG_ENTITIES,
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -168,11 +168,13 @@ impl ConfigWatcher {
             );
             for schema in CONFIG_ENTITIES {
                 for row in scan_all(view, &Key::record(schema, &[]), SCAN_ROWS) {
-                    let bytes = row?.1.value;
-                    if schema != "vaults" && may_need_a_read(&bytes) {
-                        with_secrets.push((schema, bytes));
+                    let (key, row) = row?;
+                    let id = key.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
+                    let id = id.unwrap_or_default();
+                    if schema != "vaults" && may_need_a_read(&row.value) {
+                        with_secrets.push((schema, id, row.value));
                     } else {
-                        self.put(&mut builder, schema, &bytes);
+                        self.apply_record(&mut builder, schema, id, Some(&row.value));
                     }
                 }
             }
@@ -183,11 +185,13 @@ impl ConfigWatcher {
             self.plugins.publish(&plugins);
             return Ok(revision);
         };
-        let reads =
-            FirstReads::of_records(builder.vaults(), with_secrets.iter().map(|(_, bytes)| &bytes[..]));
+        let reads = FirstReads::of_records(
+            builder.vaults(),
+            with_secrets.iter().map(|(.., bytes)| &bytes[..]),
+        );
         Handle::current().block_on(reads.wait());
-        for (schema, bytes) in &with_secrets {
-            self.put(&mut builder, schema, bytes);
+        for (schema, id, bytes) in &with_secrets {
+            self.apply_record(&mut builder, schema, *id, Some(bytes));
         }
         self.lookup_cache.invalidate_all();
         self.publish(builder, revision);
@@ -508,26 +512,17 @@ impl ConfigWatcher {
             ConfigBuilder::new(config, self.plugin_registry.load_full())
         });
         let id = Uuid::from_slice(id).unwrap_or_default();
-        builder.set_outdated(id, None);
-        builder.noting(schema, id, event.revision, |builder| match (operation, entity) {
-            (Operation::Create | Operation::Update, Some(bytes)) => self.put(builder, schema, bytes),
-            _ => _ = builder.remove(schema, id),
+        let written = entity
+            .as_deref()
+            .filter(|_| matches!(operation, Operation::Create | Operation::Update));
+        builder.noting(schema, id, event.revision, |builder| {
+            self.apply_record(builder, schema, id, written)
         });
     }
 
-    fn put(&self, builder: &mut ConfigBuilder, schema: &str, bytes: &[u8]) {
-        if let Err(error) = builder.put(schema, bytes) {
+    fn apply_record(&self, builder: &mut ConfigBuilder, schema: &str, id: Uuid, written: Option<&[u8]>) {
+        if builder.apply(schema, id, written).is_err() {
             self.records_skipped.fetch_add(1, Relaxed);
-            if matches!(error, CompileError::Unusable) {
-                return;
-            }
-            let record = serde_json::from_slice::<Reference>(bytes);
-            if let Ok(Reference { id }) = &record {
-                let problem = format!("the latest version of {schema}/{id} is not served: {error}");
-                builder.set_outdated(*id, Some(&problem));
-            }
-            let id = record.ok().map(|record| tracing::field::display(record.id));
-            tracing::error!(schema, id, %error, "record cannot be compiled; keeping its previous version");
         }
     }
 

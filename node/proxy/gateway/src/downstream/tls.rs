@@ -12,7 +12,7 @@ mod openssl_names;
 mod parameters;
 
 use crate::{
-    config::CompiledConfig,
+    config::{CompiledConfig, certificate_sources::CertificateSources},
     downstream::{
         client_hello,
         tls::{
@@ -35,7 +35,7 @@ use rustls::{
 };
 use std::{fmt, io, sync::Arc};
 use tokio_rustls::server::TlsStream;
-use troop_plugin_api::{CertificateSource, HandshakeOptions};
+use troop_plugin_api::HandshakeOptions;
 use troop_runtime::Socket;
 
 /// ALPN names.
@@ -53,7 +53,7 @@ pub(crate) struct TlsAcceptor {
     asking: AcceptorPair,
     /// What `asking` is made of.
     asking_parameters: Arc<TlsParameters>,
-    sources: Arc<[Arc<dyn CertificateSource>]>,
+    sources: CertificateSources,
     resolver: Arc<SniResolver>,
     /// `None` on the ports of the settings.
     listener: Option<Arc<ListenerTls>>,
@@ -79,7 +79,7 @@ impl TlsAcceptors {
     pub fn new(
         options: &TlsOptions,
         config_store: &Arc<ArcSwap<CompiledConfig>>,
-        sources: &[Arc<dyn CertificateSource>],
+        sources: &CertificateSources,
     ) -> Result<Arc<Self>, CertificateError> {
         let parameters = TlsParameters::new(options)?;
         let own_certificates = OwnCertificates::read(&options.certificates, &parameters.provider)?;
@@ -88,7 +88,7 @@ impl TlsAcceptors {
         let resolver = Arc::new(SniResolver {
             config: Arc::clone(config_store),
             default: Arc::clone(&own_certificates),
-            sources: sources.to_vec(),
+            sources: sources.clone(),
             with_sni: true,
         });
         let config = |with_sni, asks| -> Result<ServerConfig, CertificateError> {
@@ -109,7 +109,6 @@ impl TlsAcceptors {
         };
         let plain = (config(true, false)?, config(false, false)?);
         let asking = (config(true, true)?, config(false, true)?);
-        let sources: Arc<[_]> = sources.into();
         let with_protocols = |protocols: &[&[u8]]| {
             let acceptor = |config: &ServerConfig| {
                 let mut config = config.clone();
@@ -124,7 +123,7 @@ impl TlsAcceptors {
                 plain: pair(&plain),
                 asking: pair(&asking),
                 asking_parameters: Arc::clone(&asking_parameters),
-                sources: Arc::clone(&sources),
+                sources: sources.clone(),
                 resolver: Arc::clone(&resolver),
                 listener: None,
             }
@@ -135,7 +134,7 @@ impl TlsAcceptors {
             http1_only: with_protocols(&[HTTP_11, ACME]),
             // No plugin for streams wants to see a certificate.
             any_protocol: TlsAcceptor {
-                sources: Arc::new([]),
+                sources: CertificateSources::default(),
                 ..with_protocols(&[])
             },
         }))
@@ -177,7 +176,7 @@ impl TlsAcceptor {
             return Err(io::Error::other("refused by a plugin"));
         };
         let mixed_case = sni.filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase()));
-        let asks = options.asks_client || self.sources.iter().any(|source| source.asks_clients());
+        let asks = options.asks_client || self.is_asked_by_a_source(connection);
         let pair = if asks { &self.asking } else { &self.plain };
         let acceptor = if mixed_case.is_some() {
             &pair.without_sni
@@ -212,6 +211,14 @@ impl TlsAcceptor {
             sni: mixed_case.or_else(|| session.server_name().map(str::to_owned)),
         };
         Ok((stream, info))
+    }
+
+    fn is_asked_by_a_source(&self, connection: u64) -> bool {
+        let config = self.resolver.config.load();
+        let mut sources = self
+            .sources
+            .in_use(config.share_of(connection).unwrap_or(&config));
+        sources.any(|source| source.asks_clients())
     }
 
     /// The settings with the certificates of a roll-out, if the connection with this number is in its share.
@@ -318,7 +325,7 @@ impl fmt::Debug for SingleCertificate {
 struct SniResolver {
     config: Arc<ArcSwap<CompiledConfig>>,
     default: Arc<OwnCertificates>,
-    sources: Vec<Arc<dyn CertificateSource>>,
+    sources: CertificateSources,
     with_sni: bool,
 }
 
@@ -328,12 +335,17 @@ impl ResolvesServerCert for SniResolver {
         let name = hello.server_name().filter(|_| self.with_sni);
         let mut protocols = hello.alpn().into_iter().flatten();
         if protocols.any(|protocol| protocol == ACME) {
-            return self.sources.iter().find_map(|source| source.challenge(name?));
+            // The CA's connection need not be among those that get the change of a roll-out.
+            let mut sources = self.sources.in_use(config.pending().unwrap_or(&config));
+            return sources.find_map(|source| source.challenge(name?));
         }
         if let Some(certified_keys) = config.certificates.find(name) {
             return certified_keys.key_for(hello.signature_schemes()).cloned();
         }
-        let found = self.sources.iter().find_map(|source| source.certificate(name?));
+        let found = self
+            .sources
+            .in_use(&config)
+            .find_map(|source| source.certificate(name?));
         found.or_else(|| self.default.key_for(hello.signature_schemes()))
     }
 }

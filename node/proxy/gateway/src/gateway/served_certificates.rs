@@ -1,20 +1,24 @@
 //! When the certificates expire that clients get for a name: those of the configuration and those of plugins.
 
-use crate::{gateway::GatewayStatus, tls::certified_keys::ServedCertificate};
+use crate::{
+    config::certificate_sources::CertificateSources, gateway::GatewayStatus,
+    tls::certified_keys::ServedCertificate,
+};
 use std::{cmp::Reverse, collections::BTreeMap};
 
 impl GatewayStatus {
     /// One for each name. That of the configuration takes precedence, as in handshakes.
     pub fn certificates(&self) -> Vec<ServedCertificate> {
-        let plugins = self.plugins().own();
-        let sources = plugins.iter().filter_map(|plugin| plugin.certificate_source());
-        let of_plugins = sources.flat_map(|source| source.validities());
+        let (config, sources) = (
+            self.config_watcher.config.load(),
+            CertificateSources::of(&self.plugins().own()),
+        );
+        let of_plugins = sources.in_use(&config).flat_map(|source| source.validities());
         let of_plugins = of_plugins.map(|(name, validity_s)| ServedCertificate {
             name,
             validity_s,
             is_renewed: true,
         });
-        let config = self.config_watcher.config.load();
         let configured = config.certificates.validities();
         let configured = configured.map(|(name, validity_s)| ServedCertificate {
             name: name.to_owned(),

@@ -112,14 +112,14 @@ async fn new_code_is_served_at_its_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn code_that_cannot_be_compiled_leaves_the_former_version_in_use() {
+async fn code_that_cannot_be_compiled_fails_the_requests_of_its_instances() {
     let gateway = start().await;
     gateway.route("/x", None, json!({})).await;
     upload(&gateway, "answer", "one").await;
     gateway.insert("plugins", json!({"name": "answer"})).await;
     upload(&gateway, "answer", "broken").await;
     upload(&gateway, "cors", "reserved").await;
-    assert_eq!(answer(&gateway).await, "one");
+    assert_eq!(get(gateway.address(), "/x", "").await.status, 500);
     let status = gateway.gateway.status();
     let errors = status.plugins().errors();
     assert_eq!(errors["answer"], "code:1: broken");

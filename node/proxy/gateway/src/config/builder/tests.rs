@@ -22,6 +22,14 @@ fn route(id: u128, path: &str, service: Option<u128>) -> Value {
     })
 }
 
+pub(super) fn write(builder: &mut ConfigBuilder, schema: &str, record: &Value) -> Result<(), CompileError> {
+    let id = record["id"]
+        .as_str()
+        .and_then(|id| id.parse().ok())
+        .expect("an id");
+    builder.apply(schema, id, Some(record.to_string().as_bytes()))
+}
+
 /// Drops all background tasks.
 pub(super) struct NoTasks;
 
@@ -63,17 +71,15 @@ impl TestConfig {
     }
 
     fn put(&mut self, schema: &str, record: Value) {
-        self.change(|builder| {
-            assert!(
-                builder
-                    .put(schema, record.to_string().as_bytes())
-                    .expect("a record")
-            );
-        });
+        self.change(|builder| write(builder, schema, &record).expect("a record"));
     }
 
     fn remove(&mut self, schema: &str, id: u128) {
-        self.change(|builder| assert!(builder.remove(schema, Uuid::from_u128(id))));
+        self.change(|builder| {
+            builder
+                .apply(schema, Uuid::from_u128(id), None)
+                .expect("a deletion")
+        });
     }
 
     /// The host of the service that a path is routed to.
@@ -199,7 +205,7 @@ async fn an_upstream_has_the_backends_of_its_targets() {
 }
 
 #[tokio::test]
-async fn an_invalid_record_leaves_the_configuration_unchanged() {
+async fn an_invalid_record_replaces_its_previous_version_and_is_named() {
     let mut config = TestConfig::new();
     config.put("services", service(9, "one", true));
     config.put("routes", route(1, "/x", Some(9)));
@@ -212,13 +218,11 @@ async fn an_invalid_record_leaves_the_configuration_unchanged() {
                 json!({"id": Uuid::from_u128(2), "name": "unheard-of", "enabled": true}),
             ),
         ] {
-            assert!(
-                builder.put(schema, bad.to_string().as_bytes()).is_err(),
-                "{schema}"
-            );
+            assert!(write(builder, schema, &bad).is_err(), "{schema}");
         }
     });
-    assert_eq!(config.host_of_path("/x").as_deref(), Some("one"));
+    assert_eq!(config.host_of_path("/x"), None);
+    assert_eq!(config.compiled.unusable.warnings().len(), 3);
 }
 
 /// The shortest time in which one of many routes was added, as other work runs on the machine.
@@ -242,9 +246,7 @@ async fn the_cost_of_adding_a_route_does_not_grow_with_the_configuration() {
             let mut record = route(id + 100, "/x", Some(9));
             record["hosts"] = json!([format!("h{}.test", id / 10)]);
             record["paths"] = json!([format!("/p{id}")]);
-            builder
-                .put("routes", record.to_string().as_bytes())
-                .expect("a route");
+            write(builder, "routes", &record).expect("a route");
         }
     });
     for id in 0..100 {

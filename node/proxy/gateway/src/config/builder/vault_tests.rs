@@ -1,7 +1,7 @@
 //! Vault references are resolved when a configuration is compiled, and again when a vault changes.
 
 use super::*;
-use crate::config::builder::tests::NoTasks;
+use crate::config::builder::tests::{NoTasks, write};
 use serde_json::{Value, json};
 use std::sync::Mutex;
 use tokio::runtime::Handle;
@@ -76,7 +76,7 @@ impl TestConfig {
 
     fn put(&mut self, schema: &str, record: &Value) -> bool {
         let mut builder = ConfigBuilder::new(self.compiled.clone(), Arc::clone(&self.plugin_registry));
-        let put = builder.put(schema, record.to_string().as_bytes()).is_ok();
+        let put = write(&mut builder, schema, record).is_ok();
         self.compiled = builder.finish(Revision::new(1), &self.resolver).0;
         put
     }
