@@ -2,7 +2,6 @@
 //! without a look at the rest. It holds no secret and no compiled regex.
 
 use crate::{
-    needs::Needs,
     route::{self, Matching},
     values::{filters, has_health_checks, list, of_record, texts},
     warning::{Subject, Warning, label},
@@ -12,7 +11,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     ops::Bound,
 };
-use troop_schema::{Effect, Meaning, Privilege, Property, Registry, values_at};
+use troop_schema::{Effect, InstanceLint, Meaning, Privilege, Property, Registry, values_at};
 use uuid::Uuid;
 
 /// Thousands of routes may differ only in a header; comparing all pairs would take minutes.
@@ -91,7 +90,7 @@ pub(crate) struct Plugin {
     pub(crate) may_name_caller: bool,
     pub(crate) needs_caller: bool,
     pub(crate) needs_preflight: bool,
-    pub(crate) needs: Needs,
+    pub(crate) lint: InstanceLint,
 }
 
 /// A reference by name or id that the store does not check.
@@ -410,14 +409,9 @@ impl Index {
                 &config["anonymous"],
             );
         }
-        if name == "mtls-auth" {
-            for (at, id) in list(&config["ca_certificates"]).iter().enumerate() {
-                self.add_name(
-                    subject,
-                    format!("config.ca_certificates.{at}"),
-                    "ca_certificates",
-                    id,
-                );
+        for field in descriptor.paths(Meaning::Authority) {
+            for (at, id) in values_at(config, field).into_iter().enumerate() {
+                self.add_name(subject, format!("config.{field}.{at}"), "ca_certificates", id);
             }
         }
         // The other fields with this meaning may be names in DNS.
@@ -445,7 +439,7 @@ impl Index {
             may_name_caller: descriptor.has(Property::NamesCaller)
                 || descriptor.effect == Effect::Unknown
                 || descriptor.privilege == Some(Privilege::RunsCode),
-            needs: Needs::of(name, config),
+            lint: descriptor.linted(record),
             needs_caller: descriptor.has(Property::NeedsCaller),
             needs_preflight: descriptor.paths(Meaning::Origins).next().is_some(),
         };

@@ -6,10 +6,8 @@
 mod document;
 mod expression;
 mod index;
-mod needs;
 mod ordering;
 mod partial;
-mod plugins;
 mod relations;
 mod route;
 mod stored;

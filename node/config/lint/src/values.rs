@@ -1,14 +1,13 @@
 //! What can be seen in one entity alone.
 
-use crate::{
-    plugins::{ANY_ORIGIN, trap},
-    warning::{Subject, Warning, label},
-};
+use crate::warning::{Subject, Warning, label};
 use serde_json::Value;
 use troop_schema::{
     Code, Descriptor, Flavor, Meaning, Registry,
     pattern::{BODY_STEPS_MAX, Pattern},
 };
+
+const ANY_ORIGIN: &str = "lets every website act as the user, because all origins are allowed";
 
 /// Takes a code, a field and a message.
 type Warn<'a> = &'a mut dyn FnMut(Code, &str, &str);
@@ -46,12 +45,9 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
             }
         }
         "plugins" => {
-            patterns(
-                registry.descriptors().of_instance(fields),
-                &record["config"],
-                &mut warn,
-            );
-            if let Some((code, field, message)) = trap(record) {
+            let descriptor = registry.descriptors().of_instance(fields);
+            patterns(descriptor, &record["config"], &mut warn);
+            if let Some((code, field, message)) = descriptor.linted(record).warning {
                 warn(code, field, message);
             }
         }

@@ -2,7 +2,8 @@
 
 use troop_declarative::{Dialect, Document, Format, Loader, Outside};
 use troop_schema::{
-    Category, Code, Descriptor, Effect, Field, Meaning, PluginSchema, Property, Registry, WriteContext,
+    Category, Code, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, Property, Registry,
+    WriteContext,
 };
 
 fn load(text: &str, outside: Outside<'_>) -> Document {
@@ -30,7 +31,12 @@ fn load(text: &str, outside: Outside<'_>) -> Document {
             "allow",
             of(Effect::Authorizes).properties(&[Property::NeedsCaller]),
         ),
-        PluginSchema::new("session", vec![("secret", Field::string())]),
+        PluginSchema::new("session", vec![("secret", Field::string())]).described(
+            Descriptor::default().lint(|_| InstanceLint {
+                needs_anonymous: true,
+                ..InstanceLint::default()
+            }),
+        ),
         plugin("key-auth", "key_names", of(Effect::Authenticates)),
     ];
     let registry = Registry::new(plugins).expect("valid schemas");

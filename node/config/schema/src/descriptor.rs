@@ -2,7 +2,10 @@
 //! A descriptor holds for the name of a bundled plugin, also where that is not enabled or Lua runs in its place.
 //! Every other plugin has an unknown effect.
 
-use crate::record::{Record, value_at, values_at};
+use crate::{
+    plugin_lint::{InstanceLint, LintRule},
+    record::{Record, value_at, values_at},
+};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -87,6 +90,12 @@ pub enum Meaning {
     Level5When(&'static [(&'static str, &'static str)]),
     /// A port that gets requests in place of the service's.
     Port,
+    /// The id of a CA certificate.
+    Authority,
+    /// A server name for which the plugin gets a certificate. It may have one `*`, and a port that means nothing.
+    ServerName,
+    /// Whether it gets a certificate for every server name.
+    AnyServerName,
 }
 
 /// Where people look for a plugin, in the order of the console.
@@ -130,6 +139,8 @@ pub enum Property {
     SkipsEnvelopes,
     /// A limit that does not skip envelopes: it counts nothing twice.
     LimitsEnvelopes,
+    /// Provides certificates, or asks clients for theirs.
+    AffectsHandshakes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -146,6 +157,7 @@ pub struct Descriptor {
     /// The fields that most people fill in, separated by spaces.
     pub essential: &'static str,
     properties: &'static [Property],
+    lint: Option<LintRule>,
 }
 
 impl Default for Descriptor {
@@ -165,6 +177,7 @@ impl Descriptor {
             fields: &[],
             essential: "",
             properties: &[],
+            lint: None,
         }
     }
 
@@ -194,6 +207,17 @@ impl Descriptor {
         Descriptor { properties, ..self }
     }
 
+    pub const fn lint(mut self, rule: LintRule) -> Self {
+        self.lint = Some(rule);
+        self
+    }
+
+    /// What the plugin's rule says of the record of an instance. A disabled instance has no warning and no effect.
+    pub fn linted(self, instance: &Value) -> InstanceLint {
+        let rule = self.lint.filter(|_| instance["enabled"] != false);
+        rule.map(|rule| rule(instance)).unwrap_or_default()
+    }
+
     pub fn has(self, property: Property) -> bool {
         use Effect::{Authenticates, Limits, Observes, Transforms};
         let follows = match property {
@@ -203,7 +227,8 @@ impl Descriptor {
             Property::KeepsStateByCaller
             | Property::ProtectsByBody
             | Property::NeedsCaller
-            | Property::LimitsEnvelopes => false,
+            | Property::LimitsEnvelopes
+            | Property::AffectsHandshakes => false,
         };
         follows || self.properties.contains(&property)
     }

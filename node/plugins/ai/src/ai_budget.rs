@@ -13,14 +13,17 @@ use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, InstanceLint, Meaning, PluginSchema, Property, values_at,
+};
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
     .summary("Limits tokens or money per day or month.")
     .level(4)
     .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
-    .fields(&[("budgets.name", Meaning::Budget)]);
+    .fields(&[("budgets.name", Meaning::Budget)])
+    .lint(lint);
 
 /// Each costs a call an account and a header.
 const BUDGETS_MAX: usize = 64;
@@ -170,4 +173,13 @@ fn are_distinct(budgets: &Value) -> Result<(), FieldError> {
         }
     }
     Ok(())
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let limits_all = |budget: &Value| budget["tokens_count_strategy"] == "cost" && budget["match"].is_null();
+    let is_limited = values_at(instance, "config.budgets").into_iter().any(limits_all);
+    InstanceLint {
+        limited_providers: Vec::from_iter(is_limited.then(String::new)),
+        ..InstanceLint::default()
+    }
 }

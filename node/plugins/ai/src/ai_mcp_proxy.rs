@@ -24,7 +24,9 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{refuse_foreign, wrong};
-use troop_schema::{Category, Descriptor, Effect, FieldError, Meaning, PluginSchema, Privilege, Property};
+use troop_schema::{
+    Category, Descriptor, Effect, FieldError, InstanceLint, Meaning, PluginSchema, Privilege, Property,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
     .summary("APIs as MCP tools, and access lists for tools.")
@@ -34,7 +36,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown
         ("forward_client_token", Meaning::Level5),
     ])
     .privilege(Privilege::SharesTools)
-    .properties(&[Property::ProtectsByBody]);
+    .properties(&[Property::ProtectsByBody])
+    .lint(lint);
 
 pub struct AiMcpProxy {
     /// The setting `mcp_legacy`.
@@ -93,5 +96,12 @@ fn fits_together(config: &Value) -> Result<(), FieldError> {
         }
         Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options, true).map(drop)?),
         _ => Ok(tool::compile_all(&options).map(drop)?),
+    }
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    InstanceLint {
+        serves_tools: instance["config"]["mode"] != "conversion-only",
+        ..InstanceLint::default()
     }
 }

@@ -11,10 +11,14 @@ mod translated_request;
 mod upstream_request;
 
 use crate::schema::{ANTHROPIC_FORMAT, NEWER_PROVIDER, llm_format_field, max_body_field};
+use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, Meaning, PluginSchema, Privilege};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, InstanceLint, Match, Meaning, PluginSchema, Privilege,
+    values_at,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("One API for the models of several providers.")
@@ -25,7 +29,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forward
         ("model.options.cache_read_cost", Meaning::Level5),
         ("model.options.cache_write_cost", Meaning::Level5),
     ])
-    .privilege(Privilege::CloudIdentity);
+    .privilege(Privilege::CloudIdentity)
+    .lint(lint);
 
 const FORMAT: &str = "config.llm_format";
 
@@ -78,4 +83,21 @@ impl Plugin for AiProxy {
 /// A provider's own format is for that provider only.
 fn needs_provider(name: &'static str, text: &'static str) -> Check {
     Check::conditional(FORMAT, Match::eq(name), "config.model.provider", Match::eq(name)).or_say(text)
+}
+
+/// Also for `ai-proxy-advanced`, which has a model in each of its targets.
+pub(crate) fn lint(instance: &Value) -> InstanceLint {
+    let models = ["config.model", "config.targets.model"]
+        .into_iter()
+        .flat_map(|path| values_at(instance, path));
+    let unpriced = models.filter(|model| {
+        model["options"]["input_cost"].is_null() || model["options"]["output_cost"].is_null()
+    });
+    InstanceLint {
+        unpriced_providers: unpriced
+            .filter_map(|model| model["provider"].as_str())
+            .map(str::to_owned)
+            .collect(),
+        ..InstanceLint::default()
+    }
 }

@@ -37,7 +37,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forward
     ])
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::ProtectsByBody])
-    .essential("targets balancer");
+    .essential("targets balancer")
+    .lint(crate::ai_proxy::lint);
 
 pub struct AiProxyAdvanced;
 

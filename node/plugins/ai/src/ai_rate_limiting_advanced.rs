@@ -12,7 +12,10 @@ use troop_plugins_shared::{
     limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
     redis_client::RedisClients,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property, Shape};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, InstanceLint, Meaning, PluginSchema, Property, Shape,
+    values_at,
+};
 use troop_telemetry::Exposition;
 use uuid::Uuid;
 
@@ -20,7 +23,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
     .summary("Limits tokens or costs per minute or hour.")
     .level(4)
     .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
-    .fields(&[("namespace", Meaning::Counters)]);
+    .fields(&[("namespace", Meaning::Counters)])
+    .lint(lint);
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -144,4 +148,22 @@ fn has_limits(config: &Value) -> Result<(), FieldError> {
         return Err(format!("a policy may have at most {} limits", window_fields::WINDOWS_MAX).into());
     }
     Ok(())
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let at = |path: &str| values_at(&instance["config"], path).into_iter();
+    let is_cost = |limit: &Value| limit["tokens_count_strategy"] == "cost";
+    let limited_providers = if at("policies").next().is_none() && is_cost(&instance["config"]) {
+        at("llm_providers.name")
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect()
+    } else {
+        let limits_all = at("policies.match").next().is_none() && at("policies.limits").any(is_cost);
+        Vec::from_iter(limits_all.then(String::new))
+    };
+    InstanceLint {
+        limited_providers,
+        ..InstanceLint::default()
+    }
 }

@@ -6,14 +6,18 @@ mod result_cache;
 
 use crate::credential_check::CredentialCheck as _;
 use result_cache::ResultCache;
+use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Shape, typedef};
+use troop_schema::{
+    Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Shape, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Passwords are checked by an LDAP server.")
-    .essential("ldap_host ldap_port base_dn attribute ldaps start_tls");
+    .essential("ldap_host ldap_port base_dn attribute ldaps start_tls")
+    .lint(lint);
 
 /// The plugin with the results of all instances. They survive a change of the configuration.
 #[derive(Default)]
@@ -111,4 +115,13 @@ fn schema() -> PluginSchema {
     let exclusive = Check::conditional("ldaps", Match::eq(true), "start_tls", Match::eq(false))
         .or_say("'ldaps' and 'start_tls' cannot be enabled simultaneously");
     PluginSchema::with_config("ldap-auth", shape.check(exclusive)).without_consumer()
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let config = &instance["config"];
+    let host = config["ldap_host"].as_str().unwrap_or("localhost");
+    let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let is_clear = !is_local && config["ldaps"] != true && config["start_tls"] != true;
+    let message = "sends the passwords of clients to the LDAP server without TLS";
+    InstanceLint::warning_if(is_clear, Code::ClearPassword, "config", message)
 }

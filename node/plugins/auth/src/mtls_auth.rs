@@ -20,14 +20,19 @@ use troop_plugins_shared::{
     secret_cache::SecretCache,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, pki::attribute_id, typedef,
+    Category, Check, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, pki::attribute_id,
+    typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients show a TLS certificate.")
     .level(4)
-    .fields(&[("subject_regex", Meaning::Pattern)])
-    .essential("ca_certificates consumer_by skip_consumer_lookup anonymous");
+    .fields(&[
+        ("subject_regex", Meaning::Pattern),
+        ("ca_certificates", Meaning::Authority),
+    ])
+    .essential("ca_certificates consumer_by skip_consumer_lookup anonymous")
+    .properties(&[Property::AffectsHandshakes]);
 
 /// For all instances together. An entry has a few kilobytes.
 const CERTIFICATES_MAX: usize = 16 * 1024;

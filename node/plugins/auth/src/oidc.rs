@@ -12,18 +12,19 @@ use crate::openid::{
     handler::OpenId,
     providers::Providers,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
     .level(3)
     .fields(&[("filters", Meaning::Pattern)])
-    .essential("discovery client_id client_secret redirect_uri scope bearer_only");
+    .essential("discovery client_id client_secret redirect_uri scope bearer_only")
+    .lint(lint);
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "oidc_cookie_keys";
@@ -329,6 +330,14 @@ fn headers() -> Fields {
                 .describe("Claim with the groups that `acl` checks."),
         ),
     ]
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let config = &instance["config"];
+    InstanceLint::of_login(
+        instance,
+        config["unauth_action"] == "auth" && config["bearer_only"] == "no",
+    )
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::openid::{
 };
 use http::HeaderName;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -26,13 +26,14 @@ use troop_plugins_shared::{
     config::{flag, named_header, secret, wrong},
     named_file,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
     .level(3)
     .fields(&[("ca_cert_files", Meaning::File)])
-    .essential("issuer client_id client_secret redirect_uri scopes");
+    .essential("issuer client_id client_secret redirect_uri scopes")
+    .lint(lint);
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "oidcify_cookie_keys";
@@ -321,6 +322,10 @@ fn request_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderSource)>, M
         headers.push((name, HeaderSource::UserInfo));
     }
     Ok(headers)
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    InstanceLint::of_login(instance, instance["config"]["redirect_unauthenticated"] == true)
 }
 
 #[cfg(test)]

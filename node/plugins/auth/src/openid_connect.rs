@@ -22,16 +22,20 @@ use crate::openid::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use endpoints::{Endpoints, Message, PLUGIN};
+use serde_json::Value;
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
 use troop_plugins_shared::{config::secret, redis_client::RedisClients};
-use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema, Shape};
+use troop_schema::{
+    Category, Code, Descriptor, Effect, InstanceLint, Meaning, PluginSchema, Shape, values_at,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("People log in at an identity provider.")
     .level(3)
     .fields(&[("consumer_groups_claim", Meaning::Level5)])
-    .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods");
+    .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods")
+    .lint(lint);
 
 /// The entity with the keys of cookies.
 const COOKIE_KEYS: &str = "openid_connect_cookie_keys";
@@ -175,5 +179,31 @@ impl Plugin for OpenIdConnect {
             self.certificate_requests.add(&engine);
         }
         Ok(Arc::new(OpenId::new(engine)))
+    }
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let has = |field: &str| !values_at(&instance["config"], field).is_empty();
+    let uses = |method: &str| {
+        values_at(instance, "config.auth_methods")
+            .into_iter()
+            .any(|one| one == method)
+    };
+    let narrowing = [
+        "audience_required",
+        "scopes_required",
+        "roles_required",
+        "groups_required",
+        "consumer_claim",
+    ];
+    let message = "also accepts tokens that the provider has issued for other applications";
+    InstanceLint {
+        warning: (uses("bearer") && !narrowing.into_iter().any(has)).then_some((
+            Code::AnyAudience,
+            "config",
+            message,
+        )),
+        takes_any_audience: !has("audience_required") && (uses("bearer") || uses("introspection")),
+        ..InstanceLint::of_login(instance, uses("authorization_code"))
     }
 }

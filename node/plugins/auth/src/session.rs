@@ -8,13 +8,15 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Auto, Category, Descriptor, Effect, Field, PluginSchema, Property, Record, Shorthand, typedef,
+    Auto, Category, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property, Record, Shorthand,
+    typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("A cookie keeps clients logged in.")
     .properties(&[Property::NamesCaller, Property::FailsClosed])
-    .essential("secret storage idling_timeout rolling_timeout");
+    .essential("secret storage idling_timeout rolling_timeout")
+    .lint(lint);
 
 pub struct SessionPlugin;
 
@@ -159,4 +161,11 @@ fn with_old_names(schema: PluginSchema) -> PluginSchema {
         .shorthand(renamed("cookie_discard", "stale_ttl", Field::number()))
         .shorthand(Shorthand::new("cookie_renew", ignored, |_| Record::new()))
         .shorthand(renamed("cookie_persistent", "remember", Field::boolean()))
+}
+
+fn lint(_instance: &Value) -> InstanceLint {
+    InstanceLint {
+        needs_anonymous: true,
+        ..InstanceLint::default()
+    }
 }

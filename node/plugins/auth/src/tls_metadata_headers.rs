@@ -13,7 +13,7 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Pro
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("The service gets the client's TLS certificate.")
     .level(4)
-    .properties(&[Property::FailsClosed]);
+    .properties(&[Property::FailsClosed, Property::AffectsHandshakes]);
 
 pub struct TlsMetadataHeaders;
 

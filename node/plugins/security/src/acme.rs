@@ -20,12 +20,18 @@ mod worker;
 use bytes::Bytes;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("Certificates come from a CA such as Let's Encrypt.")
-    .fields(&[("local_domains", Meaning::Level5)])
-    .essential("account_email tos_accepted domains api_uri");
+    .fields(&[
+        ("local_domains", Meaning::Level5),
+        ("local_domains", Meaning::ServerName),
+        ("domains", Meaning::ServerName),
+        ("allow_any_domain", Meaning::AnyServerName),
+    ])
+    .essential("account_email tos_accepted domains api_uri")
+    .properties(&[Property::AffectsHandshakes]);
 
 #[derive(Default)]
 pub struct Acme {

@@ -7,11 +7,14 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema};
+use troop_schema::{
+    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Meaning, PluginSchema, values_at,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("CORS: pages of other origins may send requests.")
-    .fields(&[("origins", Meaning::Pattern), ("origins", Meaning::Origins)]);
+    .fields(&[("origins", Meaning::Pattern), ("origins", Meaning::Origins)])
+    .lint(lint);
 
 pub struct Cors;
 
@@ -112,4 +115,12 @@ fn repeats_a_repetition(pattern: &str) -> bool {
         is_repeated = !is_in_class && matches!(letter, '*' | '+' | '?');
     }
     false
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let origins = values_at(instance, "config.origins");
+    let takes_all = origins.len() <= 1 && origins.iter().all(|origin| *origin == "*");
+    let is_open = takes_all && instance["config"]["credentials"] == true;
+    let message = "lets every website act as the user, because all origins are allowed";
+    InstanceLint::warning_if(is_open, Code::AnyOrigin, "config.credentials", message)
 }

@@ -14,12 +14,14 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::is_header_name;
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, Masking, Meaning, PluginSchema, typedef,
+    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, PluginSchema,
+    typedef, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .summary("Add, remove or rename headers, arguments and fields.")
-    .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)]);
+    .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)])
+    .lint(lint);
 
 pub struct RequestTransformer {
     /// Runs expressions in templates.
@@ -192,4 +194,31 @@ fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> 
 pub(super) fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
     template::check(text, scripts)
         .map_err(|why| format!("value '{text}' is not in supported format, error:{why}").into())
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    const MESSAGE: &str = "cannot change the X-Forwarded-Proto, -Host, -Port or -Path of requests from outside `trusted_ips`; a pre-function can";
+    let is_forwarded = |entry: &str| {
+        let name = entry.split(':').next().unwrap_or("").to_ascii_lowercase();
+        matches!(
+            name.strip_prefix("x-forwarded-"),
+            Some("proto" | "host" | "port" | "path")
+        )
+    };
+    let fields = [
+        "config.remove.headers",
+        "config.replace.headers",
+        "config.add.headers",
+        "config.append.headers",
+    ];
+    let field = fields.into_iter().find(|field| {
+        values_at(instance, field)
+            .into_iter()
+            .filter_map(Value::as_str)
+            .any(is_forwarded)
+    });
+    InstanceLint {
+        warning: field.map(|field| (Code::NoEffect, field, MESSAGE)),
+        ..InstanceLint::default()
+    }
 }

@@ -7,10 +7,11 @@ use super::request_transformer::{
     check_template,
     template::{Owner, split_query},
 };
+use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema};
+use troop_schema::{Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
     .summary("Templates give another host, port or path.")
@@ -20,7 +21,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Rerout
         ("host", Meaning::Upstream),
         ("port", Meaning::Port),
         ("path", Meaning::Path),
-    ]);
+    ])
+    .lint(lint);
 
 pub struct RouteTransformerAdvanced {
     /// Runs expressions in templates.
@@ -102,4 +104,18 @@ impl Plugin for RouteTransformerAdvanced {
         };
         Ok(Arc::new(handler::Templates::new(setup.read(self)?, owner)))
     }
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let host = instance["config"]["host"].as_str();
+    let variable = host.and_then(|host| host.strip_prefix("$(")?.strip_suffix(')')?.split_once(['.', '[']));
+    let is_of_client = variable.is_some_and(|(source, name)| {
+        // Other plugins may have set the header, as authentication does with those of the consumer.
+        let is_plain =
+            !name.contains([' ', '(', ')', '.']) && !name.to_ascii_lowercase().contains("consumer");
+        is_plain && matches!(source, "headers" | "query_params")
+    });
+    let message =
+        "lets clients choose any host to connect to, unless an earlier plugin sets or checks that value";
+    InstanceLint::warning_if(is_of_client, Code::AnyHost, "config.host", message)
 }

@@ -10,11 +10,13 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, Privilege, typedef,
+    Category, Check, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, PluginSchema,
+    Privilege, typedef,
 };
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Changes, Effect::Unknown).privilege(Privilege::RunsCode);
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Unknown)
+    .privilege(Privilege::RunsCode)
+    .lint(lint);
 
 /// `pre-function` or `post-function`.
 pub(crate) struct Functions {
@@ -95,4 +97,16 @@ impl Plugin for Functions {
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::configure(self.name, &self.runtime, setup)?))
     }
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let is_scoped = !instance["route"].is_null() || !instance["service"].is_null();
+    let has_rewrite = instance["config"]["rewrite"].get(0).is_some();
+    let message = "never runs: this phase comes before routing, so only global instances have it";
+    InstanceLint::warning_if(
+        is_scoped && has_rewrite,
+        Code::NoEffect,
+        "config.rewrite",
+        message,
+    )
 }

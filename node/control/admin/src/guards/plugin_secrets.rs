@@ -4,7 +4,7 @@
 use super::ways::Versions;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
-use troop_schema::{Effect, Record, Registry};
+use troop_schema::{Effect, Property, Record, Registry};
 
 /// Lists of who gets in, or of who may vouch for a client.
 const ALLOW_LISTS: [&str; 4] = ["allow", "allowed_iss", "issuers_allowed", "ca_certificates"];
@@ -66,9 +66,10 @@ fn shuts_out(versions: &Versions) -> bool {
 /// With the name of the plugin.
 fn secrets_of(registry: &Registry, plugin: &Record) -> Option<(String, Secrets)> {
     let name = plugin.get("name")?.as_str()?;
-    let effect = registry.descriptors().of_instance(plugin).effect;
-    // The secret of `session` signs cookies, which other plugins accept.
-    if !effect.controls_access() && effect != Effect::Unknown && name != "session" {
+    let descriptor = registry.descriptors().of_instance(plugin);
+    // The secret of `session`, which only names the caller, signs cookies that other plugins accept.
+    let admits = descriptor.effect.controls_access() || descriptor.has(Property::NamesCaller);
+    if !admits && descriptor.effect != Effect::Unknown {
         return None;
     }
     let shown = registry.redacted(registry.entity("plugins")?, plugin.clone());

@@ -12,7 +12,7 @@ use crate::{
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_catalog::{Catalog, PLUGIN_CODE, PluginCode, parent_id};
-use troop_schema::{Descriptors, Effect, Record, Registry, backend_services};
+use troop_schema::{Descriptors, Effect, Meaning, Property, Record, Registry, backend_services};
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision};
 use troop_writer::{
@@ -283,13 +283,13 @@ impl TouchedRoutes {
     fn add_plugin(&mut self, plugins: &Descriptors, versions: &Versions) {
         let is_gone = !versions[1].as_ref().is_some_and(is_enabled);
         for plugin in versions.iter().flatten().filter(|plugin| is_enabled(plugin)) {
-            let (effect, name) = (
-                plugins.of_instance(plugin).effect,
-                text(plugin, "name").unwrap_or_default(),
-            );
-            self.affects_handshakes |= effect == Effect::Unknown || name == "acme" || name.contains("tls");
-            if is_gone && (effect.protects() || name == "cors") {
-                self.removed.insert(name);
+            let descriptor = plugins.of_instance(plugin);
+            self.affects_handshakes |=
+                descriptor.effect == Effect::Unknown || descriptor.has(Property::AffectsHandshakes);
+            if is_gone
+                && (descriptor.effect.protects() || descriptor.paths(Meaning::Origins).next().is_some())
+            {
+                self.removed.extend(text(plugin, "name"));
             }
         }
     }

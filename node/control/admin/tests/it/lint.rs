@@ -68,3 +68,86 @@ async fn a_role_gets_no_warning_that_names_a_route_of_others() {
         assert_eq!(found["total"], total, "{found}");
     }
 }
+
+/// The codes of all warnings about these global plugins, beside a route for `/app`.
+async fn codes(plugins: &Value) -> Vec<String> {
+    let admin = TestAdmin::new();
+    admin.post("/routes", json!({"paths": ["/app"]})).await;
+    for (name, config) in plugins.as_object().unwrap() {
+        let created = admin
+            .post("/plugins", json!({"name": name, "config": config}))
+            .await;
+        assert_eq!(created.status, 201, "{}", created.body);
+    }
+    let warnings = admin.get("/troop/lint").await.body["warnings"].take();
+    let codes = warnings.as_array().unwrap().iter();
+    codes
+        .map(|one| one["code"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[tokio::test]
+async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
+    let login = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"]});
+    let scoped = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"], "scopes_required": ["a"]});
+    let tools =
+        json!({"mode": "conversion-listener", "tools": [{"name": "a", "description": "a", "method": "GET"}]});
+    let budget =
+        json!({"budgets": [{"name": "a", "limit": 1, "period": "day", "tokens_count_strategy": "cost"}]});
+    let model = json!({"provider": "openai", "name": "m", "options": {"input_cost": 1}});
+    let proxy = json!({"route_type": "llm/v1/chat", "auth": {"header_name": "a", "header_value": "b"}, "model": model});
+    let browsers = json!({"issuer": "http://a.test/", "client_id": "a", "client_secret": "b", "consumer_name": "a", "redirect_uri": "http://a.test/cb"});
+    let ldap = json!({"ldap_host": "a.test", "base_dn": "a", "attribute": "a"});
+    let forwarded = json!({"add": {"headers": ["X-Forwarded-Proto:https"]}});
+    for (plugins, code, wrong, right) in [
+        (
+            json!({"openid-connect": login}),
+            "any-audience",
+            "bearer",
+            "userinfo",
+        ),
+        (
+            json!({"openid-connect": scoped, "ai-mcp-proxy": tools}),
+            "any-audience",
+            "scopes_",
+            "audience_",
+        ),
+        (
+            json!({"ai-budget": budget, "ai-proxy": proxy}),
+            "always-fails",
+            ":{\"input",
+            ":{\"output_cost\":1,\"input",
+        ),
+        (json!({"oidcify": browsers}), "missing-entity", "/cb", "/app/cb"),
+        (
+            json!({"cors": {"credentials": true, "origins": ["*"]}}),
+            "any-origin",
+            "*",
+            "https://a.test",
+        ),
+        (
+            json!({"route-transformer-advanced": {"host": "$(headers.to)"}}),
+            "any-host",
+            ")",
+            ").a.test",
+        ),
+        (
+            json!({"request-transformer": forwarded}),
+            "no-effect",
+            "Proto",
+            "User",
+        ),
+        (
+            json!({"ldap-auth": ldap}),
+            "clear-password",
+            "a.test",
+            "localhost",
+        ),
+    ] {
+        assert!(codes(&plugins).await.iter().any(|one| one == code), "{plugins}");
+        let corrected = serde_json::from_str(&plugins.to_string().replace(wrong, right)).unwrap();
+        assert_eq!(codes(&corrected).await, [""; 0], "{corrected}");
+    }
+    let gone = json!({"mtls-auth": {"ca_certificates": ["00000000-0000-4000-8000-000000000001"]}});
+    assert_eq!(codes(&gone).await, ["missing-entity"]);
+}
