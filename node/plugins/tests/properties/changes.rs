@@ -311,10 +311,10 @@ impl Changes<'_> {
         };
         let mut plugin = json!({"name": name, "config": config, "enabled": self.rarely(false, true)});
         for (field, entity, share) in [
-            ("route", "routes", 0.45),
-            ("service", "services", 0.4),
-            ("consumer", "consumers", 0.15),
-            ("consumer_group", "consumer_groups", 0.15),
+            ("route", "routes", 0.3),
+            ("service", "services", 0.7),
+            ("consumer", "consumers", 0.1),
+            ("consumer_group", "consumer_groups", 0.1),
         ] {
             if self.random.random_bool(share) {
                 plugin[field] = self.reference(entity);

@@ -4,6 +4,7 @@
 //! The next revision shares with this one whatever the change did not touch, so a new route among a hundred
 //! thousand costs microseconds.
 
+mod blame;
 mod builder;
 pub(crate) mod causes;
 mod certificate_requests;
@@ -19,7 +20,6 @@ mod ordering;
 mod overlay;
 pub(crate) mod plugin_set;
 pub(crate) mod plugins;
-mod precedence;
 mod preview;
 pub(crate) mod recorder;
 pub(crate) mod rollout;
@@ -52,6 +52,7 @@ use crate::{
 };
 use imbl::{HashMap, OrdMap, OrdSet};
 use std::sync::Arc;
+use troop_model::Model;
 use troop_router::Router;
 use troop_store::Revision;
 use troop_traffic::Routing;
@@ -67,6 +68,8 @@ pub(crate) struct CompiledConfig {
     pub generation: u64,
     /// Nothing was loaded yet, so a request without a route may have one in the store.
     pub is_missing: bool,
+    /// That of the committed state, also while the change of a roll-out is laid over it.
+    pub model: Model,
     /// Routes without listeners whose service exists and is enabled.
     pub router: Router<Route>,
     pub listeners: Listeners,

@@ -70,6 +70,7 @@ use tokio::{
 use troop_api_types::routing::TriedRequest;
 use troop_catalog::Catalog;
 use troop_impact::{Change, RecentRequests, Routing};
+use troop_model::Snapshot;
 use troop_plugin_api::{BackgroundTasks, HostNames};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_runtime::{DiskReads, SocketFile, TaskSet};
@@ -132,6 +133,11 @@ impl GatewayStatus {
 
     pub fn plugins(&self) -> &Plugins {
         &self.config_watcher.plugins
+    }
+
+    /// The model of the committed configuration at the served revision. `None` until that is loaded.
+    pub fn snapshot(&self) -> Option<Snapshot> {
+        self.config_watcher.snapshot.load().as_deref().cloned()
     }
 
     /// How long configuration changes take to reach the workers.

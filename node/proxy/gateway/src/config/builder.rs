@@ -4,7 +4,6 @@
 //! however many of their targets changed.
 
 mod rotation;
-mod touched;
 
 use crate::{
     balancing::{
@@ -27,6 +26,7 @@ use crate::{
     },
 };
 use std::{collections::BTreeSet, sync::Arc};
+use troop_model::{Protocols, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;
 use troop_store::Revision;
@@ -63,6 +63,18 @@ impl ConfigBuilder {
 
     pub fn vaults(&self) -> &Vaults {
         &self.config.vaults
+    }
+
+    /// As [`ConfigBuilder::apply`] for a committed record, which the model gets too.
+    pub fn apply_committed(
+        &mut self,
+        schema: &str,
+        id: Uuid,
+        written: Option<&[u8]>,
+        revision: Revision,
+    ) -> Result<(), CompileError> {
+        self.config.model.apply(schema, id, written, revision.get());
+        self.apply(schema, id, written)
     }
 
     /// Applies a record that was written, or with `None` deleted. One that cannot be compiled also replaces its previous
@@ -463,17 +475,20 @@ impl ConfigBuilder {
         let unusable = instance.as_ref().and_then(|instance| instance.unusable.as_ref());
         let problem = unusable.map(|unusable| &*unusable.problem);
         self.config.unusable.set("plugins", id, problem);
-        let for_requests = instance.as_ref().filter(|instance| instance.subsystems.requests);
+        let for_requests = instance
+            .as_ref()
+            .filter(|instance| instance.protocols.cover(Traffic::WebSocket));
         self.config.certificate_requests.set(id, for_requests);
         match for_requests {
             Some(instance) => self.config.instances.put(instance.clone()),
             None => self.config.instances.remove(id),
         }
-        match instance.filter(|instance| instance.subsystems.sessions) {
-            Some(mut instance) => {
-                instance.subsystems.only_websockets = false;
-                self.config.streams.instances.put(instance);
-            }
+        match instance.filter(|instance| instance.protocols.cover(Traffic::Stream)) {
+            Some(instance) => self.config.streams.instances.put(PluginInstance {
+                // Stream routes have instances of their own, and all of those run.
+                protocols: Protocols::of(None),
+                ..instance
+            }),
             None => self.config.streams.instances.remove(id),
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::config::compile::RouteEntry;
 use imbl::Vector;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 use uuid::Uuid;
 
 /// A few megabytes if all are routes.
@@ -14,9 +14,8 @@ const AGE_MAX_S: u64 = 600;
 #[derive(Clone)]
 pub(crate) enum Touched {
     AllServices,
-    /// A service, a certificate or a CA. Nil for requests without a service.
-    Entity(Uuid),
-    Upstream(Arc<str>),
+    /// Nil stands for requests without a service.
+    Services(Arc<BTreeSet<Uuid>>),
     /// As it was before it was changed, deleted or disabled.
     Route(Arc<RouteEntry>),
 }

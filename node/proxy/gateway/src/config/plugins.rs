@@ -6,7 +6,6 @@
 use crate::{
     config::{
         ordering::{self, Step},
-        precedence::{InstanceScope, preferred},
         recorder::Recorder,
         unusable::{UnusableInstance, listed},
         vaults::{VaultSettings, Vaults},
@@ -27,6 +26,7 @@ use std::{
 };
 use troop_client::Egress;
 use troop_expression::Flavor;
+use troop_model::{Protocols, Scope as InstanceScope, Traffic};
 use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
 use troop_schema::{PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
 use troop_vault::Secrets;
@@ -86,17 +86,6 @@ pub(crate) struct PluginRegistry {
     flavor: Flavor,
 }
 
-/// Which subsystems a plugin instance applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Subsystems {
-    /// HTTP requests.
-    pub requests: bool,
-    /// TCP and UDP sessions.
-    pub sessions: bool,
-    /// Of the requests, only those of routes for `ws` or `wss`.
-    pub only_websockets: bool,
-}
-
 /// A configured plugin, ready to run.
 #[derive(Clone)]
 pub(crate) struct PluginInstance {
@@ -105,7 +94,7 @@ pub(crate) struct PluginInstance {
     pub scope: Scope,
     pub group: Option<Uuid>,
     pub ordering: Option<Arc<OrderingRecord>>,
-    pub subsystems: Subsystems,
+    pub protocols: Protocols,
     pub handler: Arc<dyn Handler>,
     /// The handler, if the instance cannot be used.
     pub unusable: Option<Arc<UnusableInstance>>,
@@ -221,8 +210,8 @@ impl PluginRegistry {
 
     /// Compiles an instance with its vault references resolved; `None` if it does not run on this node.
     pub fn compile(&self, record: &PluginRecord, vaults: &Vaults) -> Option<PluginInstance> {
-        let subsystems = Subsystems::of(record.protocols.as_deref());
-        if !record.enabled || subsystems == Subsystems::NOTHING {
+        let protocols = Protocols::of(record.protocols.as_deref());
+        if !record.enabled || !(protocols.cover(Traffic::WebSocket) || protocols.cover(Traffic::Stream)) {
             return None;
         }
         let scope = Scope {
@@ -271,7 +260,7 @@ impl PluginRegistry {
             scope,
             group: record.consumer_group.map(|group| group.id),
             ordering: record.ordering.clone(),
-            subsystems,
+            protocols,
             handler,
             unusable,
         })
@@ -355,35 +344,18 @@ fn next_epoch() -> u64 {
     EPOCH.fetch_add(1, Relaxed)
 }
 
-impl Subsystems {
-    const NOTHING: Subsystems = Subsystems {
-        requests: false,
-        sessions: false,
-        only_websockets: false,
-    };
-
-    /// Kong: which of the HTTP protocols is listed makes no difference, nor which of the others.
-    fn of(protocols: Option<&[String]>) -> Subsystems {
-        let plain = |p: &String| matches!(p.as_str(), "http" | "https" | "grpc" | "grpcs");
-        let websocket = |p: &String| matches!(p.as_str(), "ws" | "wss");
-        let http = |p: &String| plain(p) || websocket(p);
-        match protocols {
-            None => Subsystems {
-                requests: true,
-                ..Subsystems::NOTHING
-            },
-            Some(list) => Subsystems {
-                requests: list.iter().any(http),
-                sessions: !list.iter().all(http),
-                only_websockets: list.iter().any(websocket) && !list.iter().any(plain),
-            },
-        }
+fn with_group(scope: Scope, group: Option<Uuid>) -> InstanceScope {
+    InstanceScope {
+        route: scope.route,
+        service: scope.service,
+        consumer: scope.consumer,
+        group,
     }
 }
 
 impl PluginInstance {
     fn whole_scope(&self) -> InstanceScope {
-        (self.scope, self.group)
+        with_group(self.scope, self.group)
     }
 
     /// Whether it is only for a consumer or a group.
@@ -487,10 +459,6 @@ impl PluginInstances {
         })
     }
 
-    pub fn scope_of(&self, id: Uuid) -> Option<Scope> {
-        self.by_id.get(&id).map(|instance| instance.scope)
-    }
-
     pub fn all(&self) -> impl Iterator<Item = &Arc<PluginInstance>> {
         self.by_id.values()
     }
@@ -505,7 +473,7 @@ impl PluginInstances {
             scope: Scope::GLOBAL,
             group: None,
             ordering: None,
-            subsystems: Subsystems::of(None),
+            protocols: Protocols::of(None),
             handler: recorder.last_handler(),
             unusable: None,
             tags: Box::default(),
@@ -543,7 +511,7 @@ impl PluginInstances {
 
     /// The plugin chain for this route, service and consumer, and for these groups in the order of their names.
     pub fn chain(&self, scope: Scope, groups: &[Uuid]) -> Vec<PluginEntry> {
-        let preferred = preferred(scope, groups);
+        let preferred = with_group(scope, None).preferred(groups);
         let mut entries = Vec::new();
         for scopes in self.by_position.values() {
             let Some(instance) = self.choose(scopes, &preferred, scope) else {
@@ -577,13 +545,7 @@ impl PluginInstances {
     /// Moves `access` of the entries as the orderings say; other phases stay. The order is the same for all consumers
     /// of a route, so that their chains can take over from its chain at any position.
     fn apply_orderings(&self, scope: Scope, entries: &mut Vec<PluginEntry>) {
-        let for_all = preferred(
-            Scope {
-                consumer: None,
-                ..scope
-            },
-            &[],
-        );
+        let for_all = InstanceScope::of(scope.route, scope.service).preferred(&[]);
         let chosen = || {
             let plugins = self.by_position.iter();
             plugins.map(|(position, scopes)| (*position, scopes, self.choose(scopes, &for_all, scope)))
@@ -651,7 +613,7 @@ impl PluginInstances {
                 .is_some_and(|route| self.websocket_routes.contains(&route))
         };
         let mut found = preferred.iter().filter_map(|scope| scopes.get(scope));
-        found.find(|instance| !instance.subsystems.only_websockets || is_websocket())
+        found.find(|instance| instance.protocols.cover(Traffic::Http) || is_websocket())
     }
 
     fn handler_of(&self, instance: &PluginInstance) -> Arc<dyn Handler> {

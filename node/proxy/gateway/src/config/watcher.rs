@@ -27,10 +27,10 @@ use crate::{
     lookup::{cache::LookupCache, record_writer::addressee},
     records::CONFIG_ENTITIES,
 };
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     error::Error,
     ops::RangeInclusive,
     pin::pin,
@@ -46,8 +46,9 @@ use tokio::{
 };
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};
+use troop_model::{ENTITIES, Model, Snapshot, Subject};
 use troop_runtime::TaskSet;
-use troop_stdx::{Backoff, LargeChange};
+use troop_stdx::{Backoff, LargeChange, clock::now_s};
 use troop_store::{
     ChangeNote, Event, EventBody, EventPage, EventsError, Key, Operation, Revision, Store, Subscription,
     ViewError, read, scan_all,
@@ -86,11 +87,16 @@ pub struct Broadcast {
     pub data: Bytes,
 }
 
+/// The entities of the model that each revision of a page has written or deleted.
+type Written = BTreeMap<Revision, Vec<Subject>>;
+
 pub(crate) struct ConfigWatcher {
     /// The configuration that requests use.
     pub config: Arc<ArcSwap<CompiledConfig>>,
     /// The same without the change of a roll-out.
     pub committed: Arc<ArcSwap<CompiledConfig>>,
+    /// The model of `committed` with the served revision. `None` until the configuration is loaded.
+    pub snapshot: ArcSwapOption<Snapshot>,
     pub rollouts: OnceLock<RolloutContext>,
     attempt: Mutex<Option<Attempt>>,
     pub lookup_cache: Arc<LookupCache>,
@@ -130,6 +136,7 @@ impl ConfigWatcher {
         ConfigWatcher {
             config: Arc::new(ArcSwap::new(Arc::clone(&missing))),
             committed: Arc::new(ArcSwap::new(missing)),
+            snapshot: ArcSwapOption::empty(),
             rollouts: OnceLock::new(),
             attempt: Mutex::default(),
             lookup_cache: cache,
@@ -162,6 +169,7 @@ impl ConfigWatcher {
             let mut builder = ConfigBuilder::new(
                 CompiledConfig {
                     generation,
+                    model: Model::new(self.plugins.catalog().load().registry().descriptors().clone()),
                     ..CompiledConfig::default()
                 },
                 self.plugin_registry_of(&plugins),
@@ -172,9 +180,9 @@ impl ConfigWatcher {
                     let id = key.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
                     let id = id.unwrap_or_default();
                     if schema != "vaults" && may_need_a_read(&row.value) {
-                        with_secrets.push((schema, id, row.value));
+                        with_secrets.push((schema, id, row));
                     } else {
-                        self.apply_record(&mut builder, schema, id, Some(&row.value));
+                        self.apply_record(&mut builder, schema, id, Some(&row.value), row.modified);
                     }
                 }
             }
@@ -187,17 +195,17 @@ impl ConfigWatcher {
         };
         let reads = FirstReads::of_records(
             builder.vaults(),
-            with_secrets.iter().map(|(.., bytes)| &bytes[..]),
+            with_secrets.iter().map(|(.., row)| &row.value[..]),
         );
         Handle::current().block_on(reads.wait());
-        for (schema, id, bytes) in &with_secrets {
-            self.apply_record(&mut builder, schema, *id, Some(bytes));
+        for (schema, id, row) in &with_secrets {
+            self.apply_record(&mut builder, schema, *id, Some(&row.value), row.modified);
         }
         self.lookup_cache.invalidate_all();
-        self.publish(builder, revision);
+        self.publish(builder, revision, &Written::new());
         self.plugins.publish(&plugins);
         self.guard.end_load();
-        self.served.send_replace(revision);
+        self.announce(revision);
         self.metrics.build.observe(started.elapsed());
         Ok(revision)
     }
@@ -364,7 +372,7 @@ impl ConfigWatcher {
             let mut builder = ConfigBuilder::new(config, self.plugin_registry.load_full());
             let is_outdated = |pending: &CompiledConfig| !pending.vaults.outdated().is_empty();
             if builder.rotate_secrets() {
-                self.publish(builder, revision);
+                self.publish(builder, revision, &Written::new());
             } else if self.config.load().pending().is_some_and(is_outdated) {
                 self.recompile_and_serve();
             }
@@ -409,24 +417,31 @@ impl ConfigWatcher {
 
     fn apply_events(&self, page: EventPage, plugins: Option<Arc<PluginSet>>) {
         let started = Instant::now();
-        let mut builder = None;
+        let (mut builder, mut written) = (None, Written::new());
         if let Some(plugins) = &plugins {
             let registry = self.plugin_registry_of(plugins);
             let config = CompiledConfig::clone(&self.committed.load());
             let builder = builder.insert(ConfigBuilder::new(config, registry));
             for name in plugins.changed() {
                 builder.replace_plugin(name);
-                builder.note_new_code(name, page.upto);
+                let config = self.committed.load();
+                let instances = config.code_dependents.values().filter(|own| own.name == name);
+                written
+                    .entry(page.upto)
+                    .or_default()
+                    .extend(instances.map(|own| ("plugins", own.id)));
             }
         }
         for event in &page.events {
             self.lookup_cache.invalidate_after(&event.body);
-            self.apply_event(&mut builder, event);
+            if let Some(subject) = self.apply_event(&mut builder, event) {
+                written.entry(event.revision).or_default().push(subject);
+            }
         }
         let has_rollout_changed = self.review_rollout(&page);
         if let Some(builder) = builder {
             let before = self.committed.load_full();
-            self.publish(builder, page.upto);
+            self.publish(builder, page.upto, &written);
             self.keep_problems(&page, &before);
             self.metrics.build.observe(started.elapsed());
         } else if has_rollout_changed {
@@ -438,7 +453,7 @@ impl ConfigWatcher {
         page.events
             .iter()
             .for_each(|event| self.handle_broadcast(&event.body));
-        self.served.send_replace(page.upto);
+        self.announce(page.upto);
         self.record_propagation(&page);
     }
 
@@ -492,8 +507,9 @@ impl ConfigWatcher {
         }
     }
 
-    /// Applies one event. The builder is created by the first event that concerns the configuration.
-    fn apply_event(&self, builder: &mut Option<ConfigBuilder>, event: &Event) {
+    /// Applies one event, and returns its entity if that is in the model. The builder is created by the first event
+    /// that concerns the configuration.
+    fn apply_event(&self, builder: &mut Option<ConfigBuilder>, event: &Event) -> Option<Subject> {
         let EventBody::Crud {
             schema,
             operation,
@@ -502,10 +518,10 @@ impl ConfigWatcher {
             ..
         } = &event.body
         else {
-            return;
+            return None;
         };
         if !CONFIG_ENTITIES.contains(&schema.as_str()) {
-            return;
+            return None;
         }
         let builder = builder.get_or_insert_with(|| {
             let config = CompiledConfig::clone(&self.committed.load());
@@ -515,22 +531,42 @@ impl ConfigWatcher {
         let written = entity
             .as_deref()
             .filter(|_| matches!(operation, Operation::Create | Operation::Update));
-        builder.noting(schema, id, event.revision, |builder| {
-            self.apply_record(builder, schema, id, written)
-        });
+        self.apply_record(builder, schema, id, written, event.revision);
+        Some((ENTITIES.into_iter().find(|own| own == schema)?, id))
     }
 
-    fn apply_record(&self, builder: &mut ConfigBuilder, schema: &str, id: Uuid, written: Option<&[u8]>) {
-        if builder.apply(schema, id, written).is_err() {
+    fn apply_record(
+        &self,
+        builder: &mut ConfigBuilder,
+        schema: &str,
+        id: Uuid,
+        written: Option<&[u8]>,
+        revision: Revision,
+    ) {
+        if builder.apply_committed(schema, id, written, revision).is_err() {
             self.records_skipped.fetch_add(1, Relaxed);
         }
     }
 
-    fn publish(&self, builder: ConfigBuilder, revision: Revision) {
-        let (config, rebuilt) = builder.finish(revision, &self.resolver);
+    fn publish(&self, builder: ConfigBuilder, revision: Revision, written: &Written) {
+        let (mut config, rebuilt) = builder.finish(revision, &self.resolver);
+        for (revision, entities) in written {
+            config.note_change(&self.committed.load(), entities, *revision, now_s());
+        }
         self.committed.store(Arc::new(config));
         self.recompile_and_serve();
         self.start_upstreams(&rebuilt);
+    }
+
+    /// Whoever has waited for a revision finds its model.
+    fn announce(&self, revision: Revision) {
+        let config = self.committed.load();
+        self.snapshot.store(Some(Arc::new(Snapshot {
+            model: config.model.clone(),
+            generation: config.generation,
+            revision,
+        })));
+        self.served.send_replace(revision);
     }
 
     fn start_upstreams(&self, rebuilt: &[Arc<Upstream>]) {

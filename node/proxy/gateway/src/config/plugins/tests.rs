@@ -19,7 +19,7 @@ fn instance(id: u128, priority: i32, scope: Scope) -> PluginInstance {
         scope,
         group: None,
         ordering: None,
-        subsystems: Subsystems::of(None),
+        protocols: Protocols::of(None),
         handler: Arc::new(Named),
         unusable: None,
         tags: Box::default(),
@@ -39,7 +39,7 @@ fn ids(instances: &PluginInstances, scope: Scope) -> Vec<u128> {
     let chosen = instances.by_position.iter().filter_map(|(_, scopes)| {
         scope
             .preferred()
-            .find_map(|s| scopes.get(&(s, None)))
+            .find_map(|s| scopes.get(&with_group(s, None)))
             .map(|i| i.id.as_u128())
     });
     let chosen: Vec<_> = chosen.collect();
@@ -58,6 +58,18 @@ fn the_most_specific_instance_of_each_plugin_runs() {
     assert_eq!(ids(&instances, scope(Some(9), None)), [4, 2]);
     assert_eq!(ids(&instances, scope(Some(9), Some(7))), [4, 3]);
     assert_eq!(ids(&instances, scope(Some(8), Some(6))), [4, 1]);
+}
+
+#[test]
+fn without_groups_the_order_is_that_of_the_plugin_api() {
+    let whole = Scope {
+        service: Some(Uuid::from_u128(8)),
+        ..scope(Some(9), Some(7))
+    };
+    for request in [whole, scope(Some(9), Some(7)), Scope::GLOBAL] {
+        let expected: Vec<_> = request.preferred().map(|scope| with_group(scope, None)).collect();
+        assert_eq!(with_group(request, None).preferred(&[]), expected);
+    }
 }
 
 #[test]

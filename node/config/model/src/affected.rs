@@ -1,0 +1,71 @@
+//! Which requests depend on an entity, found by following the references to it.
+//!
+//! A change affects what depends on its entities in the model before it, and in the model after it. A request that goes
+//! to another route after the change has at least one of its two routes among them.
+
+use crate::{
+    model::Model,
+    references::{ANY_UPSTREAM, Subject},
+};
+use std::collections::BTreeSet;
+use uuid::Uuid;
+
+#[derive(Clone, Debug, Default)]
+pub struct Affected {
+    /// Every request, through a global plugin or an entity that is not in the model, such as a credential.
+    pub is_all: bool,
+    /// Connections before they have a route.
+    pub handshakes: bool,
+    /// All requests of these services.
+    pub services: BTreeSet<Uuid>,
+    /// All requests of these routes.
+    pub routes: BTreeSet<Uuid>,
+}
+
+impl Model {
+    /// It does not list the routes of the services that it names, so the cost does not grow with their number.
+    pub fn affected_by(&self, entities: impl IntoIterator<Item = Subject>) -> Affected {
+        let (mut affected, mut seen) = (Affected::default(), BTreeSet::new());
+        let mut open = Vec::from_iter(entities);
+        while let Some(subject @ (entity, id)) = open.pop() {
+            let is_modelled = crate::model::ENTITIES.contains(&entity);
+            if !seen.insert(subject) || (is_modelled && self.modified(subject).is_none()) {
+                continue;
+            }
+            match entity {
+                "routes" => _ = affected.routes.insert(id),
+                "services" => _ = affected.services.insert(id),
+                "plugins" => match self
+                    .plugin(id)
+                    .map(|plugin| (plugin.scope.route, plugin.scope.service))
+                {
+                    Some((Some(route), _)) => _ = affected.routes.insert(route),
+                    Some((None, Some(service))) => _ = affected.services.insert(service),
+                    _ => affected.is_all = true,
+                },
+                "targets" => open.extend(self.target(id).map(|target| ("upstreams", target.upstream))),
+                "upstreams" => open.extend(
+                    self.referrers_of(subject)
+                        .chain(self.referrers(entity, ANY_UPSTREAM)),
+                ),
+                // A listener also decides which connections the other listeners of its port get.
+                "snis" | "listeners" => affected.handshakes = true,
+                _ if is_modelled => open.extend(self.referrers_of(subject)),
+                _ => affected.is_all = true,
+            }
+        }
+        affected
+    }
+
+    /// As [`Model::affected_by`], with the routes of the affected services among the routes.
+    pub fn routes_affected_by(&self, entities: impl IntoIterator<Item = Subject>) -> Affected {
+        let mut affected = self.affected_by(entities);
+        affected.routes.extend(
+            affected
+                .services
+                .iter()
+                .flat_map(|service| self.routes_of(*service)),
+        );
+        affected
+    }
+}

@@ -1,0 +1,162 @@
+//! Which of the instances of one plugin runs for a request: of those for its kind of traffic, the one with the most
+//! specific scope.
+
+use uuid::Uuid;
+
+/// The entities that an instance is limited to. An instance without any is global.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Scope {
+    pub route: Option<Uuid>,
+    pub service: Option<Uuid>,
+    pub consumer: Option<Uuid>,
+    pub group: Option<Uuid>,
+}
+
+#[derive(Clone, Copy)]
+enum Client {
+    Consumer,
+    Group,
+    Any,
+}
+
+/// With or without the route and the service.
+const ORDER: [(bool, bool, Client); 12] = [
+    (true, true, Client::Consumer),
+    (true, true, Client::Group),
+    (true, false, Client::Consumer),
+    (false, true, Client::Consumer),
+    (true, false, Client::Group),
+    (false, true, Client::Group),
+    (true, true, Client::Any),
+    (false, false, Client::Consumer),
+    (false, false, Client::Group),
+    (true, false, Client::Any),
+    (false, true, Client::Any),
+    (false, false, Client::Any),
+];
+
+impl Scope {
+    pub fn of(route: Option<Uuid>, service: Option<Uuid>) -> Self {
+        Scope {
+            route,
+            service,
+            consumer: None,
+            group: None,
+        }
+    }
+
+    /// Whether it is limited to no consumer and no group.
+    pub fn is_for_all(self) -> bool {
+        self.consumer.is_none() && self.group.is_none()
+    }
+
+    /// The scopes that match a request with this route, service and consumer, most specific first. Of its `groups`,
+    /// earlier ones come first.
+    pub fn preferred(self, groups: &[Uuid]) -> Vec<Scope> {
+        let pick = |wanted, value: Option<Uuid>| if wanted { value.map(Some) } else { Some(None) };
+        let mut scopes = Vec::new();
+        for (route, service, client) in ORDER {
+            let (Some(route), Some(service)) = (pick(route, self.route), pick(service, self.service)) else {
+                continue;
+            };
+            let scope = Scope::of(route, service);
+            match client {
+                Client::Consumer => scopes.extend(self.consumer.map(|id| Scope {
+                    consumer: Some(id),
+                    ..scope
+                })),
+                Client::Group => scopes.extend(groups.iter().map(|id| Scope {
+                    group: Some(*id),
+                    ..scope
+                })),
+                Client::Any => scopes.push(scope),
+            }
+        }
+        scopes
+    }
+}
+
+/// What a route or a service carries, as far as that decides which plugins run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    Http,
+    /// All requests of a route that has `ws` or `wss` among its protocols.
+    WebSocket,
+    /// TCP and UDP sessions.
+    Stream,
+}
+
+impl Traffic {
+    pub fn of(protocol: &str) -> Self {
+        match protocol {
+            "http" | "https" | "grpc" | "grpcs" => Traffic::Http,
+            "ws" | "wss" => Traffic::WebSocket,
+            _ => Traffic::Stream,
+        }
+    }
+}
+
+/// The kinds of traffic that a list of protocols names. Kong: which of the HTTP protocols is listed makes no
+/// difference, nor which of the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Protocols {
+    http: bool,
+    websocket: bool,
+    stream: bool,
+}
+
+impl Protocols {
+    /// Without a list, they are those of HTTP.
+    pub fn of(list: Option<&[String]>) -> Self {
+        let has = |traffic| {
+            list.into_iter()
+                .flatten()
+                .any(|protocol| Traffic::of(protocol) == traffic)
+        };
+        Protocols {
+            http: list.is_none() || has(Traffic::Http),
+            websocket: has(Traffic::WebSocket),
+            stream: has(Traffic::Stream),
+        }
+    }
+
+    /// Whether a plugin instance with these protocols runs for the traffic.
+    pub fn cover(self, traffic: Traffic) -> bool {
+        match traffic {
+            Traffic::Http => self.http,
+            Traffic::WebSocket => self.http || self.websocket,
+            Traffic::Stream => self.stream,
+        }
+    }
+
+    /// That of a route with these protocols.
+    pub fn traffic(self) -> Traffic {
+        match (self.websocket, self.http) {
+            (true, _) => Traffic::WebSocket,
+            (false, true) => Traffic::Http,
+            (false, false) => Traffic::Stream,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_comes_after_the_consumer_and_before_everybody() {
+        let name = |scope: Scope| {
+            let parts = [("r", scope.route), ("s", scope.service), ("c", scope.consumer)];
+            let name: String = parts.iter().filter_map(|(name, id)| id.map(|_| *name)).collect();
+            name + &scope.group.map(|id| id.as_u128().to_string()).unwrap_or_default()
+        };
+        let id = Some(Uuid::from_u128(7));
+        let request = Scope {
+            consumer: id,
+            ..Scope::of(id, id)
+        };
+        let scopes = request.preferred(&[Uuid::from_u128(2), Uuid::from_u128(1)]);
+        let names: Vec<String> = scopes.into_iter().map(name).collect();
+        assert_eq!(names.join(" "), "rsc rs2 rs1 rc sc r2 r1 s2 s1 rs c 2 1 r s ");
+    }
+}
