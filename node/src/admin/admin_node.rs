@@ -164,6 +164,10 @@ impl NodeInfo for AdminNode {
         explained.map_err(|error| error.to_string())
     }
 
+    fn snapshot(&self) -> Option<troop_model::Snapshot> {
+        self.metrics.gateway.snapshot()
+    }
+
     fn routers(&self, changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
         self.metrics.gateway.routers(changes)
     }

@@ -1,13 +1,14 @@
 //! The warnings about a declarative document, with the entities of the cluster that stay beside it.
 
 use crate::{
-    index::{Index, NAMED, names_of, referred},
-    relations::Check,
-    warning::{Subject, Warning, drop_repeated},
+    relations::{CHECKED, Check},
+    values::of_record,
+    warning::{NAMED, Warning, drop_repeated, names_of},
 };
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use troop_declarative::{Diagnostic, Path, ValidDocument};
+use troop_model::{Model, Subject};
 use uuid::Uuid;
 
 /// Ids by collection, and name or id.
@@ -15,7 +16,8 @@ type Names = HashMap<(&'static str, String), Uuid>;
 
 /// For [`troop_declarative::Loader::lint`]. The gravest come first, then they are in the order of the document.
 pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
-    let (mut index, mut names) = (Index::default(), Names::new());
+    let mut model = Model::new(document.registry.descriptors().clone());
+    let (mut names, mut warnings) = (Names::new(), Vec::new());
     let mut places: HashMap<Subject, (usize, &Path)> = HashMap::new();
     for (at, (entity, id, path, record)) in document.records().enumerate() {
         let mut record = Value::Object(record);
@@ -24,17 +26,21 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
             // Its id is nowhere in the file.
             record["name"] = json!(format!("at {path}"));
         }
-        index.put(document.registry, (entity, id), &record);
+        if CHECKED.contains(&entity) {
+            model.apply(entity, id, Some(record.to_string().as_bytes()), 0);
+        } else {
+            warnings.extend(of_record(document.registry, (entity, id), &record));
+        }
         places.insert((entity, id), (at, path));
     }
-    add_others(document, &mut index, &mut names, &|subject| {
+    add_others(document, &mut model, &mut names, &|subject| {
         places.contains_key(&subject)
     });
     let exists = |entity: &'static str, name: &str| {
         let id = name.parse::<Uuid>().map(|id| id.to_string());
         names.contains_key(&(entity, name.to_owned())) || id.is_ok_and(|id| names.contains_key(&(entity, id)))
     };
-    let mut warnings = Check::new(&index, document.registry.flavor(), &exists).all();
+    warnings.extend(Check::new(&model, document.registry, &exists).all());
     let place = |warning: &Warning| warning.entities().find_map(|one| places.get(&one).copied());
     warnings.retain(|warning| place(warning).is_some() && (document.is_whole || !warning.is_about_absence()));
     warnings.sort_by_key(|warning| (warning.code, place(warning).map(|(at, _)| at)));
@@ -57,7 +63,7 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
 /// An entity of the document replaces the one with its name, whatever their ids.
 fn add_others(
     document: &ValidDocument<'_>,
-    index: &mut Index,
+    model: &mut Model,
     names: &mut Names,
     is_own: &dyn Fn(Subject) -> bool,
 ) {
@@ -73,12 +79,17 @@ fn add_others(
                 names.insert((entity, id.to_string()), own);
             } else if stays && !is_own((entity, id)) {
                 for field in ["service", "route"] {
-                    if let Some(own) = referred(&record[field]).and_then(|id| replaced.get(&id)) {
+                    if let Some(own) = record[field]["id"]
+                        .as_str()
+                        .and_then(|id| replaced.get(&id.parse().ok()?))
+                    {
                         record[field] = json!({ "id": own });
                     }
                 }
                 add_names(names, (entity, id), &record);
-                index.put(document.registry, (entity, id), &record);
+                if CHECKED.contains(&entity) {
+                    model.apply(entity, id, Some(record.to_string().as_bytes()), 0);
+                }
             }
         }
     }

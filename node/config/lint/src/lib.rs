@@ -1,13 +1,13 @@
 //! Warnings about a configuration that is valid but probably not what its author meant. What is uncertain gets none.
 //!
-//! `values` checks one entity, `relations` what follows from several, which `index` and `route` keep in brief.
-//! `document` feeds them from files, and `stored` from the store. The codes are [`troop_schema::Code`].
+//! `values` checks one entity, `relations` what follows from several in a model.
+//! `document` makes that model from files, and `stored` gets that of the store. The codes are [`troop_schema::Code`].
 
 mod document;
 mod expression;
-mod index;
-mod ordering;
+mod overlap;
 mod partial;
+mod plugins;
 mod relations;
 mod route;
 mod stored;
@@ -15,6 +15,7 @@ mod values;
 mod warning;
 
 pub use document::of_document;
-pub use stored::{FullPass, StoreLint};
+pub use stored::{FullPass, Written};
+pub use troop_model::Subject;
 pub use values::of_record;
-pub use warning::{Subject, Warning};
+pub use warning::Warning;

@@ -1,12 +1,14 @@
 //! Protected routes that lose some methods or hosts to a route with a wider path and without such a protection.
 
 use crate::{
-    index::{ANY_SERVICE, Index, Plugin, Route},
+    overlap::shares_service,
+    plugins::{chain, protections},
     route::Parsed,
-    warning::Warning,
+    warning::{Warning, route_label},
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, rc::Rc};
+use troop_model::{Model, Plugin, Route};
 use troop_router::RoutePart;
 use troop_schema::Code;
 use uuid::Uuid;
@@ -16,31 +18,31 @@ const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD"];
 
 /// `routes`: the route itself, and the rivals that admit it.
 pub(crate) fn partly_hidden(
-    index: &Index,
+    model: &Model,
     id: Uuid,
     own: &Parsed,
     routes: &[(Uuid, Rc<Parsed>)],
 ) -> Option<Warning> {
-    let route = index.routes.get(&id)?;
+    let route = model.route(id)?;
     let about = |part: &RoutePart, method: &str| {
         let (other, first) = first_for(routes, part, method)?;
-        let winner = index.routes.get(&other)?;
+        let winner = model.route(other)?;
         // A host that the route does not name, with another service, is another site.
-        let is_same_site = first.covers_host(part) || route.shares_service(winner);
+        let is_same_site = first.covers_host(part) || shares_service(route, winner);
         if !is_same_site || first.order(part).is_le() || !first.has_wider_path(part) {
             return None;
         }
-        let lost = skipped(index, (id, route), (other, winner))?;
+        let lost = skipped(model, (id, route), (other, winner))?;
         let message = format!(
             "loses some requests, such as with {method}: the route {} has a wider path but is tried first for its hosts and methods; requests that go there skip this route's {lost}",
-            winner.label
+            route_label(model, other)
         );
         Some(Warning {
             causes: vec![other],
             ..Warning::new(
                 Code::PartialProtection,
                 ("routes", id),
-                &route.label,
+                &route_label(model, id),
                 "",
                 &message,
             )
@@ -82,15 +84,15 @@ fn first_for<'a>(
 
 /// The protections for which the winner has none with the same effect in their place. A plugin that both routes have
 /// replaces no other. Those of its backends are not known.
-fn skipped(index: &Index, own: (Uuid, &Route), winner: (Uuid, &Route)) -> Option<String> {
-    let kept = index.chain(Some(winner.0), winner.1.service);
-    let had = index.chain(Some(own.0), own.1.service);
+fn skipped(model: &Model, own: (Uuid, &Route), winner: (Uuid, &Route)) -> Option<String> {
+    let kept = chain(model, winner.0, winner.1, winner.1.service);
+    let had = chain(model, own.0, own.1, own.1.service);
     let replaces = |other: &Plugin, plugin: &Plugin| {
         other.name == plugin.name || (other.effect == plugin.effect && !had.contains_key(other.name.as_str()))
     };
-    let lost = index
-        .protections(own.0, own.1)
+    let lost = protections(model, own.0, own.1)
+        .into_iter()
         .filter(|plugin| !kept.values().any(|other| replaces(other, plugin)));
     let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
-    (!lost.is_empty() && winner.1.service != Some(ANY_SERVICE)).then(|| Vec::from_iter(lost).join(", "))
+    (!lost.is_empty() && winner.1.backends.is_empty()).then(|| Vec::from_iter(lost).join(", "))
 }

@@ -1,19 +1,32 @@
 //! What follows from several entities: routes that hide others, names that lead nowhere, plugins that cannot work.
 
 use crate::{
-    index::{ANY_SERVICE, GLOBAL, Index, Plugin, Route, children},
-    ordering::is_in_circle,
+    overlap::{lacks_route, rivals, siblings, within},
     partial::partly_hidden,
-    route::Parsed,
-    warning::{Subject, Warning},
+    plugins::{PluginCheck, chain, may_name_caller, protections},
+    route::{Parsed, lists_options, stream_key},
+    values::{has_health_checks, list, of_record, texts},
+    warning::{Warning, label, route_label},
 };
 use serde_json::Value;
 use std::{
+    cell::OnceCell,
     collections::{BTreeSet, HashMap},
     rc::Rc,
 };
-use troop_schema::{Code, Effect, Flavor, InstanceLint};
+use troop_model::{Model, Plugin, Route, Scope, Subject, Traffic};
+use troop_schema::{Code, Effect, Meaning, Registry};
 use uuid::Uuid;
+
+/// The entities that are checked in a model.
+pub(crate) const CHECKED: [&str; 6] = [
+    "services",
+    "routes",
+    "plugins",
+    "upstreams",
+    "targets",
+    "listeners",
+];
 
 /// A parsed route takes some KiB.
 const PARSED_MAX: usize = 1_024;
@@ -26,12 +39,18 @@ const NO_PREFLIGHT: &str =
 /// Whether a collection has an entity with this name or id.
 type Exists<'a> = &'a dyn Fn(&'static str, &str) -> bool;
 
+/// A code, a field and a message.
+type Finding = (Code, &'static str, String);
+
 /// One pass over some entities, or all.
 pub(crate) struct Check<'a> {
-    index: &'a Index,
-    flavor: Flavor,
+    model: &'a Model,
+    registry: &'a Registry,
     exists: Exists<'a>,
+    plugins: PluginCheck<'a>,
     parsed: HashMap<Uuid, Rc<Parsed>>,
+    /// The stream routes that are served, by their conditions.
+    streams: OnceCell<HashMap<Box<str>, Vec<Uuid>>>,
 }
 
 /// Who takes the requests of a path or rule.
@@ -43,39 +62,38 @@ struct Loss {
 }
 
 impl<'a> Check<'a> {
-    pub(crate) fn new(index: &'a Index, flavor: Flavor, exists: Exists<'a>) -> Self {
+    pub(crate) fn new(model: &'a Model, registry: &'a Registry, exists: Exists<'a>) -> Self {
         Check {
-            index,
-            flavor,
+            model,
+            registry,
             exists,
+            plugins: PluginCheck::new(model),
             parsed: HashMap::new(),
+            streams: OnceCell::new(),
         }
     }
 
     pub(crate) fn all(&mut self) -> Vec<Warning> {
-        let mut subjects: BTreeSet<Subject> = self.index.own.keys().copied().collect();
-        subjects.extend(self.index.routes.keys().map(|id| ("routes", *id)));
-        subjects.extend(self.index.plugins.keys().map(|id| ("plugins", *id)));
-        subjects.extend(self.index.failovers.keys().map(|id| ("targets", *id)));
-        subjects
+        let model = self.model;
+        let subjects = CHECKED
             .into_iter()
-            .flat_map(|subject| self.one(subject))
-            .collect()
+            .flat_map(|entity| model.ids(entity).map(move |id| (entity, id)));
+        let subjects = BTreeSet::from_iter(subjects).into_iter();
+        subjects.flat_map(|subject| self.one(subject)).collect()
     }
 
     /// About an entity that was written, and about what it does to others.
     pub(crate) fn around(&mut self, subject: Subject) -> Vec<Warning> {
-        let (index, (entity, id)) = (self.index, subject);
+        let (model, (entity, id)) = (self.model, subject);
         let mut found = self.one(subject);
         if entity == "routes"
-            && let Some(route) = index.routes.get(&id)
+            && let Some(route) = model.route(id)
         {
             let siblings = route
                 .service
                 .into_iter()
-                .flat_map(|service| index.routes_of(service));
-            for other in index
-                .affected(route)
+                .flat_map(|service| model.routes_of(service));
+            for other in within(model, route)
                 .into_iter()
                 .chain(siblings.take(SIBLINGS_MAX))
                 .filter(|other| *other != id)
@@ -86,79 +104,65 @@ impl<'a> Check<'a> {
                 }
                 found.extend(hidden);
             }
-            for plugin in index.plugin_ids(id) {
-                found.extend(self.one(("plugins", plugin)));
+            let plugins = model.plugins_from(Scope::of(Some(id), None));
+            for plugin in plugins
+                .take_while(|plugin| plugin.scope.route == Some(id))
+                .filter(|plugin| plugin.enabled)
+            {
+                found.extend(self.one(("plugins", plugin.id)));
             }
         } else if entity == "plugins"
-            && let Some(plugin) = index.plugins.get(&id).filter(|plugin| plugin.protects())
+            && let Some(plugin) = model
+                .plugin(id)
+                .filter(|own| own.enabled && own.effect.protects() && own.scope.is_for_all())
         {
-            for route in plugin
-                .route
-                .into_iter()
-                .chain(index.routes_of(plugin.scope()).take(PARSED_MAX))
-            {
-                let of_route = self.one(("routes", route)).into_iter();
+            let service = plugin.scope.service.filter(|_| plugin.scope.route.is_none());
+            let of_service = service.into_iter().flat_map(|service| model.routes_of(service));
+            for route in plugin.scope.route.into_iter().chain(of_service.take(PARSED_MAX)) {
+                let of_route = self.shadows(route).into_iter();
                 found.extend(of_route.filter(|warning| {
                     matches!(warning.code, Code::HiddenProtection | Code::PartialProtection)
                 }));
             }
         } else if entity == "upstreams" {
-            let own = index.failovers.iter().filter(|(_, upstream)| **upstream == id);
-            found.extend(own.min().and_then(|(target, _)| about_target(index, *target)));
+            let first = model.targets_of(id).find(|(_, target)| target.is_failover);
+            found.extend(first.and_then(|(target, _)| about_target(model, target)));
         }
         found
     }
 
     pub(crate) fn one(&mut self, subject: Subject) -> Vec<Warning> {
-        let (index, (entity, id)) = (self.index, subject);
-        let mut found = index.own.get(&subject).cloned().unwrap_or_default();
-        let label = if entity == "routes"
-            && let Some(route) = index.routes.get(&id)
+        let (model, (entity, id)) = (self.model, subject);
+        let record = model.record(subject);
+        let (mut found, label) = (
+            of_record(self.registry, subject, &record),
+            label(subject, &record),
+        );
+        let mut about = Vec::new();
+        if entity == "routes"
+            && let Some(route) = model.route(id)
         {
-            let hidden = self.hidden(id, &index.rivals(id, route));
-            if hidden.is_empty() {
-                found.extend(self.partly_hidden(id));
-            }
-            found.extend(hidden);
-            if let Some(twin) = index.twin(id, route) {
+            found.extend(self.shadows(id));
+            if let Some(twin) = self.twin(id, route, &record) {
                 let loss = Loss {
                     winners: BTreeSet::from([twin]),
                     is_tie: true,
                 };
-                found.push(loss.warning(index, id, route, ""));
+                found.push(loss.warning(model, id, route, ""));
             }
-            found.extend(about_route(index, id, route));
-            route.label.clone()
+            about = about_route(model, id, route, &record);
         } else if entity == "plugins"
-            && let Some(plugin) = index.plugins.get(&id)
+            && let Some(plugin) = model.plugin(id).filter(|plugin| plugin.enabled)
         {
-            let label = format!("{id} ({})", plugin.name);
-            let about = about_plugin(index, plugin);
-            found.extend(about.map(|(code, message)| Warning::new(code, subject, &label, "", message)));
-            if plugin
-                .lint
-                .redirect_uris
-                .iter()
-                .filter_map(|uri| path_of(uri))
-                .any(|path| index.lacks_route(path))
-            {
-                let message = "has a path that no route matches, so browsers cannot finish a login here";
-                found.push(Warning::new(
-                    Code::MissingEntity,
-                    subject,
-                    &label,
-                    "config.redirect_uri",
-                    message,
-                ));
-            }
-            label
-        } else {
-            if entity == "targets" {
-                found.extend(about_target(index, id));
-            }
-            return found;
-        };
-        for name in index.names.get(&subject).into_iter().flatten() {
+            about = self.about_plugin(plugin, &record);
+        } else if entity == "targets" {
+            found.extend(about_target(model, id));
+        }
+        for name in model
+            .references(subject)
+            .into_iter()
+            .filter(|name| name.may_dangle)
+        {
             if !(self.exists)(name.entity, &name.name) {
                 let message = format!("names '{}', which is not among the {}", name.name, name.entity);
                 found.push(Warning::new(
@@ -168,7 +172,7 @@ impl<'a> Check<'a> {
                     &name.field,
                     &message,
                 ));
-            } else if name.entity == "listeners" && index.is_wrong_listener(id, &name.name) {
+            } else if name.entity == "listeners" && is_wrong_listener(model, &record, &name.name) {
                 let message = "names a listener that serves none of the route's `protocols`";
                 found.push(Warning::new(
                     Code::NoEffect,
@@ -179,7 +183,61 @@ impl<'a> Check<'a> {
                 ));
             }
         }
+        let warning = |(code, field, message): &Finding| Warning::new(*code, subject, &label, field, message);
+        found.extend(about.iter().map(warning));
         found
+    }
+
+    fn about_plugin(&self, plugin: &Plugin, record: &Value) -> Vec<Finding> {
+        let (model, own) = (self.model, plugin.descriptor.linted(record));
+        let needs_preflight = plugin.descriptor.paths(Meaning::Origins).next().is_some();
+        let about = self.plugins.about(plugin, &own).or_else(|| {
+            let route = plugin.scope.route.filter(|_| needs_preflight)?;
+            lacks_preflight(model, route).then_some((Code::CorsPreflight, NO_PREFLIGHT))
+        });
+        let mut found = Vec::from_iter(about.map(|(code, message)| (code, "", message.to_owned())));
+        if own
+            .redirect_uris
+            .iter()
+            .filter_map(|uri| path_of(uri))
+            .any(|path| lacks_route(model, path))
+        {
+            let message = "has a path that no route matches, so browsers cannot finish a login here";
+            found.push((Code::MissingEntity, "config.redirect_uri", message.to_owned()));
+        }
+        found
+    }
+
+    /// About the requests of a route that other routes take.
+    fn shadows(&mut self, id: Uuid) -> Vec<Warning> {
+        let rivals = self.model.route(id).map(|route| rivals(self.model, id, route));
+        let mut found = self.hidden(id, &rivals.unwrap_or_default());
+        if found.is_empty() {
+            found.extend(self.partly_hidden(id));
+        }
+        found
+    }
+
+    /// Another stream route with the same conditions.
+    fn twin(&self, id: Uuid, route: &Route, record: &Value) -> Option<Uuid> {
+        let is_stream = |route: &Route| route.traffic() == Traffic::Stream && self.model.is_served(route);
+        let streams = is_stream(route).then(|| {
+            self.streams.get_or_init(|| {
+                let mut streams = HashMap::<_, Vec<Uuid>>::new();
+                for (id, _) in self.model.routes().filter(|(_, route)| is_stream(route)) {
+                    streams
+                        .entry(stream_key(&self.model.record(("routes", id))))
+                        .or_default()
+                        .push(id);
+                }
+                streams
+            })
+        })?;
+        streams
+            .get(&stream_key(record))?
+            .iter()
+            .copied()
+            .find(|other| *other != id)
     }
 
     /// One warning if the rivals take all requests of a route, else one for each path or rule that they take.
@@ -187,8 +245,8 @@ impl<'a> Check<'a> {
         if rivals.is_empty() {
             return Vec::new();
         }
-        let index = self.index;
-        let (Some(route), Some(own)) = (index.routes.get(&id), self.parse(id)) else {
+        let model = self.model;
+        let (Some(route), Some(own)) = (model.route(id), self.parse(id)) else {
             return Vec::new();
         };
         let rivals = rivals
@@ -201,24 +259,24 @@ impl<'a> Check<'a> {
         if losses.len() < own.parts.len() {
             let field = if route.has_rules { "match.rules" } else { "paths" };
             let warning =
-                |(at, loss): (usize, Loss)| loss.warning(index, id, route, &format!("{field}.{at}"));
+                |(at, loss): (usize, Loss)| loss.warning(model, id, route, &format!("{field}.{at}"));
             return losses.into_iter().map(warning).collect();
         }
         let whole = Loss {
             is_tie: losses.iter().any(|(_, loss)| loss.is_tie),
             winners: losses.into_iter().flat_map(|(_, loss)| loss.winners).collect(),
         };
-        vec![whole.warning(index, id, route, "")]
+        vec![whole.warning(model, id, route, "")]
     }
 
     fn partly_hidden(&mut self, id: Uuid) -> Option<Warning> {
-        let index = self.index;
-        let route = index.routes.get(&id)?;
-        index.protections(id, route).next()?;
+        let model = self.model;
+        let route = model.route(id)?;
+        protections(model, id, route).first()?;
         let ids: BTreeSet<Uuid> = [id]
             .into_iter()
-            .chain(index.rivals(id, route))
-            .chain(index.siblings(route))
+            .chain(rivals(model, id, route))
+            .chain(siblings(model, route))
             .collect();
         if ids.len() == 1 {
             return None;
@@ -228,7 +286,7 @@ impl<'a> Check<'a> {
             .into_iter()
             .filter_map(|other| Some((other, self.parse(other)?)));
         let routes: Vec<_> = routes.filter(|(_, other)| other.admits(&own)).collect();
-        partly_hidden(index, id, &own, &routes)
+        partly_hidden(model, id, &own, &routes)
     }
 
     /// `None` for a route that is not in the HTTP router.
@@ -236,12 +294,11 @@ impl<'a> Check<'a> {
         if let Some(parsed) = self.parsed.get(&id) {
             return Some(Rc::clone(parsed));
         }
-        let route = self
-            .index
-            .routes
-            .get(&id)
-            .filter(|route| self.index.is_served(route))?;
-        let parsed = Rc::new(route.matching.as_ref()?.parse(self.flavor)?);
+        self.model.route(id).filter(|route| self.model.is_served(route))?;
+        let parsed = Rc::new(Parsed::of(
+            &self.model.record(("routes", id)),
+            self.registry.flavor(),
+        )?);
         if self.parsed.len() == PARSED_MAX {
             self.parsed.clear();
         }
@@ -269,13 +326,9 @@ fn loss(own: &Parsed, at: usize, rivals: &[(Uuid, Rc<Parsed>)]) -> Option<Loss> 
 }
 
 impl Loss {
-    fn warning(self, index: &Index, id: Uuid, route: &Route, field: &str) -> Warning {
-        let winners: Vec<&Route> = self
-            .winners
-            .iter()
-            .filter_map(|id| index.routes.get(id))
-            .collect();
-        let names: Vec<&str> = winners.iter().map(|winner| winner.label.as_str()).collect();
+    fn warning(self, model: &Model, id: Uuid, route: &Route, field: &str) -> Warning {
+        let winners: Vec<&Route> = self.winners.iter().filter_map(|id| model.route(*id)).collect();
+        let names: Vec<String> = self.winners.iter().map(|id| route_label(model, *id)).collect();
         let names = names.join(" or ");
         let (mut code, mut message) = match self.is_tie {
             true => (
@@ -292,15 +345,12 @@ impl Loss {
         if route.has_rules && winners.iter().all(|winner| !winner.has_rules) {
             message.push_str(", because it has no `match`");
         }
-        let is_left = |service: &Uuid| {
-            winners
-                .iter()
-                .any(|winner| ![Some(*service), Some(ANY_SERVICE)].contains(&winner.service))
-        };
-        let scopes = [id].into_iter().chain(route.service.filter(is_left));
-        let lost = scopes
-            .flat_map(|scope| index.plugins_of(scope))
-            .filter(|plugin| plugin.protects());
+        let is_left = winners
+            .iter()
+            .any(|winner| winner.backends.is_empty() && winner.service != route.service);
+        let lost = protections(model, id, route)
+            .into_iter()
+            .filter(|plugin| plugin.scope.route.is_some() || is_left);
         let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
         if !lost.is_empty() {
             code = Code::HiddenProtection;
@@ -311,14 +361,18 @@ impl Loss {
         }
         Warning {
             causes: self.winners.into_iter().collect(),
-            ..Warning::new(code, ("routes", id), &route.label, field, &message)
+            ..Warning::new(code, ("routes", id), &route_label(model, id), field, &message)
         }
     }
 }
 
-fn about_target(index: &Index, id: Uuid) -> Option<Warning> {
+fn about_target(model: &Model, id: Uuid) -> Option<Warning> {
+    let upstream = model.record((
+        "upstreams",
+        model.target(id).filter(|own| own.is_failover)?.upstream,
+    ));
     let message = "does not take over from targets that fail, because its upstream has no health checks";
-    index.unchecked.contains(index.failovers.get(&id)?).then(|| {
+    (!upstream.is_null() && !has_health_checks(&upstream)).then(|| {
         Warning::new(
             Code::NeverUnhealthy,
             ("targets", id),
@@ -329,25 +383,57 @@ fn about_target(index: &Index, id: Uuid) -> Option<Warning> {
     })
 }
 
-fn lacks_prices(index: &Index, plugin: &Plugin) -> bool {
-    let service = plugin
-        .service
-        .or_else(|| index.routes.get(&plugin.route?)?.service);
-    plugin.caller.is_none()
-        && !(plugin.lint.limited_providers.is_empty() && plugin.lint.unpriced_providers.is_empty())
-        && index.chain(plugin.route, service).values().any(|other| {
-            limits_unpriced(&plugin.lint, &other.lint) || limits_unpriced(&other.lint, &plugin.lint)
-        })
+fn about_route(model: &Model, id: Uuid, route: &Route, record: &Value) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if !list(&record["filters"]["cors"]["origins"]).is_empty() && lacks_preflight(model, id) {
+        found.push((Code::CorsPreflight, "filters.cors", NO_PREFLIGHT.to_owned()));
+    }
+    let (mut open, mut protected) = (None, None);
+    for name in route
+        .backends
+        .iter()
+        .filter(|own| own.weight > 0)
+        .map(|own| own.service.as_deref())
+    {
+        let Some(service) = model.backend_service(route, name) else {
+            continue;
+        };
+        let chain = chain(model, id, route, Some(service));
+        if chain
+            .values()
+            .any(|plugin| plugin.effect == Effect::Authenticates)
+        {
+            protected = name;
+        } else if !chain.into_values().any(may_name_caller) {
+            open = name;
+        }
+    }
+    if let (Some(open), Some(protected)) = (open, protected) {
+        let message =
+            format!("authenticate the requests that go to {protected}, but not those that go to {open}");
+        found.push((Code::OpenBackend, "backends", message));
+    }
+    found
 }
 
-fn limits_unpriced(limit: &InstanceLint, proxy: &InstanceLint) -> bool {
-    let is_limited = |provider: &String| {
-        limit
-            .limited_providers
-            .iter()
-            .any(|one| one.is_empty() || one == provider)
+fn lacks_preflight(model: &Model, id: Uuid) -> bool {
+    let lists = |id: Uuid| lists_options(&model.record(("routes", id)));
+    let is_taken = |route: &Route| {
+        rivals(model, id, route)
+            .into_iter()
+            .any(|other| lists(other) == Some(true))
     };
-    proxy.unpriced_providers.iter().any(is_limited)
+    lists(id) == Some(false) && !model.route(id).is_some_and(is_taken)
+}
+
+/// Whether a listener exists and is for other traffic than the route. Within TCP or HTTP, a difference may be meant: an
+/// `https` route on an `http` listener redirects.
+fn is_wrong_listener(model: &Model, route: &Value, name: &str) -> bool {
+    let family = |protocol: &str| (Traffic::of(protocol) == Traffic::Stream, protocol == "udp");
+    let listener = model.find("listeners", name).and_then(|id| model.listener(id));
+    listener.is_some_and(|listener| {
+        texts(&route["protocols"]).all(|own| family(own) != family(&listener.protocol))
+    })
 }
 
 /// `None` if the path needs normalization.
@@ -358,145 +444,14 @@ fn path_of(uri: &str) -> Option<&str> {
     (matches!(scheme, "http" | "https") && is_normal).then_some(path)
 }
 
-fn lacks_audience(index: &Index, plugin: &Plugin) -> bool {
-    let service = plugin
-        .service
-        .or_else(|| index.routes.get(&plugin.route?)?.service);
-    let is_open = |mcp: &Plugin, login: &Plugin| mcp.lint.serves_tools && login.lint.takes_any_audience;
-    (plugin.lint.serves_tools || plugin.lint.takes_any_audience)
-        && index
-            .chain(plugin.route, service)
-            .into_values()
-            .any(|other| is_open(plugin, other) || is_open(other, plugin))
-}
-
-fn about_route(index: &Index, id: Uuid, route: &Route) -> Vec<Warning> {
-    let mut found = Vec::new();
-    let mut warn = |code: Code, field: &str, message: &str| {
-        found.push(Warning::new(code, ("routes", id), &route.label, field, message));
-    };
-    if route.has_cors && lacks_preflight(index, id, route) {
-        warn(Code::CorsPreflight, "filters.cors", NO_PREFLIGHT);
-    }
-    let (mut open, mut protected) = (None, None);
-    for name in &route.backends {
-        let Some(service) = index.service(name) else {
-            continue;
-        };
-        let chain = index.chain(Some(id), Some(service));
-        if chain
-            .values()
-            .any(|plugin| plugin.effect == Effect::Authenticates)
-        {
-            protected = Some(name);
-        } else if !chain.values().any(|plugin| plugin.may_name_caller) {
-            open = Some(name);
-        }
-    }
-    if let (Some(open), Some(protected)) = (open, protected) {
-        let message =
-            format!("authenticate the requests that go to {protected}, but not those that go to {open}");
-        warn(Code::OpenBackend, "backends", &message);
-    }
-    found
-}
-
-fn about_plugin(index: &Index, plugin: &Plugin) -> Option<(Code, &'static str)> {
-    if is_in_circle(index, plugin) {
-        return Some((
-            Code::OrderingCircle,
-            "has an `ordering` that forms a circle with other plugins, so requests that meet them all get a 500",
-        ));
-    }
-    if plugin.needs_caller && !may_have_caller(index, plugin) {
-        return Some((
-            Code::NoAuthentication,
-            "refuses every request, because no plugin says who is calling",
-        ));
-    }
-    if plugin.caller.is_some() && !may_have_caller(index, plugin) {
-        return Some((
-            Code::NoAuthentication,
-            "never runs: it is for a consumer or a group, and no plugin says who is calling",
-        ));
-    }
-    if plugin.lint.needs_anonymous && needs_credentials(index, plugin) {
-        return Some((
-            Code::NoAnonymous,
-            "keeps nobody logged in, because the authentication beside it refuses requests that have only a session",
-        ));
-    }
-    if lacks_audience(index, plugin) {
-        return Some((
-            Code::AnyAudience,
-            "lets tokens for other services call MCP tools, because the authentication checks no audience",
-        ));
-    }
-    if lacks_prices(index, plugin) {
-        return Some((
-            Code::AlwaysFails,
-            "cannot serve a model that lacks `input_cost` or `output_cost` while costs are limited: its calls get a 500",
-        ));
-    }
-    let id = plugin.route?;
-    let route = index.routes.get(&id)?;
-    if plugin.service.is_some() && ![plugin.service, Some(ANY_SERVICE)].contains(&route.service) {
-        return Some((
-            Code::NoEffect,
-            "never runs, because its route does not belong to its service",
-        ));
-    }
-    (plugin.needs_preflight && lacks_preflight(index, id, route))
-        .then_some((Code::CorsPreflight, NO_PREFLIGHT))
-}
-
-fn lacks_preflight(index: &Index, id: Uuid, route: &Route) -> bool {
-    let takes_preflight = |other: &Uuid| {
-        index
-            .routes
-            .get(other)
-            .is_some_and(|other| other.lists_options == Some(true))
-    };
-    route.lists_options == Some(false) && !index.rivals(id, route).iter().any(takes_preflight)
-}
-
-/// A session of a login route may be meant for another route, so `anonymous` counts in any scope.
-fn needs_credentials(index: &Index, plugin: &Plugin) -> bool {
-    index
-        .plugins_of(plugin.scope())
-        .any(|other| other.effect == Effect::Authenticates)
-        && index.anonymous.is_empty()
-}
-
-/// For any request that the plugin gets.
-fn may_have_caller(index: &Index, plugin: &Plugin) -> bool {
-    let names_caller = |scope: Uuid| children(&index.naming_callers, scope).next().is_some();
-    if names_caller(GLOBAL) || names_caller(plugin.scope()) {
-        return true;
-    }
-    match (plugin.route, plugin.service) {
-        (Some(route), _) => index.routes.get(&route).is_none_or(|route| {
-            route
-                .service
-                .is_some_and(|service| service == ANY_SERVICE || names_caller(service))
-        }),
-        (None, Some(service)) => index
-            .routes_of(service)
-            .chain(index.routes_of(ANY_SERVICE))
-            .any(names_caller),
-        (None, None) => !index.naming_callers.is_empty(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_schema::Registry;
 
     /// Each line is an entity, with its number as id. `ID` is that of the first.
     #[track_caller]
     fn check(text: &str, code: Code, wrong: &str, right: &str) {
-        let (registry, mut index) = (Registry::new(Vec::new()).unwrap(), Index::default());
+        let (registry, mut model) = (Registry::new(Vec::new()).unwrap(), Model::default());
         let first = Uuid::from_u128(1).to_string();
         for (text, expected) in [
             (text.to_owned(), vec![code]),
@@ -504,14 +459,9 @@ mod tests {
         ] {
             for (id, line) in (1..).zip(text.replace("ID", &first).lines()) {
                 let (entity, record) = line.trim().split_once(' ').unwrap();
-                let subject = (registry.entity(entity).unwrap().name(), Uuid::from_u128(id));
-                index.put(
-                    &registry,
-                    subject,
-                    &serde_json::from_str::<Value>(record).unwrap(),
-                );
+                model.apply(entity, Uuid::from_u128(id), Some(record.as_bytes()), 1);
             }
-            let found = Check::new(&index, registry.flavor(), &|_, name| name != "gone").all();
+            let found = Check::new(&model, &registry, &|_, _| true).all();
             let mut codes: Vec<_> = found.iter().map(|one| one.code).collect();
             codes.dedup();
             assert_eq!(codes, expected, "{text}");

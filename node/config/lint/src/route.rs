@@ -1,19 +1,13 @@
-//! What an HTTP route matches: as a short text to keep, and parsed to compare it with another.
+//! What an HTTP route matches, parsed to compare it with another.
 
 use crate::values::{list, texts};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{cmp::Ordering, collections::BTreeMap};
-use troop_router::{Endpoint, MatchFields, RouteFields, RoutePart, split_host};
+use troop_router::{Endpoint, MatchFields, RouteFields, RoutePart};
 use troop_schema::{Flavor, handshake_protocol, managed};
 
 const FIELDS: &str = "hosts paths methods headers snis sources destinations listeners regex_priority match expression priority";
-/// Hosts times paths. Comparing two routes takes up to the product of their numbers.
-const PARTS_MAX: usize = 1_024;
-
-/// The fields that decide what a route matches, as JSON. A tree of values would take eight times the memory.
-#[derive(Clone)]
-pub(crate) struct Matching(Box<str>);
 
 pub(crate) struct Parsed {
     fields: Value,
@@ -21,7 +15,7 @@ pub(crate) struct Parsed {
     pub(crate) parts: Vec<Vec<RoutePart>>,
 }
 
-impl Matching {
+impl Parsed {
     /// `None` for a stream route.
     pub(crate) fn of(route: &Value, flavor: Flavor) -> Option<Self> {
         let has =
@@ -48,11 +42,10 @@ impl Matching {
         if flavor == Flavor::Expressions && route["match"].is_null() && !has_tls {
             fields["plain"] = json!(true);
         }
-        Some(Matching(fields.to_string().into()))
+        Parsed::of_fields(fields, flavor)
     }
 
-    pub(crate) fn parse(&self, flavor: Flavor) -> Option<Parsed> {
-        let fields: Value = serde_json::from_str(&self.0).ok()?;
+    fn of_fields(fields: Value, flavor: Flavor) -> Option<Parsed> {
         let owned = |name: &str| texts(&fields[name]).map(str::to_owned).collect::<Vec<_>>();
         // The order only asks whether there are any.
         let endpoints = |name: &str| {
@@ -91,35 +84,6 @@ pub(crate) fn stream_key(route: &Value) -> Box<str> {
         .chain(["protocols"])
         .map(|name| route[name].clone());
     Value::Array(fields.collect()).to_string().into()
-}
-
-/// Paths with hosts, to find the routes worth comparing: the path of one that hides another begins the other's.
-pub(crate) fn keys(route: &Value) -> Vec<(Box<str>, Box<str>)> {
-    let of_rules = list(&route["match"]["rules"]).iter().map(|rule| {
-        let kinds = rule["path"].as_object();
-        kinds
-            .and_then(|kinds| kinds.values().find_map(Value::as_str))
-            .unwrap_or("")
-    });
-    let mut paths: Vec<&str> = texts(&route["paths"])
-        .chain(of_rules)
-        .chain(route["expression"].as_str())
-        .collect();
-    let mut hosts: Vec<&str> = texts(&route["hosts"]).map(|host| split_host(host).0).collect();
-    paths.resize(paths.len().max(1), "");
-    hosts.resize(hosts.len().max(1), "");
-    let mut keys = Vec::new();
-    if paths.len() * hosts.len() <= PARTS_MAX {
-        for path in paths {
-            let path = path
-                .trim_start_matches(['~', '^'])
-                .trim_end_matches(['/', '.', '*', '(', ')', '$']);
-            for host in &hosts {
-                keys.push((Box::from(path), host.to_ascii_lowercase().into_boxed_str()));
-            }
-        }
-    }
-    keys
 }
 
 impl Parsed {
@@ -162,4 +126,16 @@ impl Parsed {
 
 fn includes(all: &Value, some: &Value) -> bool {
     !list(some).is_empty() && list(some).iter().all(|one| list(all).contains(one))
+}
+
+/// Whether the methods of a route have OPTIONS; `None` if it takes any method.
+pub(crate) fn lists_options(route: &Value) -> Option<bool> {
+    let rules = match list(&route["match"]["rules"]) {
+        [] => std::slice::from_ref(route),
+        rules => rules,
+    };
+    let mut methods = rules.iter().map(|rule| list(&rule["methods"]));
+    methods.try_fold(false, |has, own| {
+        (!own.is_empty()).then(|| has || own.iter().any(|one| one == "OPTIONS"))
+    })
 }

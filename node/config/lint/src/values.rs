@@ -1,7 +1,8 @@
 //! What can be seen in one entity alone.
 
-use crate::warning::{Subject, Warning, label};
+use crate::warning::{Warning, label};
 use serde_json::Value;
+use troop_model::Subject;
 use troop_schema::{
     Code, Descriptor, Flavor, Meaning, Registry,
     pattern::{BODY_STEPS_MAX, Pattern},
@@ -70,7 +71,7 @@ pub(crate) fn texts(value: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// The `filters` of a route and of its backends, each with its field.
-pub(crate) fn filters(route: &Value) -> impl Iterator<Item = (String, &Value)> {
+fn filters(route: &Value) -> impl Iterator<Item = (String, &Value)> {
     let backends = list(&route["backends"]).iter().enumerate();
     let of_backends = backends.map(|(at, backend)| (format!("backends.{at}.filters"), &backend["filters"]));
     of_backends.chain([("filters".to_owned(), &route["filters"])])

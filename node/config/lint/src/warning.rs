@@ -3,11 +3,9 @@
 use serde_json::Value;
 use std::{collections::HashSet, fmt};
 use troop_declarative::Path;
+use troop_model::{Model, Subject};
 use troop_schema::Code;
 use uuid::Uuid;
-
-/// The name of a collection, and an id in it.
-pub type Subject = (&'static str, Uuid);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Warning {
@@ -83,6 +81,28 @@ pub(crate) fn label((entity, id): Subject, record: &Value) -> String {
         Some(name) => name.to_owned(),
         None => id.to_string(),
     }
+}
+
+/// The collections that a reference may name without the store checking it.
+pub(crate) const NAMED: [&str; 5] = [
+    "services",
+    "upstreams",
+    "listeners",
+    "consumers",
+    "ca_certificates",
+];
+
+/// What such a reference may call an entity.
+pub(crate) fn names_of(record: &Value) -> impl Iterator<Item = &str> {
+    ["id", "name", "username"]
+        .into_iter()
+        .filter_map(move |field| record[field].as_str())
+}
+
+pub(crate) fn route_label(model: &Model, id: Uuid) -> String {
+    model
+        .name(("routes", id))
+        .map_or_else(|| id.to_string(), str::to_owned)
 }
 
 /// Keeps one warning of two routes that repeat each other, and one about `path_handling`, which old exports have in

@@ -11,11 +11,12 @@ use crate::{
     search::SearchIndex,
 };
 use bytes::Bytes;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use tokio::sync::{Semaphore, watch};
 use troop_catalog::{Catalog, CurrentCatalog};
+use troop_model::{Model, Snapshot};
 use troop_schema::Registry;
-use troop_store::{ReadView, Store};
+use troop_store::{ReadView, Revision, Store, ViewError, read};
 use troop_writer::{
     ChangeSets, RequestIds, WriteQueues, Writer,
     guards::GuardTimers,
@@ -51,7 +52,10 @@ pub(crate) struct ApiContext {
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) guard_timers: Arc<GuardTimers>,
     pub(crate) search: Arc<SearchIndex>,
-    pub(crate) lint: Arc<tokio::sync::Mutex<troop_lint::StoreLint>>,
+    /// The last check of the whole configuration. One runs at a time, because it takes a core.
+    pub(crate) full_pass: Arc<tokio::sync::Mutex<troop_lint::FullPass>>,
+    /// Kept only while the proxy is behind, as when the configuration is too large for it.
+    own_snapshot: Arc<Mutex<Option<Snapshot>>>,
     pub(crate) inventory: Arc<Inventory>,
     /// Only one document is loaded at a time.
     pub(crate) document_turn: Arc<Semaphore>,
@@ -81,7 +85,8 @@ impl ApiContext {
             change_sets: Arc::default(),
             guard_timers: Arc::default(),
             search: Arc::default(),
-            lint: Arc::default(),
+            full_pass: Arc::default(),
+            own_snapshot: Arc::default(),
             inventory: Arc::default(),
             document_turn: Arc::new(Semaphore::new(1)),
             closing: watch::Sender::new(false),
@@ -111,6 +116,33 @@ impl ApiContext {
     pub(crate) fn visible<'a>(&'a self, view: &'a dyn ReadView) -> Option<VisibleView<'a>> {
         let rights = self.role.limits().filter(|rights| !rights.all)?;
         Some(VisibleView::with_secrets(view, self.registry(), rights))
+    }
+
+    /// The whole configuration at this revision or a later one. Blocks if the proxy does not serve that yet.
+    pub(crate) fn model(&self, revision: Revision) -> Result<Model, ViewError> {
+        let (generation, store) = (self.whole_store.generation(), &*self.whole_store);
+        let own = || self.own_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let served = self.node_info.snapshot();
+        if let Some(served) = served
+            .as_ref()
+            .filter(|served| served.generation == generation && served.revision >= revision)
+        {
+            if let Ok(mut own) = self.own_snapshot.try_lock() {
+                *own = None;
+            }
+            return Ok(served.model.clone());
+        }
+        let known = own().clone().into_iter().chain(served);
+        let known = known.max_by_key(|known| (known.generation, known.revision));
+        let current = read(store, |view| {
+            Snapshot::of(view, generation, known, self.registry().descriptors())
+        })?;
+        Ok(own().insert(current).model.clone())
+    }
+
+    /// As [`ApiContext::model`], with all that this node has applied.
+    pub(crate) fn current_model(&self) -> Result<Model, ViewError> {
+        self.model(read(&*self.whole_store, |view| view.revision()))
     }
 
     pub(crate) fn registry(&self) -> &Registry {

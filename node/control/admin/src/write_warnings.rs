@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::{task::spawn_blocking, time::timeout};
 use troop_catalog::{CatalogError, PreparedWrite, Unnamed};
-use troop_lint::{Subject, Warning};
+use troop_lint::{Subject, Warning, Written};
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, Op, Revision, read};
 use troop_writer::joined;
@@ -108,30 +108,22 @@ pub(crate) async fn linted(
     api: &ApiContext,
     revision: Option<Revision>,
 ) -> Result<Vec<Warning>, CatalogError> {
-    // One at a time: each takes a core, and may keep a copy of the index.
-    static FULL_PASS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let turn = match revision {
+    let mut full_pass = match revision {
         Some(_) => None,
-        None => Some(FULL_PASS.lock().await),
+        None => Some(Arc::clone(&api.full_pass).lock_owned().await),
     };
-    let mut lint = Arc::clone(&api.lint).lock_owned().await;
-    let (whole, visible, catalog) = (
-        Arc::clone(&api.whole_store),
-        Arc::clone(&api.store),
-        Arc::clone(&api.catalog),
-    );
-    let sees_all = api.role.limits().is_none_or(|rights| rights.all);
+    let (api, sees_all) = (api.clone(), api.role.limits().is_none_or(|rights| rights.all));
     let found = spawn_blocking(move || {
-        let mut found = if let Some(revision) = revision {
-            lint.of_revision(&*whole, &catalog, revision, now_ms())?
-        } else {
-            let pass = lint.full_pass(&*whole, &catalog, now_ms())?;
-            drop(lint);
-            pass.run(&*whole, &catalog, now_ms())
-        };
-        drop(turn);
+        let (whole, visible, mut found) = (&*api.whole_store, &api.store, Vec::new());
+        if let Some(pass) = &mut full_pass {
+            found = pass.run(&api.current_model()?, whole, &api.catalog, now_ms());
+        } else if let Some(revision) = revision
+            && let Some(written) = Written::of(whole, revision)?
+        {
+            found = written.warnings(&api.model(revision)?, whole, &api.catalog, now_ms());
+        }
         let sees = |(entity, id): Subject| {
-            let row = read(&*visible, |view| view.get(&Key::record(entity, id.as_bytes())));
+            let row = read(&**visible, |view| view.get(&Key::record(entity, id.as_bytes())));
             matches!(row, Ok(Some(_)))
         };
         found.retain(|warning| sees_all || (!warning.is_about_absence() && warning.entities().all(sees)));

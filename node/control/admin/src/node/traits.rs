@@ -16,6 +16,7 @@ use troop_api_types::routing::TriedRequest;
 use troop_api_types::tail::{TailFilter, TailReport};
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
 use troop_impact::{Change, ClusterSample, Routing};
+use troop_model::Snapshot;
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_schema::PluginSchema;
 use troop_store::Revision;
@@ -349,6 +350,11 @@ pub trait NodeInfo: Send + Sync + 'static {
     /// What the change with this revision has left unusable on this node, such as a plugin without its secret.
     fn warnings_of(&self, _revision: Revision) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The model of the configuration that the proxy serves; `None` if it has none.
+    fn snapshot(&self) -> Option<Snapshot> {
+        None
     }
 
     /// Removes one key from the cache of plugins in Lua on this node, or all.

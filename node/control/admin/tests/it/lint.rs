@@ -151,3 +151,44 @@ async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
     let gone = json!({"mtls-auth": {"ca_certificates": ["00000000-0000-4000-8000-000000000001"]}});
     assert_eq!(codes(&gone).await, ["missing-entity"]);
 }
+
+#[tokio::test]
+async fn a_plugin_for_other_protocols_does_not_replace_a_lost_protection() {
+    let admin = TestAdmin::new();
+    let mut plugin = json!({"name": "ip-restriction", "config": {"allow": ["10.0.0.1"]}});
+    admin
+        .post("/routes", json!({"name": "admin", "paths": ["/admin"]}))
+        .await;
+    admin.post("/routes/admin/plugins", plugin.clone()).await;
+    admin
+        .post("/routes", json!({"paths": ["/"], "methods": ["GET"]}))
+        .await;
+    plugin["instance_name"] = json!("global");
+    for (protocol, total) in [("tcp", 1), ("ws", 1), ("https", 0)] {
+        plugin["protocols"] = json!([protocol]);
+        assert_eq!(
+            admin
+                .send("PUT", "/plugins/global", Some(plugin.clone()))
+                .await
+                .status,
+            200
+        );
+        assert_eq!(admin.get("/troop/lint").await.body["total"], total, "{protocol}");
+    }
+}
+
+#[tokio::test]
+async fn the_list_follows_the_consumers_that_plugins_name() {
+    let admin = TestAdmin::new();
+    admin
+        .post(
+            "/plugins",
+            json!({"name": "key-auth", "config": {"anonymous": "guest"}}),
+        )
+        .await;
+    assert_eq!(admin.get("/troop/lint").await.body["total"], 1);
+    admin.post("/consumers", json!({"username": "guest"})).await;
+    assert_eq!(admin.get("/troop/lint").await.body["total"], 0);
+    let deleted = admin.send("DELETE", "/consumers/guest", None).await;
+    assert!(deleted.header(WARNING).ends_with("[missing-entity]"));
+}

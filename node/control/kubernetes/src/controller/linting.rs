@@ -8,10 +8,11 @@ use crate::{
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::Instant};
-use troop_catalog::CatalogError;
-use troop_lint::{StoreLint, Subject, Warning};
+use troop_lint::{FullPass, Subject, Warning};
+use troop_model::Snapshot;
 use troop_schema::Code;
 use troop_stdx::clock::now_ms;
+use troop_store::{ViewError, read};
 
 /// Between two passes. One costs nothing unless the configuration has changed.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -20,9 +21,10 @@ const PROBLEMS_MAX: usize = 100;
 
 #[derive(Default)]
 pub struct Linting {
-    /// The running pass has it.
-    lint: StoreLint,
-    running: JoinSet<(StoreLint, Result<Vec<Warning>, CatalogError>)>,
+    /// The running pass has these two.
+    snapshot: Option<Snapshot>,
+    pass: FullPass,
+    running: JoinSet<Result<(Snapshot, FullPass, Vec<Warning>), ViewError>>,
     finished: Option<Instant>,
     pub lasting: BTreeSet<Problem>,
 }
@@ -31,24 +33,29 @@ impl Linting {
     /// Returns the problems that are new.
     pub fn advance(&mut self, parts: &Parts, wanted: &Wanted) -> Vec<Problem> {
         let is_due = self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE);
-        if is_due && !self.lint.is_current(&*parts.store) {
+        let is_current = |known: &Snapshot| {
+            known.generation == parts.store.generation()
+                && known.revision == read(&*parts.store, |view| view.revision())
+        };
+        if is_due && !self.snapshot.as_ref().is_some_and(is_current) {
             let (store, catalog) = (Arc::clone(&parts.store), parts.catalog.load());
-            let mut lint = std::mem::take(&mut self.lint);
+            let (known, mut pass) = (self.snapshot.take(), std::mem::take(&mut self.pass));
             self.running.spawn_blocking(move || {
-                let pass = lint.full_pass(&*store, &catalog, now_ms());
-                let found = pass.map(|pass| pass.run(&*store, &catalog, now_ms()));
-                (lint, found)
+                let (generation, descriptors) = (store.generation(), catalog.registry().descriptors());
+                let snapshot = read(&*store, |view| Snapshot::of(view, generation, known, descriptors))?;
+                let found = pass.run(&snapshot.model, &*store, &catalog, now_ms());
+                Ok((snapshot, pass, found))
             });
         }
         let Some(ended) = self.running.try_join_next() else {
             return Vec::new();
         };
         self.finished = Some(Instant::now());
-        let Ok((lint, Ok(warnings))) = ended else {
+        let Ok(Ok((snapshot, pass, warnings))) = ended else {
             tracing::warn!("cannot check the configuration for warnings");
             return Vec::new();
         };
-        self.lint = lint;
+        (self.snapshot, self.pass) = (Some(snapshot), pass);
         let problems = warnings.iter().filter_map(|warning| problem(warning, wanted));
         let known = std::mem::replace(&mut self.lasting, problems.take(PROBLEMS_MAX).collect());
         self.lasting.difference(&known).cloned().collect()

@@ -1,0 +1,108 @@
+//! Finds the few routes that are worth comparing with one, by the beginnings of their paths and by their hosts.
+
+use std::collections::BTreeSet;
+use troop_model::{Model, Route, Scope};
+use uuid::Uuid;
+
+/// Thousands of routes may differ only in a header; comparing all pairs would take minutes.
+const RIVALS_MAX: usize = 32;
+/// Each is parsed while a write waits for its response.
+const AFFECTED_MAX: usize = 64;
+/// Thousands of sites may have the path `/`.
+const HOSTS_MAX: usize = 256;
+
+/// The routes that might hide this one, those with the shortest paths first.
+pub(crate) fn rivals(model: &Model, id: Uuid, route: &Route) -> Vec<Uuid> {
+    let mut found = Vec::new();
+    for (path, host) in &route.prefixes {
+        let mut patterns = vec![String::new(), host.to_string()];
+        for (at, _) in host.match_indices('.') {
+            patterns.extend([format!("*{}", &host[at..]), format!("{}*", &host[..=at])]);
+        }
+        for start in starts(model, path) {
+            for pattern in &patterns {
+                let same = model.routes_from(start, pattern);
+                for (.., other) in same.take_while(|(path, host, _)| *path == start && host == pattern) {
+                    if found.len() == RIVALS_MAX {
+                        return found;
+                    }
+                    if other != id && !found.contains(&other) {
+                        found.push(other);
+                    }
+                }
+            }
+        }
+    }
+    found
+}
+
+/// The routes of its service that might take some of the hosts that it does not name.
+pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
+    let mut found = Vec::new();
+    for (path, _) in route.prefixes.iter().filter(|(_, host)| is_open(host)) {
+        for start in starts(model, path) {
+            let same = model
+                .routes_from(start, "")
+                .take_while(|(path, ..)| *path == start);
+            found.extend(same.take(HOSTS_MAX).map(|(.., id)| id));
+        }
+    }
+    found.retain(|id| model.route(*id).is_some_and(|other| shares_service(route, other)));
+    found.truncate(RIVALS_MAX);
+    found
+}
+
+/// The routes that this one might hide. Of too many, those with rules and plugins are kept.
+pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
+    let mut found = BTreeSet::new();
+    for (path, host) in &route.prefixes {
+        let longer = model
+            .routes_from(path, "")
+            .take_while(|(longer, ..)| longer.starts_with(&**path));
+        let fits = |other: &str| {
+            if is_open(host) {
+                other.contains(host.trim_matches('*'))
+            } else {
+                other == &**host
+            }
+        };
+        found.extend(longer.filter(|(_, other, _)| fits(other)).map(|(.., id)| id));
+    }
+    let mut found = Vec::from_iter(found);
+    found.sort_by_cached_key(|id| {
+        let has_rules = model.route(*id).is_some_and(|route| route.has_rules);
+        let first = model.plugins_from(Scope::of(Some(*id), None)).next();
+        (
+            !has_rules,
+            first.is_none_or(|plugin| plugin.scope.route != Some(*id)),
+        )
+    });
+    found.truncate(AFFECTED_MAX);
+    found
+}
+
+/// Whether there are routes, and surely none of them matches the path.
+pub(crate) fn lacks_route(model: &Model, path: &str) -> bool {
+    model.routes_from("", "").next().is_some()
+        && starts(model, path).next().is_none()
+        && !model.routes().any(|(_, route)| route.is_irregular)
+}
+
+pub(crate) fn shares_service(one: &Route, other: &Route) -> bool {
+    one.service == other.service && one.backends.is_empty() && other.backends.is_empty()
+}
+
+fn is_open(host: &str) -> bool {
+    host.is_empty() || host.contains('*')
+}
+
+/// The beginnings of a path that some route has.
+fn starts<'p>(model: &Model, path: &'p str) -> impl Iterator<Item = &'p str> {
+    let all = (0..=path.len()).filter_map(move |end| path.get(..end));
+    all.filter(move |start| {
+        model
+            .routes_from(start, "")
+            .next()
+            .is_some_and(|(path, ..)| path == *start)
+    })
+}
