@@ -18,7 +18,6 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::guards::GuardState;
-use troop_catalog::Catalog;
 use troop_store::{EventBody, ReadView, Revision, read, state_machine::RESTORED_CHANNEL};
 use troop_telemetry::background;
 use troop_writer::guards::StoredGuard;
@@ -177,9 +176,9 @@ impl Judge {
         if let Some(touched) = known {
             return Ok(Ok(touched));
         }
-        let own = guard.clone();
+        let (own, context) = (guard.clone(), api.clone());
         let found = api
-            .read_whole(move |catalog, view| first_look(catalog, view, &own))
+            .read_whole(move |_, view| first_look(&context, view, &own))
             .await?;
         let found = found.map(Arc::new);
         if let Ok(touched) = &found {
@@ -200,7 +199,7 @@ impl Judge {
 /// The routes to compare, or why the guard cannot go on. A guard that a backup brings back may have been confirmed in
 /// the lost cluster, so it undoes nothing.
 fn first_look(
-    catalog: &Catalog,
+    api: &ApiContext,
     view: &dyn ReadView,
     guard: &StoredGuard,
 ) -> Result<Result<TouchedRoutes, &'static str>, ApiError> {
@@ -215,7 +214,7 @@ fn first_look(
     if !guard.row.is_comparing {
         return Ok(Ok(TouchedRoutes::default()));
     }
-    match TouchedRoutes::of(catalog, view, guard) {
+    match TouchedRoutes::of(&api.catalog, &api.model(view.revision())?, view, guard) {
         Err(ApiError::Compacted { .. }) => Ok(Err("the history no longer has the change")),
         touched => touched.map(Ok),
     }

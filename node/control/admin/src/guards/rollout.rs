@@ -156,11 +156,18 @@ async fn abort(api: &ApiContext, guard: &StoredGuard, reason: &str) -> Result<()
 
 impl RolloutWatch {
     async fn new(api: &ApiContext, guard: StoredGuard) -> Result<Self, ApiError> {
+        let context = api.clone();
         let reading = api.read_whole(move |catalog, view| {
             let change = PendingChange::read(view, &guard)?;
             Ok::<_, ApiError>(RolloutWatch {
                 revision: guard.revision,
-                touched: TouchedRoutes::of_rollout(catalog, view, &guard, &change)?,
+                touched: TouchedRoutes::of_rollout(
+                    catalog,
+                    &context.model(view.revision())?,
+                    view,
+                    &guard,
+                    &change,
+                )?,
                 change: Arc::new(change),
                 silent_since_ms: HashMap::new(),
             })

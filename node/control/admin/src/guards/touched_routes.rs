@@ -1,4 +1,4 @@
-//! The routes whose requests a change may affect, and by which ways. What belongs to no route, service
+//! The routes whose requests a change may affect, as the model says, and by which ways. What belongs to no route, service
 //! or upstream, such as a global plugin or a credential, touches all routes that the role of the author sees.
 
 use super::{
@@ -12,9 +12,10 @@ use crate::{
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_catalog::{Catalog, PLUGIN_CODE, PluginCode, parent_id};
-use troop_schema::{Descriptors, Effect, Meaning, Property, Record, Registry, backend_services};
+use troop_model::{ENTITIES, Model, Subject};
+use troop_schema::{Descriptors, Effect, Meaning, Property, Record, Registry};
 use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, Revision};
+use troop_store::{Key, ReadView, Revision};
 use troop_writer::{
     guards::{PendingChange, StoredGuard},
     roles::{Role, VisibleView},
@@ -88,56 +89,68 @@ pub(super) struct TouchedRoutes {
     ways_to_all: Ways,
 }
 
-/// What the changed records name beside routes.
+/// The changed records, before the model is asked which routes depend on them.
 #[derive(Default)]
-struct Parents {
-    services: HashMap<Uuid, Ways>,
-    /// Also the former ones.
-    service_names: HashMap<String, Ways>,
+struct Changed {
+    by_ways: HashMap<Ways, Vec<Subject>>,
+    /// The model with the records as they were before the change, and as they are after it.
+    models: [Model; 2],
     /// With whether they are enabled now.
     switched_services: HashMap<Uuid, bool>,
-    upstreams: HashMap<Uuid, Ways>,
-    upstream_names: HashMap<String, Ways>,
-    certificates: HashSet<Uuid>,
     secrets: PluginSecrets,
 }
 
+impl Changed {
+    fn of(model: &Model) -> Self {
+        Changed {
+            models: [model.clone(), model.clone()],
+            ..Changed::default()
+        }
+    }
+}
+
 impl TouchedRoutes {
-    pub(super) fn of(catalog: &Catalog, view: &dyn ReadView, guard: &StoredGuard) -> Result<Self, ApiError> {
+    pub(super) fn of(
+        catalog: &Catalog,
+        model: &Model,
+        view: &dyn ReadView,
+        guard: &StoredGuard,
+    ) -> Result<Self, ApiError> {
         let (history, registry) = (view.history(), catalog.registry());
         let range = (
             Revision::new(guard.revision.get().saturating_sub(1)),
             guard.revision,
         );
-        let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
+        let (mut touched, mut records) = (TouchedRoutes::default(), Changed::of(model));
         for record in ChangedRecords::between(history, registry, range, &RecordFilter::default())?.records {
             let versions = [record.before(history)?, record.after(history)?];
-            touched.add(&mut parents, registry, record.entity, record.id, &versions);
+            touched.add(&mut records, registry, record.entity, record.id, &versions);
         }
-        touched.finish(parents, catalog, view, guard)
+        touched.finish(records, catalog, view, guard)
     }
 
     /// `view` is the committed state.
     pub(super) fn of_rollout(
         catalog: &Catalog,
+        model: &Model,
         view: &dyn ReadView,
         guard: &StoredGuard,
         change: &PendingChange,
     ) -> Result<Self, ApiError> {
-        let (mut touched, mut parents) = (TouchedRoutes::default(), Parents::default());
+        let (mut touched, mut records) = (TouchedRoutes::default(), Changed::of(model));
         let changed = change.over(view);
         for (entity, id, _) in change.records() {
             if entity == PLUGIN_CODE {
-                touched.with_code = Self::with_plugin(catalog, &changed, id)?;
+                touched.with_code = Self::with_plugin(&model.with(change.records()), id);
                 (touched.is_all, touched.ways_to_all, touched.goes_beyond_callers) = (true, Ways::ALL, true);
                 (touched.changes_global_plugins, touched.affects_handshakes) = (true, true);
             } else {
                 let stored = |view: &dyn ReadView| catalog.stored(view, entity, id, now_ms());
                 let versions = [stored(view)?, stored(&changed)?];
-                touched.add(&mut parents, catalog.registry(), entity, id, &versions);
+                touched.add(&mut records, catalog.registry(), entity, id, &versions);
             }
         }
-        touched.finish(parents, catalog, &changed, guard)
+        touched.finish(records, catalog, &changed, guard)
     }
 
     pub(super) fn contains(&self, route: Uuid) -> bool {
@@ -161,60 +174,81 @@ impl TouchedRoutes {
         !self.narrowed.is_empty() || !self.widened.is_empty()
     }
 
-    fn with_plugin(
-        catalog: &Catalog,
-        view: &dyn ReadView,
-        code: Uuid,
-    ) -> Result<Option<HashSet<Uuid>>, ApiError> {
-        let (mut users, mut parents) = (TouchedRoutes::default(), Parents::default());
-        catalog.each(view, "plugins", now_ms(), &mut |id, plugin| {
-            let name = plugin.get("name").and_then(Value::as_str);
-            if name.map(PluginCode::id) == Some(code) && is_enabled(&plugin) {
-                users.add(
-                    &mut parents,
-                    catalog.registry(),
-                    "plugins",
-                    id,
-                    &[None, Some(plugin)],
-                );
-            }
-            Ok(())
-        })?;
-        users.add_routes_of(parents, catalog, view)?;
-        let is_listed = !users.is_all && !users.ways.is_empty();
-        Ok(is_listed.then(|| users.ways.into_keys().collect()))
+    fn with_plugin(model: &Model, code: Uuid) -> Option<HashSet<Uuid>> {
+        let instances = model
+            .plugins()
+            .filter(|(_, plugin)| plugin.enabled && PluginCode::id(&plugin.name) == code);
+        let affected = model.routes_affected_by(instances.map(|(id, _)| ("plugins", id)));
+        (!affected.is_all && !affected.routes.is_empty()).then(|| affected.routes.into_iter().collect())
     }
 
     fn finish(
         mut self,
-        parents: Parents,
+        records: Changed,
         catalog: &Catalog,
         view: &dyn ReadView,
         guard: &StoredGuard,
     ) -> Result<Self, ApiError> {
-        self.revokes |= parents.secrets.is_any_revoked();
+        self.revokes |= records.secrets.is_any_revoked();
         // The reason of an undo names a route, and the author reads it.
         let role = Role::find(view, &guard.row.role)?.unwrap_or_else(Role::none);
-        if let Some(rights) = role.limits().filter(|rights| !rights.all) {
-            let visible = VisibleView::with_secrets(view, catalog.registry(), rights);
-            self.is_limited = true;
-            self.add_routes_of(parents, catalog, &visible)?;
-            if std::mem::take(&mut self.is_all) {
-                catalog.each(&visible, "routes", now_ms(), &mut |id, _| {
-                    self.routes.insert(id);
-                    Ok(())
-                })?;
+        let rights = role.limits().filter(|rights| !rights.all);
+        let visible = rights.map(|rights| VisibleView::with_secrets(view, catalog.registry(), rights));
+        let is_seen = |route: Uuid| match &visible {
+            Some(visible) => visible
+                .get(&Key::record("routes", route.as_bytes()))
+                .map(|row| row.is_some()),
+            None => Ok(true),
+        };
+        for (ways, entities) in &records.by_ways {
+            for model in &records.models {
+                let affected = model.routes_affected_by(entities.iter().copied());
+                if affected.is_all {
+                    (self.is_all, self.ways_to_all) = (true, self.ways_to_all | *ways);
+                }
+                for route in affected.routes {
+                    if self.ways.contains_key(&route) || is_seen(route)? {
+                        self.note(route, *ways);
+                    }
+                }
             }
-        } else {
-            self.add_routes_of(parents, catalog, view)?;
+        }
+        let [_, after] = &records.models;
+        for (service, is_enabled) in &records.switched_services {
+            let is_own = |id: &Uuid| {
+                after
+                    .route(*id)
+                    .is_some_and(|route| route.service == Some(*service))
+            };
+            let routes = after
+                .routes_of(*service)
+                .filter(is_own)
+                .filter(|id| self.ways.contains_key(id));
+            if *is_enabled {
+                &mut self.widened
+            } else {
+                &mut self.narrowed
+            }
+            .extend(routes);
+        }
+        self.is_limited = visible.is_some();
+        if self.is_limited && std::mem::take(&mut self.is_all) {
+            for route in after.ids("routes") {
+                self.routes.extend(is_seen(route)?.then_some(route));
+            }
         }
         self.routes.extend(self.ways.keys());
         Ok(self)
     }
 
+    fn note(&mut self, route: Uuid, ways: Ways) {
+        let known = self.ways.entry(route).or_default();
+        *known = *known | ways;
+    }
+
     fn add(
         &mut self,
-        parents: &mut Parents,
+        records: &mut Changed,
         registry: &Registry,
         entity: &str,
         id: Uuid,
@@ -223,21 +257,31 @@ impl TouchedRoutes {
         let plugins = registry.descriptors();
         let ways = Ways::of_change(plugins, entity, versions);
         self.is_compiled |= COMPILED.contains(&entity);
+        for (model, version) in records.models.iter_mut().zip(versions) {
+            let json = version
+                .as_ref()
+                .and_then(|record| serde_json::to_vec(record).ok());
+            model.apply(entity, id, json.as_deref(), u64::MAX);
+        }
+        if let Some(entity) = ENTITIES.into_iter().find(|own| *own == entity) {
+            // A service may refuse a client certificate in any way.
+            let ways = if entity == "certificates" && ways != Ways::NONE {
+                Ways::ALL
+            } else {
+                ways
+            };
+            records.by_ways.entry(ways).or_default().push((entity, id));
+        }
         for record in versions.iter().flatten() {
             match (entity, parent_id(record, "route"), parent_id(record, "service")) {
                 ("routes", ..) => {
-                    note(&mut self.ways, Some(id), ways);
+                    self.note(id, ways);
                     let name = record.get("name").and_then(Value::as_str);
                     self.names.extend(name.map(|name| (id, name.to_owned())));
                 }
-                ("services", ..) => {
-                    note(&mut parents.services, Some(id), ways);
-                    note(&mut parents.service_names, text(record, "name"), ways);
-                }
-                ("upstreams", ..) => note(&mut parents.upstream_names, text(record, "name"), ways),
-                ("targets", ..) => note(&mut parents.upstreams, parent_id(record, "upstream"), ways),
-                ("plugins", route @ Some(_), _) => note(&mut self.ways, route, ways),
-                ("plugins", None, service @ Some(_)) => note(&mut parents.services, service, ways),
+                ("services" | "upstreams" | "targets", ..)
+                | ("plugins", Some(_), _)
+                | ("plugins", _, Some(_)) => {}
                 _ => {
                     (self.is_all, self.ways_to_all) = (true, self.ways_to_all | ways);
                     self.changes_global_plugins |= entity == "plugins" && ways != Ways::NONE;
@@ -268,12 +312,11 @@ impl TouchedRoutes {
                     .extend((matches_less(after, before) || matches_less(before, after)).then_some(id));
             }
             ("services", [_, Some(after)]) if changed_fields(versions).contains("enabled") => {
-                parents.switched_services.insert(id, is_enabled(after));
+                records.switched_services.insert(id, is_enabled(after));
             }
-            ("certificates", _) => parents.certificates.extend([id]),
             ("listeners", [Some(_), _]) => self.narrows_all = true,
             ("plugins", _) => {
-                parents.secrets.add(registry, versions);
+                records.secrets.add(registry, versions);
                 self.add_plugin(plugins, versions);
             }
             _ => {}
@@ -289,74 +332,10 @@ impl TouchedRoutes {
             if is_gone
                 && (descriptor.effect.protects() || descriptor.paths(Meaning::Origins).next().is_some())
             {
-                self.removed.extend(text(plugin, "name"));
+                self.removed
+                    .extend(plugin.get("name").and_then(Value::as_str).map(str::to_owned));
             }
         }
-    }
-
-    fn add_routes_of(
-        &mut self,
-        mut parents: Parents,
-        catalog: &Catalog,
-        view: &dyn ReadView,
-    ) -> Result<(), ApiError> {
-        let now_ms = now_ms();
-        for (id, ways) in &parents.upstreams {
-            let upstream = catalog.stored(view, "upstreams", *id, now_ms)?;
-            note(
-                &mut parents.upstream_names,
-                upstream.and_then(|upstream| text(&upstream, "name")),
-                *ways,
-            );
-        }
-        if !parents.upstream_names.is_empty() || !parents.certificates.is_empty() {
-            catalog.each(view, "services", now_ms, &mut |id, service| {
-                if let Some(ways) =
-                    text(&service, "host").and_then(|host| parents.upstream_names.get(&host).copied())
-                {
-                    note(&mut parents.services, Some(id), ways);
-                }
-                if parent_id(&service, "client_certificate")
-                    .is_some_and(|own| parents.certificates.contains(&own))
-                {
-                    note(&mut parents.services, Some(id), Ways::ALL);
-                }
-                Ok(())
-            })?;
-        }
-        for (id, ways) in &parents.services {
-            let service = catalog.stored(view, "services", *id, now_ms)?;
-            note(
-                &mut parents.service_names,
-                service.and_then(|service| text(&service, "name")),
-                *ways,
-            );
-            note(&mut parents.service_names, Some(id.to_string()), *ways);
-        }
-        if !parents.services.is_empty() {
-            catalog.each(view, "routes", now_ms, &mut |id, route| {
-                let service = parent_id(&route, "service").unwrap_or_default();
-                let backends = backend_services(&route)
-                    .filter_map(|name| parents.service_names.get(&name.to_ascii_lowercase()));
-                for ways in backends.chain(parents.services.get(&service)) {
-                    note(&mut self.ways, Some(id), *ways);
-                }
-                match parents.switched_services.get(&service) {
-                    Some(true) => self.widened.extend([id]),
-                    Some(false) => self.narrowed.extend([id]),
-                    None => {}
-                }
-                Ok(())
-            })?;
-        }
-        Ok(())
-    }
-}
-
-fn note<K: Eq + std::hash::Hash>(all: &mut HashMap<K, Ways>, key: Option<K>, ways: Ways) {
-    if let Some(key) = key {
-        let known = all.entry(key).or_default();
-        *known = *known | ways;
     }
 }
 
@@ -377,11 +356,6 @@ fn matches_less(before: &Record, after: &Record) -> bool {
         old != new
     };
     MATCHED_LISTS.iter().any(is_shorter) || MATCHED_VALUES.iter().any(differs)
-}
-
-/// Host names are compared without case.
-fn text(record: &Record, field: &str) -> Option<String> {
-    record.get(field)?.as_str().map(str::to_ascii_lowercase)
 }
 
 #[cfg(test)]

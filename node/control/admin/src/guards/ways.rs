@@ -9,7 +9,7 @@ use troop_schema::{Descriptors, Effect, Record};
 /// A record before and after a change.
 pub(super) type Versions = [Option<Record>; 2];
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Ways(u8);
 
 impl Ways {

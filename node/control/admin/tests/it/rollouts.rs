@@ -187,6 +187,33 @@ async fn a_rollout_outlives_its_leader_and_other_writes_and_is_one_revision_of_i
 }
 
 #[tokio::test]
+async fn a_route_is_watched_if_a_plugin_sends_it_to_an_upstream_that_changes() {
+    let rules = json!({"rules": [{"upstream_name": "pool", "condition": {"a": "b"}}]});
+    for (name, config) in [
+        ("route-by-header", rules),
+        ("canary", json!({"percentage": 50, "upstream_host": "pool"})),
+        ("route-transformer-advanced", json!({"host": "$(headers.to)"})),
+    ] {
+        let mut cluster = Cluster::new().await;
+        let admin = &cluster.admin;
+        admin.post("/upstreams", json!({"name": "pool"})).await;
+        admin
+            .post("/upstreams/pool/targets", json!({"target": "a.test:1"}))
+            .await;
+        let plugin = admin
+            .post("/services/s/plugins", json!({"name": name, "config": config}))
+            .await;
+        assert_eq!(plugin.status, 201);
+        cluster
+            .begin("PATCH", "/upstreams/pool/targets/a.test:1", json!({"weight": 0}))
+            .await;
+        cluster.after(0, "pending", "stage 1").await;
+        cluster.serve([10, 900]);
+        cluster.after(1, "undone", "5xx").await;
+    }
+}
+
+#[tokio::test]
 async fn errors_and_a_node_that_fails_or_is_silent_abort_a_rollout() {
     let cluster = Cluster::rolling().await;
     cluster.serve([10, 530]);
