@@ -1,5 +1,5 @@
 //! The impact of a change: 10,000 sampled requests through 10,000 routes, before and after. It includes building the
-//! second router and reading the records from a store in memory, but not collecting the sample from other nodes.
+//! second router and model, but not collecting the sample from other nodes.
 
 use crate::{config::TestGateway, cpu_clock::CpuClock};
 use criterion::Criterion;
@@ -35,7 +35,7 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
             let impact = read(&*test_gateway.store, |view| {
                 let proposed = ProposedChange {
                     view,
-                    descriptors: &troop_schema::Descriptors::default(),
+                    model: &status.snapshot().expect("the configuration is loaded").model,
                     visible: None,
                     sees_secrets: true,
                     changes: &changes,

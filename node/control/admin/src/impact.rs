@@ -1,5 +1,5 @@
-//! `?dry_run=1&impact=1`: what a change would do to the recent requests of all nodes. The whole configuration is read
-//! for it, on a thread of its own; the result has only what the role may see.
+//! `?dry_run=1&impact=1`: what a change would do to the recent requests of all nodes. It is evaluated
+//! on a thread of its own; the result has only what the role may see.
 
 use crate::{
     context::ApiContext,
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use troop_api_types::impact::{Impact, WritePreview};
-use troop_impact::{Change, ClusterSample, ImpactError, ProposedChange, assess};
+use troop_impact::{Change, ClusterSample, ProposedChange, assess};
 use troop_store::{Op, ReadView, read};
 use troop_writer::{Growth, joined};
 
@@ -22,7 +22,7 @@ const OPTION: &str = "impact";
 /// The endpoints that have the option, beside those of entities.
 pub(crate) const ENDPOINTS_WITH_IMPACT: [&str; 3] = ["/config", "/troop/batch", "/troop/history/rollback"];
 
-/// Each evaluation has all routes and plugins in memory, and takes a core.
+/// Each evaluation takes a core, and may have the details of all routes in memory.
 const EVALUATIONS_MAX: usize = 2;
 static EVALUATIONS: Semaphore = Semaphore::const_new(EVALUATIONS_MAX);
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -102,6 +102,7 @@ impl ApiContext {
             return Err(ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text));
         }
         let [before, after] = self.node_info.routers(changes).map_err(ApiError::bad)?;
+        let model = self.current_model()?;
         let assessed = read(&*self.whole_store, |view| {
             let visible = self.visible(view);
             let proposed = ProposedChange {
@@ -111,16 +112,13 @@ impl ApiContext {
                     .role
                     .limits()
                     .is_none_or(|rights| rights.secrets && rights.all),
-                descriptors: self.registry().descriptors(),
+                model: &model,
                 changes,
                 before: &*before,
                 after: &*after,
             };
             assess(&proposed, sample)
         });
-        assessed.map_err(|error| match error {
-            ImpactError::Store(error) => error.into(),
-            ImpactError::Record { .. } => ApiError::bad(error.to_string()),
-        })
+        Ok(assessed?)
     }
 }

@@ -79,6 +79,8 @@ pub enum FindingKind {
     OtherPlugins,
     /// Requests that get 404 now would have a route.
     NewlyRouted,
+    /// A plugin would no longer serve or renew the certificate of a host.
+    LosesCertificate,
     /// Of a newer version.
     #[serde(other)]
     Other,

@@ -2,17 +2,19 @@
 //! the requests of its own routes, and no name of another's route or service.
 
 use crate::{
+    certificates::Certificates,
+    change::Change,
     cluster_sample::ClusterSample,
-    configuration::{Change, Configuration, ImpactError, Records},
     effects::{Comparison, Effect},
     findings::Findings,
     routing::{Lookup, Routing, Transition, implied_headers, transitions},
     sample::SampledRequest,
+    side::Side,
     verdict::Evidence,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_api_types::impact::{FindingKind, Impact};
-use troop_schema::Descriptors;
+use troop_model::{ENTITIES, Model};
 use troop_store::{Key, ReadView, ViewError};
 use uuid::Uuid;
 
@@ -28,15 +30,16 @@ pub struct ProposedChange<'a> {
     pub visible: Option<&'a dyn ReadView>,
     /// Those of all plugins, also the global ones.
     pub sees_secrets: bool,
-    pub descriptors: &'a Descriptors,
+    /// That of the state before it.
+    pub model: &'a Model,
     pub changes: &'a [Change],
     pub before: &'a dyn Routing,
     pub after: &'a dyn Routing,
 }
 
 /// # Errors
-/// If the store or a changed record cannot be read.
-pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Result<Impact, ImpactError> {
+/// If the store cannot be read.
+pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Result<Impact, ViewError> {
     let mut unevaluated = BTreeSet::new();
     // A new consumer or certificate takes nothing from the requests that there are.
     for other in change.changes.iter().filter(|one| !one.is_evaluated()) {
@@ -46,26 +49,34 @@ pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Result<
     }
     let mut evidence = Evidence::default();
     if change.changes.iter().any(Change::is_evaluated) {
-        let old = Records::read(change.view, change.descriptors)?;
-        let new = old.changed(change.changes)?;
-        for records in [&old, &new] {
-            let (attached, changes) = (records.services_of_listeners(), change.changes.iter());
-            unevaluated
-                .extend(changes.filter_map(|one| records.beyond_the_sample(&one.entity, one.id, &attached)));
+        let records = change
+            .changes
+            .iter()
+            .filter(|one| one.after.as_ref().is_none_or(|json| !json.is_empty()));
+        let old = change.model;
+        let new = old.with(records.map(|one| (one.entity.as_str(), one.id, one.after.as_deref())));
+        let (before, after) = (Side::of(old), Side::of(&new));
+        for side in [&before, &after] {
+            unevaluated.extend(
+                change
+                    .changes
+                    .iter()
+                    .filter_map(|one| side.beyond_the_sample(&one.entity, one.id)),
+            );
         }
         let mut evaluation = Evaluation {
             change,
-            hidden: hidden(change.visible, &old)?,
+            hidden: hidden(change.visible, old)?,
             comparison: Comparison {
-                before: Configuration::of(&old),
-                after: Configuration::of(&new),
+                before,
+                after,
                 compares_secrets: change.sees_secrets,
             },
             by_routes: HashMap::new(),
             candidates: 0,
         };
         if change.visible.is_some() {
-            let is_own = |route: Uuid| old.routes.contains_key(&route) && !evaluation.hidden.contains(&route);
+            let is_own = |route: Uuid| old.route(route).is_some() && !evaluation.hidden.contains(&route);
             sample
                 .requests
                 .retain(|(request, _)| request.route.is_some_and(is_own));
@@ -84,19 +95,19 @@ pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Result<
 }
 
 /// The routes and services that the role does not see.
-fn hidden(visible: Option<&dyn ReadView>, records: &Records) -> Result<HashSet<Uuid>, ViewError> {
+fn hidden(visible: Option<&dyn ReadView>, model: &Model) -> Result<HashSet<Uuid>, ViewError> {
     let mut hidden = HashSet::new();
     let Some(visible) = visible else {
         return Ok(hidden);
     };
-    let mut check = |entity: &str, id: &Uuid| {
+    let mut check = |entity: &str, id: Uuid| {
         if visible.get(&Key::record(entity, id.as_bytes()))?.is_none() {
-            hidden.insert(*id);
+            hidden.insert(id);
         }
         Ok::<_, ViewError>(())
     };
-    records.services.keys().try_for_each(|id| check("services", id))?;
-    records.routes.keys().try_for_each(|id| check("routes", id))?;
+    model.ids("services").try_for_each(|id| check("services", id))?;
+    model.ids("routes").try_for_each(|id| check("routes", id))?;
     Ok(hidden)
 }
 
@@ -114,19 +125,49 @@ impl Evaluation<'_> {
     fn findings<'s>(&mut self, sample: &'s ClusterSample) -> Findings<'s> {
         let mut findings = Findings::default();
         let Comparison { before, after, .. } = &self.comparison;
-        for &route in before.records.routes.keys() {
+        let certificates = Certificates::of(before, after);
+        let lost = |host: &str| certificates.as_ref()?.lost_by(host);
+        for route in self.affected_routes(certificates.is_some()) {
             if before.serves(route) && after.serves(route) && self.is_shown_after(route) {
-                let effects = self.comparison.of_route(route).into_iter();
+                let hosts = after.model.route(route).into_iter().flat_map(|own| &own.prefixes);
+                let effects = self
+                    .comparison
+                    .of_route(route)
+                    .into_iter()
+                    .chain(hosts.filter_map(|(_, host)| lost(host)));
                 effects.for_each(|effect| findings.add_route(effect, route));
             }
         }
         for (request, weight) in &sample.requests {
-            let (route, effects) = self.of_request(request);
+            let (route, mut effects) = self.of_request(request);
+            if request.is_secure && route.is_some_and(|route| self.comparison.after.serves(route)) {
+                effects.extend(lost(
+                    &troop_router::split_host(&request.host).0.to_ascii_lowercase(),
+                ));
+            }
             for effect in effects {
                 findings.add(effect, route, request, *weight);
             }
         }
         findings
+    }
+
+    fn affected_routes(&self, mut is_all: bool) -> BTreeSet<Uuid> {
+        let Comparison { before, after, .. } = &self.comparison;
+        let subject = |one: &Change| Some((ENTITIES.into_iter().find(|own| *own == one.entity)?, one.id));
+        let mut routes = BTreeSet::new();
+        for side in [before, after] {
+            let affected = side
+                .model
+                .routes_affected_by(self.change.changes.iter().filter_map(subject));
+            is_all |= affected.is_all;
+            routes.extend(affected.routes);
+        }
+        if is_all {
+            before.model.ids("routes").collect()
+        } else {
+            routes
+        }
     }
 
     fn is_shown_after(&self, route: Uuid) -> bool {
@@ -145,13 +186,14 @@ impl Evaluation<'_> {
         if self.candidates > CANDIDATES_MAX {
             return (None, undecided());
         }
-        let values = implied_headers(request, self.comparison.before.records);
+        let implied = implied_headers(request, &self.comparison.before);
+        let values = Vec::from_iter(implied.iter().map(|(name, value)| (name.clone(), value.as_str())));
         let before = Lookup {
-            records: self.comparison.before.records,
+            side: &self.comparison.before,
             routes: request.with_partial(&values, |partial| self.change.before.possible_routes(partial)),
         };
         let after = Lookup {
-            records: self.comparison.after.records,
+            side: &self.comparison.after,
             routes: request.with_partial(&values, |partial| self.change.after.possible_routes(partial)),
         };
         self.candidates += before.routes.len() + after.routes.len();

@@ -2,14 +2,12 @@
 //! whether that is harmful. Harmful is what ends a request early, takes it to another application or path, or removes
 //! a protection.
 
-use crate::configuration::{Configuration, Plugin, Plugins, Service, Share};
+use crate::side::{Plugins, Share, Side};
 use serde_json::Value;
-use std::rc::Rc;
 use troop_api_types::impact::FindingKind;
+use troop_model::{Plugin, Service};
 use troop_schema::{Effect as PluginKind, Meaning};
 use uuid::Uuid;
-
-const CORS: &str = "cors";
 
 /// Equal effects on several routes become one finding.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -66,8 +64,8 @@ impl Effect {
 }
 
 pub(crate) struct Comparison<'r> {
-    pub(crate) before: Configuration<'r>,
-    pub(crate) after: Configuration<'r>,
+    pub(crate) before: Side<'r>,
+    pub(crate) after: Side<'r>,
     /// If not, a plugin that is written counts as changed: an answer would confirm a guessed secret.
     pub(crate) compares_secrets: bool,
 }
@@ -81,7 +79,7 @@ impl Comparison<'_> {
     /// What holds for the requests that go from one route to the other.
     pub(crate) fn of_requests(&self, from: Uuid, to: Uuid) -> Vec<Effect> {
         let mut effects = self.of_shares(from, to, |from, to| self.of_share(from, to));
-        let parts = |shares: Vec<Share<'_>>| Vec::from_iter(shares.iter().map(|own| (own.service, own.part)));
+        let parts = |shares: Vec<Share>| Vec::from_iter(shares.iter().map(|own| (own.service, own.part)));
         let (old, new) = (parts(self.before.shares(from)), parts(self.after.shares(to)));
         if old != new && old.len().max(new.len()) > 1 {
             effects.push(Effect::notice(
@@ -97,20 +95,20 @@ impl Comparison<'_> {
         &self,
         from: Uuid,
         to: Uuid,
-        compare: impl Fn(&Share<'_>, &Share<'_>) -> Vec<Effect>,
+        compare: impl Fn(&Share, &Share) -> Vec<Effect>,
     ) -> Vec<Effect> {
         let (old, new) = (self.before.shares(from), self.after.shares(to));
         if let ([one], [other]) = (&old[..], &new[..]) {
             return compare(one, other);
         }
-        let part = |shares: &[Share<'_>], of: &Share<'_>| -> f64 {
+        let part = |shares: &[Share], of: &Share| -> f64 {
             let same = shares.iter().filter(|own| own.service == of.service);
             same.map(|own| own.part).sum()
         };
         let mut effects = Vec::new();
         for (at, other) in new.iter().enumerate() {
             // A service may have several shares, with different filters.
-            let is_same = |one: &&Share<'_>| one.service == other.service;
+            let is_same = |one: &&Share| one.service == other.service;
             let same = old.get(at).filter(is_same).or_else(|| old.iter().find(is_same));
             let grows = part(&new, other) > part(&old, other);
             let shrinking = old
@@ -125,7 +123,7 @@ impl Comparison<'_> {
         effects
     }
 
-    fn of_route_share(&self, from: &Share<'_>, to: &Share<'_>) -> Vec<Effect> {
+    fn of_route_share(&self, from: &Share, to: &Share) -> Vec<Effect> {
         let (old, new) = (self.before.plugins(from), self.after.plugins(to));
         match (terminating(&old), terminating(&new)) {
             (None, Some(plugin)) => vec![terminated(plugin, true)],
@@ -135,7 +133,7 @@ impl Comparison<'_> {
     }
 
     /// What holds for every request that goes from one share to the other.
-    fn of_share(&self, from: &Share<'_>, to: &Share<'_>) -> Vec<Effect> {
+    fn of_share(&self, from: &Share, to: &Share) -> Vec<Effect> {
         match (from.filter("/redirect"), to.filter("/redirect")) {
             (None, Some(_)) => return vec![Effect::harm(FindingKind::Terminated, "would be redirected")],
             (Some(one), Some(other)) if one != other => {
@@ -157,9 +155,9 @@ impl Comparison<'_> {
         let mut effects = Vec::from_iter(self.other_filters(from, to));
         if terminating(&new).is_none() {
             effects.extend(lost_protections((from, &old), (to, &new), moved_to.as_deref()));
-            if !new.values().any(|plugin| plugin.kind() == PluginKind::Forwards) {
+            if !new.values().any(|plugin| kind(plugin) == PluginKind::Forwards) {
                 let was_diverted = old.values().any(|plugin| {
-                    matches!(plugin.kind(), PluginKind::Forwards | PluginKind::Reroutes)
+                    matches!(kind(plugin), PluginKind::Forwards | PluginKind::Reroutes)
                         && !new.contains_key(plugin.name.as_str())
                 });
                 effects.extend(self.other_backend(from, to, was_diverted));
@@ -167,7 +165,7 @@ impl Comparison<'_> {
                     new.values()
                         .filter_map(|plugin| self.other_upstream(&old, plugin)),
                 );
-                if paths(&old) != paths(&new) {
+                if paths(&self.before, &old) != paths(&self.after, &new) {
                     effects.push(undecided_path());
                 }
             }
@@ -182,15 +180,14 @@ impl Comparison<'_> {
         let gone = old
             .values()
             .filter(|plugin| !new.contains_key(plugin.name.as_str()));
-        let gone =
-            gone.filter(|plugin| !plugin.kind().protects() && (plugin.name != CORS || has_cors(to, &new)));
+        let gone = gone.filter(|plugin| !kind(plugin).protects() && (!is_cors(plugin) || has_cors(to, &new)));
         effects.extend(gone.map(|plugin| passes("would no longer pass", plugin)));
         effects
     }
 
     /// Whether the same application gets the request, so that paths can be compared.
     pub(crate) fn is_same_application(&self, from: Uuid, to: Uuid) -> bool {
-        let is_same = |from: &Share<'_>, to: &Share<'_>| {
+        let is_same = |from: &Share, to: &Share| {
             from.service == to.service
                 || self.before.service(from.service).map(address)
                     == self.after.service(to.service).map(address)
@@ -200,20 +197,23 @@ impl Comparison<'_> {
     }
 
     /// Paths from a template are not compared for each request, as others are.
-    fn other_filters(&self, from: &Share<'_>, to: &Share<'_>) -> Option<Effect> {
+    fn other_filters(&self, from: &Share, to: &Share) -> Option<Effect> {
         const TEMPLATE: &str = "/rewrite/path/template";
         if from.filter(TEMPLATE) != to.filter(TEMPLATE) {
             return Some(undecided_path());
         }
-        let old = self.before.records.routes.get(&from.route)?;
-        let new = self.after.records.routes.get(&to.route)?;
+        let is_written = !std::ptr::eq(
+            self.before.model.route(from.route)?,
+            self.after.model.route(to.route)?,
+        );
+        let (old, new) = (self.before.details(from.route), self.after.details(to.route));
         // Values of headers are secrets.
         let has_secrets = to
             .filter("/request_headers")
             .or(to.filter("/response_headers"))
             .is_some();
-        let is_hidden = has_secrets && !self.compares_secrets && !Rc::ptr_eq(old, new);
-        let differs = from.filters != to.filters || old.timeouts != new.timeouts || old.retry != new.retry;
+        let is_hidden = has_secrets && !self.compares_secrets && is_written;
+        let differs = from.filters != to.filters || old.timeouts_and_retry != new.timeouts_and_retry;
         (is_hidden || differs).then(|| {
             Effect::notice(
                 FindingKind::OtherPlugins,
@@ -223,7 +223,7 @@ impl Comparison<'_> {
     }
 
     /// `was_diverted`: a plugin that is gone sent the requests elsewhere.
-    fn other_backend(&self, from: &Share<'_>, to: &Share<'_>, was_diverted: bool) -> Option<Effect> {
+    fn other_backend(&self, from: &Share, to: &Share, was_diverted: bool) -> Option<Effect> {
         let no_backend = |reason: String| Some(Effect::harm(FindingKind::NoBackend, reason));
         let old = self.before.service(from.service);
         let Some(new) = self.after.service(to.service) else {
@@ -235,14 +235,18 @@ impl Comparison<'_> {
             old.and_then(|old| self.before.targets(&old.host)),
             self.after.targets(&new.host),
         );
-        if new_targets.is_some_and(|targets| targets.is_empty()) {
+        if new_targets.as_ref().is_some_and(|targets| targets.is_empty()) {
             let had_backend = old.is_some() && old_targets.is_none_or(|targets| !targets.is_empty());
             let reason = format!("would get 503, because upstream {} has no targets", new.host);
             return no_backend(reason).filter(|_| had_backend || was_diverted);
         }
         let id = to.service?;
         if from.service != Some(id) {
-            let name = new.name.clone().unwrap_or_else(|| id.to_string());
+            let name = self
+                .after
+                .model
+                .name(("services", id))
+                .map_or_else(|| id.to_string(), str::to_owned);
             return Some(Effect {
                 harmful: old.is_some_and(|old| address(old) != address(new)),
                 ..Effect::notice(
@@ -273,7 +277,7 @@ impl Comparison<'_> {
 
     /// Where a plugin sends requests. The upstream is not named, because the role may not see the plugin.
     fn other_upstream(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
-        let (name, hosts) = (plugin.name.as_str(), plugin.values(Meaning::Upstream));
+        let (name, hosts) = (plugin.name.as_str(), self.after.values(plugin, Meaning::Upstream));
         let is_changed = || old.get(name).is_none_or(|before| !self.is_same(before, plugin));
         let fails = |host: &str| {
             let had_targets = self.before.targets(host).map(|targets| !targets.is_empty());
@@ -285,10 +289,13 @@ impl Comparison<'_> {
         let mut hosts = hosts.iter().filter_map(|host| host.as_str());
         let has_template = hosts.clone().any(|host| host.contains("$("));
         let effect = if hosts.any(fails) {
-            let is_zero = |share: &&Value| share.as_f64() == Some(0.0);
+            let is_zero = |share: &Value| share.as_f64() == Some(0.0);
             // Clients may still be sent there by a header or by their group.
-            let is_avoided = plugin.values(Meaning::Share).iter().any(is_zero)
-                || plugin.values(Meaning::Fallback).contains(&&Value::Bool(true));
+            let is_avoided = self.after.values(plugin, Meaning::Share).iter().any(is_zero)
+                || self
+                    .after
+                    .values(plugin, Meaning::Fallback)
+                    .contains(&Value::Bool(true));
             let failure = format!("get 503 where {name} sends them to an upstream without targets");
             match is_avoided {
                 true => Effect::notice(FindingKind::Undecided, format!("may {failure}")),
@@ -306,16 +313,16 @@ impl Comparison<'_> {
     /// A plugin that runs after the change, if it is new or changed.
     fn other_plugin(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
         let name = plugin.name.as_str();
-        let refuses = plugin.kind().controls_access() && !plugin.admits_anonymous();
+        let refuses = kind(plugin).controls_access() && !admits_anonymous(plugin);
         let effect = match old.get(name) {
             Some(before) if self.is_same(before, plugin) => return None,
-            Some(before) if refuses && !before.admits_anonymous() => Effect::notice(
+            Some(before) if refuses && !admits_anonymous(before) => Effect::notice(
                 FindingKind::Undecided,
                 format!("would meet a changed {name}, and the sample cannot tell whether they pass"),
             ),
             _ if refuses => Effect::harm(FindingKind::GainsProtection, format!("would have to pass {name}")),
             Some(_) => passes("would meet a changed", plugin),
-            None if plugin.kind().protects() && !plugin.is_unknown() => {
+            None if kind(plugin).protects() && !is_unknown(plugin) => {
                 Effect::notice(FindingKind::GainsProtection, format!("would also pass {name}"))
             }
             None => passes("would also pass", plugin),
@@ -325,13 +332,15 @@ impl Comparison<'_> {
 
     fn is_same(&self, one: &Plugin, other: &Plugin) -> bool {
         std::ptr::eq(one, other)
-            || (self.compares_secrets && one.name == other.name && one.settings() == other.settings())
+            || (self.compares_secrets
+                && one.name == other.name
+                && self.before.settings(one) == self.after.settings(other))
     }
 }
 
 /// A plugin comes, goes or changes, and is not known to harm by that.
 fn passes(verb: &str, plugin: &Plugin) -> Effect {
-    let (kind, remark) = match plugin.is_unknown() {
+    let (kind, remark) = match is_unknown(plugin) {
         true => (FindingKind::Undecided, ", whose effect is unknown"),
         false => (FindingKind::OtherPlugins, ""),
     };
@@ -339,9 +348,10 @@ fn passes(verb: &str, plugin: &Plugin) -> Effect {
 }
 
 /// Those that plugins give to the upstream.
-fn paths<'r>(plugins: &Plugins<'r>) -> Vec<&'r Value> {
+fn paths(side: &Side<'_>, plugins: &Plugins<'_>) -> Vec<Value> {
     let all = plugins.values().copied();
-    all.flat_map(|plugin| plugin.values(Meaning::Path)).collect()
+    all.flat_map(|plugin| side.values(plugin, Meaning::Path))
+        .collect()
 }
 
 fn undecided_path() -> Effect {
@@ -357,7 +367,7 @@ fn address(service: &Service) -> String {
 
 fn terminating<'r>(plugins: &Plugins<'r>) -> Option<&'r Plugin> {
     let mut all = plugins.values().copied();
-    all.find(|plugin| plugin.kind() == PluginKind::Terminates)
+    all.find(|plugin| kind(plugin) == PluginKind::Terminates)
 }
 
 fn terminated(plugin: &Plugin, is_about_route: bool) -> Effect {
@@ -368,16 +378,16 @@ fn terminated(plugin: &Plugin, is_about_route: bool) -> Effect {
 
 /// `moved_to` is the name of the new route, if it is another one.
 fn lost_protections(
-    (from, old): (&Share<'_>, &Plugins<'_>),
-    (to, new): (&Share<'_>, &Plugins<'_>),
+    (from, old): (&Share, &Plugins<'_>),
+    (to, new): (&Share, &Plugins<'_>),
     moved_to: Option<&str>,
 ) -> Vec<Effect> {
-    let protecting = old.values().filter(|plugin| plugin.kind().protects());
+    let protecting = old.values().filter(|plugin| kind(plugin).protects());
     let lost = protecting.filter_map(|plugin| {
         let name = plugin.name.as_str();
         let mut predicate = match new.get(name) {
             None => format!("would lose {name}"),
-            Some(next) if next.admits_anonymous() && !plugin.admits_anonymous() => {
+            Some(next) if admits_anonymous(next) && !admits_anonymous(plugin) => {
                 format!("would get an anonymous consumer in {name}, so that no credentials are needed")
             }
             Some(_) => return None,
@@ -393,13 +403,41 @@ fn lost_protections(
             .unwrap_or_default();
         let predicate = format!("would lose cors{way}, which pages of other origins need");
         Effect {
-            plugin: old.get(CORS).map(|plugin| plugin.name.clone()),
+            plugin: old
+                .values()
+                .find(|plugin| is_cors(plugin))
+                .map(|plugin| plugin.name.clone()),
             ..Effect::harm(FindingKind::LosesProtection, predicate).about_route(moved_to.is_none())
         }
     });
     lost.chain(cors).collect()
 }
 
-fn has_cors(share: &Share<'_>, plugins: &Plugins<'_>) -> bool {
-    plugins.contains_key(CORS) || share.filter("/cors").is_some()
+fn has_cors(share: &Share, plugins: &Plugins<'_>) -> bool {
+    plugins.values().any(|plugin| is_cors(plugin)) || share.filter("/cors").is_some()
+}
+
+fn is_cors(plugin: &Plugin) -> bool {
+    plugin.descriptor.paths(Meaning::Origins).next().is_some()
+}
+
+fn kind(plugin: &Plugin) -> PluginKind {
+    let is_called = |word: &str| plugin.name.contains(word);
+    match plugin.effect {
+        // A guess for the plugins of others. It can make a change harmful, never harmless.
+        PluginKind::Unknown if ["auth", "jwt", "oidc", "openid"].into_iter().any(is_called) => {
+            PluginKind::Authenticates
+        }
+        PluginKind::Unknown if is_called("rate-limiting") => PluginKind::Limits,
+        effect => effect,
+    }
+}
+
+fn is_unknown(plugin: &Plugin) -> bool {
+    plugin.effect == PluginKind::Unknown
+}
+
+/// Whether requests without valid credentials pass it.
+fn admits_anonymous(plugin: &Plugin) -> bool {
+    kind(plugin).controls_access() && plugin.has_anonymous
 }

@@ -1,6 +1,6 @@
 //! Adds up the effects on single requests, and puts them in words.
 
-use crate::{configuration::Configuration, effects::Effect, sample::SampledRequest};
+use crate::{effects::Effect, sample::SampledRequest, side::Side};
 use std::{cmp::Reverse, collections::HashMap};
 use troop_api_types::impact::Finding;
 use uuid::Uuid;
@@ -55,7 +55,7 @@ impl<'s> Findings<'s> {
     }
 
     /// The most important findings, and how many others there are. `total` is the weight of all requests.
-    pub(crate) fn into_list(self, before: &Configuration<'_>, total: u64) -> (Vec<Finding>, u64) {
+    pub(crate) fn into_list(self, before: &Side<'_>, total: u64) -> (Vec<Finding>, u64) {
         let mut all: Vec<_> = self.0.into_iter().collect();
         all.sort_by_cached_key(|(effect, affected)| {
             (!effect.harmful, Reverse(affected.total), effect.clone())
@@ -67,7 +67,7 @@ impl<'s> Findings<'s> {
     }
 }
 
-fn finding(effect: Effect, affected: Affected<'_>, before: &Configuration<'_>, total: u64) -> Finding {
+fn finding(effect: Effect, affected: Affected<'_>, before: &Side<'_>, total: u64) -> Finding {
     let named = |(route, weight): (&Uuid, &u64)| (before.named(*route).name_or_id(), *weight);
     let names = heaviest_first(affected.by_route.iter().map(named));
     let routes = format!(

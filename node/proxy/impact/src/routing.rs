@@ -1,7 +1,7 @@
 //! Where a sampled request goes before and after a change. A condition on a value that is not sampled may be true or
 //! false. The route that the request had settles some of them; for the others every combination is considered.
 
-use crate::{configuration::Records, sample::SampledRequest};
+use crate::{sample::SampledRequest, side::Side};
 use std::collections::{HashMap, HashSet};
 use troop_router::{PartialRequest, PossibleRoute};
 
@@ -28,36 +28,44 @@ pub struct Forwarding {
 pub(crate) type Transition = (Option<PossibleRoute>, Option<PossibleRoute>);
 
 /// The possible routes of a request in one configuration.
-pub(crate) struct Lookup<'a> {
-    pub(crate) records: &'a Records,
+pub(crate) struct Lookup<'a, 'r> {
+    pub(crate) side: &'a Side<'r>,
     pub(crate) routes: Vec<PossibleRoute>,
 }
 
 /// The values of headers that follow from the route that a request had: it sent the header once, and the route accepts
 /// one text.
-pub(crate) fn implied_headers<'r>(request: &SampledRequest, records: &'r Records) -> Vec<(String, &'r str)> {
-    let route = request.route.and_then(|route| records.routes.get(&route));
-    let route = route.filter(|route| route.modified <= request.revision);
-    let Some((headers, sent)) = route
-        .and_then(|route| route.headers.as_ref())
+pub(crate) fn implied_headers(request: &SampledRequest, side: &Side<'_>) -> Vec<(String, String)> {
+    let route = request
+        .route
+        .filter(|route| side.is_unchanged("routes", *route, request.revision));
+    let Some((route, sent)) = route
+        .map(|route| side.details(route))
         .zip(request.header_names.as_ref())
     else {
         return Vec::new();
     };
-    let implied = headers.iter().filter_map(|(name, values)| {
-        let [value] = &values[..] else { return None };
-        let name = name.to_ascii_lowercase().replace('_', "-");
-        let is_sent_once = sent.split(' ').filter(|own| *own == name).count() == 1;
-        (is_sent_once && !value.starts_with("~*")).then_some((name, value.as_str()))
-    });
+    let implied = route
+        .headers
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(|(name, values)| {
+            let [value] = &values.as_array()?[..] else {
+                return None;
+            };
+            let (name, value) = (name.to_ascii_lowercase().replace('_', "-"), value.as_str()?);
+            let is_sent_once = sent.split(' ').filter(|own| *own == name).count() == 1;
+            (is_sent_once && !value.starts_with("~*")).then(|| (name, value.to_owned()))
+        });
     implied.collect()
 }
 
 /// All that can happen to a request; `None` if there are too many possibilities.
 pub(crate) fn transitions(
     request: &SampledRequest,
-    mut before: Lookup<'_>,
-    mut after: Lookup<'_>,
+    mut before: Lookup<'_, '_>,
+    mut after: Lookup<'_, '_>,
 ) -> Option<Vec<Transition>> {
     if before.is_certain() && after.is_certain() {
         return Some(vec![(before.routes.pop(), after.routes.pop())]);
@@ -93,19 +101,15 @@ pub(crate) fn transitions(
     Some(transitions)
 }
 
-impl Lookup<'_> {
+impl Lookup<'_, '_> {
     fn is_certain(&self) -> bool {
         self.routes.iter().all(|route| route.is_certain)
     }
 
     /// The conditions on which it depends whether the route matches.
     fn conditions(&self, route: &PossibleRoute) -> Option<u64> {
-        let record = self
-            .records
-            .routes
-            .get(&route.route)
-            .filter(|_| !route.is_certain)?;
-        Some(record.conditions)
+        self.side.model.route(route.route).filter(|_| !route.is_certain)?;
+        Some(self.side.details(route.route).conditions)
     }
 
     /// Those of the first routes.
@@ -125,10 +129,12 @@ impl Lookup<'_> {
     /// The conditions of the request's route held, and those of the routes before it did not. That says nothing about
     /// a route that has changed since, or whose service may have been disabled then.
     fn known_conditions(&self, request: &SampledRequest) -> HashMap<u64, bool> {
-        let Records { routes, services, .. } = self.records;
+        let (side, since) = (self.side, request.revision);
         let unchanged = |route: &PossibleRoute| {
-            let record = routes.get(&route.route);
-            record.filter(|record| record.modified <= request.revision && !record.has_several_rules())
+            let is_unchanged = side.is_unchanged("routes", route.route, since);
+            side.model
+                .route(route.route)
+                .filter(|_| is_unchanged && !side.details(route.route).has_several_rules)
         };
         let mut known = HashMap::new();
         let mut skipped = &self.routes[..];
@@ -145,8 +151,9 @@ impl Lookup<'_> {
         }
         for route in skipped {
             let Some(record) = unchanged(route) else { continue };
-            let service = record.service().and_then(|id| services.get(&id));
-            if service.is_none_or(|service| service.modified <= request.revision)
+            if record
+                .service
+                .is_none_or(|service| side.is_unchanged("services", service, since))
                 && let Some(conditions) = self.conditions(route)
             {
                 known.entry(conditions).or_insert(false);

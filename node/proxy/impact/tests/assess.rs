@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::impact::{Impact, Verdict};
 use troop_impact::{Change, ClusterSample, Forwarding, ProposedChange, Routing, SampledRequest, assess};
+use troop_model::Snapshot;
 use troop_router::{PartialRequest, PossibleRoute, RouteFields, RouteSpec, Router};
 use troop_schema::{Category, Descriptor, Descriptors, Effect, Meaning};
 use troop_store::{Key, MemoryStore, Op, RequestId, Txn, read};
@@ -62,7 +63,14 @@ fn descriptors() -> Descriptors {
     Descriptors::from_iter([
         ("acl", of(Effect::Authorizes)),
         ("canary", canary),
-        ("cors", of(Effect::Transforms)),
+        (
+            "acme",
+            of(Effect::Transforms).fields(&[("domains", Meaning::ServerName)]),
+        ),
+        (
+            "cors",
+            of(Effect::Transforms).fields(&[("origins", Meaning::Origins)]),
+        ),
         ("key-auth", of(Effect::Authenticates)),
         ("request-termination", of(Effect::Terminates)),
     ])
@@ -192,7 +200,7 @@ fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: 
             let proposed = ProposedChange {
                 view,
                 visible: role.map(|_| visible),
-                descriptors: &descriptors(),
+                model: &Snapshot::of(view, 0, None, &descriptors())?.model,
                 sees_secrets: role.is_none(),
                 changes: &writes.iter().map(change).collect::<Vec<_>>(),
                 before: &TestRouting::of(stored),
@@ -553,5 +561,38 @@ fn an_unknown_effect_is_never_harmless() {
     ] {
         let writes = [plugin(22, name, json!({"route": id(11)}))];
         assert_eq!(impact_for(None, &writes, traffic()).verdict, verdict, "{name}");
+    }
+}
+
+#[test]
+fn a_host_that_loses_the_certificate_of_a_plugin_is_harmed_unless_it_gets_another() {
+    let acme = |domains: &[&str]| plugin(29, "acme", json!({"config": {"domains": domains}}));
+    let site = with(route(19, "site", "/site", 1), json!({"hosts": ["a.test"]}));
+    let stored = [shop(), vec![site, acme(&["a.test", "unused.test"])]].concat();
+    let lost = "route site would lose the certificate that acme has for a.test";
+    for (writes, expected) in [
+        (vec![deleted("plugins", 29)], Some(lost)),
+        (
+            vec![with(acme(&["a.test"]), json!({"enabled": false}))],
+            Some(lost),
+        ),
+        (
+            vec![acme(&["unused.test"])],
+            Some("route site would no longer get the certificate for a.test renewed"),
+        ),
+        (vec![acme(&["*.test"])], None),
+        (
+            vec![deleted("plugins", 29), ("snis", 39, json!({"name": "a.test"}))],
+            None,
+        ),
+    ] {
+        let impact = impact_on(&stored, None, &writes, traffic());
+        let harm = impact.findings.iter().find(|finding| finding.harmful);
+        assert_eq!(harm.is_some(), expected.is_some(), "{impact:?}");
+        assert!(
+            harm.zip(expected)
+                .is_none_or(|(harm, text)| harm.message.starts_with(text)),
+            "{impact:?}"
+        );
     }
 }

@@ -1,0 +1,93 @@
+//! The hosts whose certificate a plugin provides before a change, and no longer after it.
+
+use crate::{effects::Effect, side::Side};
+use serde_json::Value;
+use troop_api_types::impact::FindingKind;
+use troop_model::Model;
+use troop_schema::Meaning;
+
+/// An instance that gets certificates.
+#[derive(PartialEq)]
+struct Provider<'r> {
+    plugin: &'r str,
+    /// In lower case. Each may have one `*`.
+    names: Vec<String>,
+}
+
+pub(crate) struct Certificates<'r> {
+    before: Vec<Provider<'r>>,
+    after: Vec<Provider<'r>>,
+    changed: &'r Model,
+}
+
+impl<'r> Certificates<'r> {
+    /// `None` if the change leaves the providers as they are.
+    pub(crate) fn of(before: &Side<'r>, after: &Side<'r>) -> Option<Self> {
+        let (changed, before, after) = (after.model, providers(before), providers(after));
+        (before != after).then_some(Certificates {
+            before,
+            after,
+            changed,
+        })
+    }
+
+    pub(crate) fn lost_by(&self, host: &str) -> Option<Effect> {
+        let plugin = self.before.iter().find(|own| own.covers(host))?.plugin;
+        if self.after.iter().any(|own| own.covers(host)) || self.has_sni(host) {
+            return None;
+        }
+        // A plugin serves what it has stored for as long as it has an instance.
+        let predicate = match self.after.iter().any(|own| own.plugin == plugin) {
+            true => format!("would no longer get the certificate for {host} renewed by {plugin}"),
+            false => format!("would lose the certificate that {plugin} has for {host}"),
+        };
+        Some(Effect {
+            plugin: Some(plugin.to_owned()),
+            is_about_route: true,
+            ..Effect::harm(FindingKind::LosesCertificate, predicate)
+        })
+    }
+
+    fn has_sni(&self, host: &str) -> bool {
+        let by_suffix = host.split_once('.').filter(|(_, rest)| rest.contains('.'));
+        let by_suffix = by_suffix.map(|(_, rest)| format!("*.{rest}"));
+        let by_prefix = host.rsplit_once('.').map(|(front, _)| format!("{front}.*"));
+        let mut names = [host.to_owned(), "*".to_owned()]
+            .into_iter()
+            .chain(by_suffix)
+            .chain(by_prefix);
+        names.any(|name| self.changed.find("snis", &name).is_some())
+    }
+}
+
+impl Provider<'_> {
+    fn covers(&self, host: &str) -> bool {
+        self.names.iter().any(|name| match name.split_once('*') {
+            None => name == host,
+            Some((start, end)) => {
+                host.len() > start.len() + end.len() && host.starts_with(start) && host.ends_with(end)
+            }
+        })
+    }
+}
+
+fn providers<'r>(side: &Side<'r>) -> Vec<Provider<'r>> {
+    let instances = side.model.plugins().map(|(_, plugin)| plugin);
+    let instances = instances
+        .filter(|plugin| plugin.enabled && plugin.descriptor.paths(Meaning::ServerName).next().is_some());
+    let providers = instances.map(|plugin| {
+        let listed = side.values(plugin, Meaning::ServerName);
+        let names = listed.iter().filter_map(|name| name.as_str()?.split(':').next());
+        let any = side
+            .values(plugin, Meaning::AnyServerName)
+            .contains(&Value::Bool(true));
+        Provider {
+            plugin: &plugin.name,
+            names: names
+                .chain(any.then_some("*"))
+                .map(str::to_ascii_lowercase)
+                .collect(),
+        }
+    });
+    providers.collect()
+}

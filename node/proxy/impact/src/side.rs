@@ -1,0 +1,232 @@
+//! One side of a comparison: the model before or after a change, and what it says of a routed request. Nothing is
+//! compiled, because configuring a plugin has effects, and a dry run must have none.
+
+use serde_json::Value;
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, HashMap, HashSet},
+    hash::{DefaultHasher, Hash, Hasher},
+    rc::Rc,
+};
+use troop_api_types::routing::NamedRecord;
+use troop_model::{Model, Plugin, Route, Scope, Service, Traffic};
+use troop_schema::Meaning;
+use uuid::Uuid;
+
+/// The requests of a route that go to one service: all of them, or those of one of its backends.
+pub(crate) struct Share {
+    pub(crate) route: Uuid,
+    pub(crate) service: Option<Uuid>,
+    /// Of all requests of the route, between 0 and 1.
+    pub(crate) part: f64,
+    /// For a request without a service.
+    pub(crate) status: u16,
+    /// Those of the route and of the backend.
+    pub(crate) filters: [Value; 2],
+}
+
+impl Share {
+    /// That of the backend replaces that of the route.
+    pub(crate) fn filter(&self, pointer: &str) -> Option<&Value> {
+        let mut filters = self.filters.iter().rev();
+        filters.find_map(|filters| filters.pointer(pointer).filter(|filter| !filter.is_null()))
+    }
+}
+
+/// The fields of a route that the model has no type for.
+pub(crate) struct RouteDetails {
+    pub(crate) headers: Value,
+    pub(crate) timeouts_and_retry: [Value; 2],
+    /// The same for routes that ask the same of the values that are not sampled.
+    pub(crate) conditions: u64,
+    /// That it had a request, or had not, then says nothing about any one of them.
+    pub(crate) has_several_rules: bool,
+    filters: Value,
+    backends: Value,
+}
+
+/// The weights of the targets that get requests, by their addresses.
+pub(crate) type Targets<'r> = BTreeMap<&'r str, u64>;
+/// The instance of each plugin that runs for a route before a consumer is known, by its name.
+pub(crate) type Plugins<'r> = BTreeMap<&'r str, &'r Plugin>;
+
+pub(crate) struct Side<'r> {
+    pub(crate) model: &'r Model,
+    details: RefCell<HashMap<Uuid, Rc<RouteDetails>>>,
+    /// The services of the routes that are attached to listeners; nil for a route without one.
+    attached: HashSet<Uuid>,
+}
+
+impl<'r> Side<'r> {
+    pub(crate) fn of(model: &'r Model) -> Self {
+        let attached = model.routes().filter(|(_, route)| route.has_listeners);
+        let services = attached.flat_map(|(_, route)| model.services_of(route));
+        Side {
+            model,
+            details: RefCell::default(),
+            attached: services.map(Option::unwrap_or_default).collect(),
+        }
+    }
+
+    pub(crate) fn details(&self, route: Uuid) -> Rc<RouteDetails> {
+        let parse = || {
+            let (mut record, mut hasher) = (self.model.record(("routes", route)), DefaultHasher::new());
+            let rules = &record["match"]["rules"];
+            // Such a route also asks for the header `Upgrade`.
+            let upgrade = self.model.route(route).is_some_and(|own| {
+                own.protocols.traffic() == Traffic::WebSocket && !own.protocols.cover(Traffic::Http)
+            });
+            (
+                &record["headers"],
+                &record["sources"],
+                &record["expression"],
+                upgrade,
+                rules,
+            )
+                .hash(&mut hasher);
+            Rc::new(RouteDetails {
+                conditions: hasher.finish(),
+                has_several_rules: rules.get(1).is_some(),
+                headers: record["headers"].take(),
+                timeouts_and_retry: [record["timeouts"].take(), record["retry"].take()],
+                filters: record["filters"].take(),
+                backends: record["backends"].take(),
+            })
+        };
+        Rc::clone(self.details.borrow_mut().entry(route).or_insert_with(parse))
+    }
+
+    /// Whether the entity is still as it was at this revision.
+    pub(crate) fn is_unchanged(&self, entity: &'static str, id: Uuid, since: u64) -> bool {
+        self.model
+            .modified((entity, id))
+            .is_some_and(|modified| modified <= since)
+    }
+
+    /// At least one.
+    pub(crate) fn shares(&self, id: Uuid) -> Vec<Share> {
+        let (route, details) = (self.model.route(id), self.details(id));
+        let backends = route.map_or(&[][..], |route| &route.backends);
+        let total: u64 = backends.iter().map(|own| own.weight).sum();
+        let weighted = backends.iter().enumerate().filter(|(_, own)| own.weight > 0);
+        let shares = weighted.map(|(at, backend)| Share {
+            route: id,
+            service: route.and_then(|route| self.model.backend_service(route, backend.service.as_deref())),
+            part: backend.weight as f64 / total as f64,
+            status: backend.status,
+            filters: [details.filters.clone(), details.backends[at]["filters"].clone()],
+        });
+        let whole = (total == 0).then(|| Share {
+            route: id,
+            service: route.and_then(|route| route.service),
+            part: 1.0,
+            status: if backends.is_empty() { 503 } else { 500 },
+            filters: [details.filters.clone(), Value::Null],
+        });
+        shares.chain(whole).collect()
+    }
+
+    pub(crate) fn service(&self, id: Option<Uuid>) -> Option<&'r Service> {
+        self.model.service(id?)
+    }
+
+    /// Whether HTTP requests can match the route.
+    pub(crate) fn serves(&self, route: Uuid) -> bool {
+        self.model
+            .route(route)
+            .is_some_and(|own| own.traffic() != Traffic::Stream && self.model.is_served(own))
+    }
+
+    pub(crate) fn named(&self, route: Uuid) -> NamedRecord {
+        NamedRecord {
+            id: route,
+            name: self.model.name(("routes", route)).map(str::to_owned),
+        }
+    }
+
+    /// `None` if the host is not an upstream.
+    pub(crate) fn targets(&self, host: &str) -> Option<Targets<'r>> {
+        let targets = self.model.targets_of(self.model.find("upstreams", host)?);
+        Some(
+            targets
+                .filter(|(_, own)| own.weight > 0)
+                .map(|(_, own)| (own.address.as_str(), own.weight))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn upstreams(&self) -> impl Iterator<Item = &'r str> {
+        let model = self.model;
+        model
+            .ids("upstreams")
+            .filter_map(|id| model.name(("upstreams", id)))
+    }
+
+    pub(crate) fn plugins(&self, share: &Share) -> Plugins<'r> {
+        let traffic = self
+            .model
+            .route(share.route)
+            .map_or(Traffic::Http, Route::traffic);
+        self.model
+            .plugins_of(Scope::of(Some(share.route), share.service), &[], traffic)
+    }
+
+    /// The values with this meaning in the configuration of an instance.
+    pub(crate) fn values(&self, plugin: &Plugin, meaning: Meaning) -> Vec<Value> {
+        if plugin.descriptor.paths(meaning).next().is_none() {
+            return Vec::new();
+        }
+        let record = self.model.record(("plugins", plugin.id));
+        plugin
+            .descriptor
+            .values(meaning, &record["config"])
+            .cloned()
+            .collect()
+    }
+
+    /// What an instance does, apart from where it runs.
+    pub(crate) fn settings(&self, plugin: &Plugin) -> [Value; 3] {
+        let mut record = self.model.record(("plugins", plugin.id));
+        ["config", "partials", "ordering"].map(|field| record[field].take())
+    }
+
+    /// What an entity is, in the plural, if the sample says nothing about its requests.
+    pub(crate) fn beyond_the_sample(&self, entity: &str, id: Uuid) -> Option<&'static str> {
+        const STREAMS: &str = "TCP, TLS and UDP proxying";
+        const LISTENERS: &str = "routes of listeners";
+        let model = self.model;
+        let is_stream_route = |id: Uuid| {
+            model
+                .route(id)
+                .is_some_and(|own| own.traffic() == Traffic::Stream)
+        };
+        let is_stream_service = |id: Uuid| {
+            model
+                .service(id)
+                .is_some_and(|own| own.traffic() == Traffic::Stream)
+        };
+        let is_attached = |route: Option<Uuid>, service: Option<Uuid>| match route {
+            Some(id) => model.route(id).is_some_and(|own| own.has_listeners),
+            None => service.map_or(!self.attached.is_empty(), |id| self.attached.contains(&id)),
+        };
+        match entity {
+            "routes" if is_attached(Some(id), None) => Some(LISTENERS),
+            "routes" => is_stream_route(id).then_some(STREAMS),
+            "services" if is_attached(None, Some(id)) => Some(LISTENERS),
+            "services" => is_stream_service(id).then_some(STREAMS),
+            "upstreams" | "targets" => is_attached(None, None).then_some(LISTENERS),
+            "plugins" => {
+                let Plugin { scope, protocols, .. } = model.plugin(id)?;
+                let is_for_streams = protocols.traffic() == Traffic::Stream
+                    || scope.route.is_some_and(is_stream_route)
+                    || scope.service.is_some_and(is_stream_service);
+                let for_consumers = (!scope.is_for_all()).then_some("plugins of consumers");
+                let for_listeners = is_attached(scope.route, scope.service).then_some(LISTENERS);
+                for_consumers
+                    .or(is_for_streams.then_some(STREAMS))
+                    .or(for_listeners)
+            }
+            _ => None,
+        }
+    }
+}
