@@ -1,17 +1,15 @@
-//! What no index of the store tells: how many records each entity has, and which plugin instances have neither a route
-//! nor a service. The first request reads all records, and each later one applies the changes since the last one.
+//! What no index of the store tells: how many records each entity has. The first request reads all records, and each
+//! later one applies the changes since the last one.
 
 use crate::error::ApiError;
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, PoisonError},
 };
 use tokio::sync::Semaphore;
-use troop_catalog::{CatalogError, decode};
-use troop_schema::{Record, Registry};
+use troop_schema::Registry;
 use troop_store::{EventBody, EventsError, Key, Operation, ReadView, Revision, Store, read, scan_all};
 use troop_writer::roles::Role;
-use uuid::Uuid;
 
 const EVENTS_PER_READ: usize = 1_000;
 const ROWS_PER_READ: usize = 256;
@@ -19,7 +17,6 @@ const ROWS_PER_READ: usize = 256;
 const ROLES_KEPT: usize = 16;
 /// Requests that read all records of an entity at one time. Each takes a core, and the proxy needs the others.
 const SCANS_MAX: usize = 2;
-const PLUGINS: &str = "plugins";
 
 type Counts = BTreeMap<String, u64>;
 
@@ -33,9 +30,6 @@ struct Whole {
     generation: u64,
     revision: Revision,
     counts: Counts,
-    global: BTreeSet<Uuid>,
-    /// Those that are only limited to a consumer or a group.
-    of_clients: BTreeSet<Uuid>,
 }
 
 impl Default for Inventory {
@@ -78,19 +72,6 @@ impl Inventory {
         Ok(counts)
     }
 
-    /// The ids of all global plugin instances, and of at most `max` that are limited to a consumer or a group only.
-    pub(crate) fn plugins_of_all_routes(
-        &self,
-        whole: &dyn Store,
-        registry: &Registry,
-        max: usize,
-    ) -> Result<Vec<Uuid>, ApiError> {
-        self.current(whole, registry, |current| {
-            let ids = current.global.iter().chain(current.of_clients.iter().take(max));
-            ids.copied().collect()
-        })
-    }
-
     fn current<R>(
         &self,
         store: &dyn Store,
@@ -112,19 +93,11 @@ impl Whole {
     fn read(store: &dyn Store, registry: &Registry) -> Result<Self, ApiError> {
         let generation = store.generation();
         read(store, |view| {
-            let mut whole = Whole {
+            Ok(Whole {
                 generation,
                 revision: view.revision(),
                 counts: count(view, registry)?,
-                global: BTreeSet::new(),
-                of_clients: BTreeSet::new(),
-            };
-            for row in scan_all(view, &Key::record(PLUGINS, &[]), ROWS_PER_READ) {
-                let (key, row) = row?;
-                let id = key.as_record().map(|(_, id)| id).unwrap_or_default();
-                whole.set_plugin(registry, id, Some(&row.value))?;
-            }
-            Ok(whole)
+            })
         })
     }
 
@@ -137,11 +110,7 @@ impl Whole {
             };
             for event in &page.events {
                 let EventBody::Crud {
-                    schema,
-                    operation,
-                    id,
-                    entity,
-                    ..
+                    schema, operation, ..
                 } = &event.body
                 else {
                     continue;
@@ -151,9 +120,6 @@ impl Whole {
                     (Some(count), Operation::Delete) => *count = count.saturating_sub(1),
                     _ => {}
                 }
-                if schema == PLUGINS {
-                    self.set_plugin(registry, id, entity.as_deref())?;
-                }
             }
             if page.upto == self.revision {
                 return Ok(self);
@@ -161,48 +127,6 @@ impl Whole {
             self.revision = page.upto;
         }
     }
-
-    /// `stored` is `None` if it was deleted.
-    fn set_plugin(
-        &mut self,
-        registry: &Registry,
-        id: &[u8],
-        stored: Option<&[u8]>,
-    ) -> Result<(), CatalogError> {
-        let Ok(id) = Uuid::from_slice(id) else {
-            return Ok(());
-        };
-        self.global.remove(&id);
-        self.of_clients.remove(&id);
-        let Some(record) = stored.map(decode).transpose()? else {
-            return Ok(());
-        };
-        let scope = scope_of(registry, &record);
-        if scope.is_empty() {
-            self.global.insert(id);
-        } else if scope.iter().all(|(entity, _)| is_client(entity)) {
-            self.of_clients.insert(id);
-        }
-        Ok(())
-    }
-}
-
-/// The records that a plugin instance is limited to, each with its entity.
-pub(crate) fn scope_of(registry: &Registry, plugin: &Record) -> Vec<(&'static str, Uuid)> {
-    let foreigns = registry
-        .entity(PLUGINS)
-        .into_iter()
-        .flat_map(|entity| entity.foreigns());
-    let scope = foreigns.filter_map(|foreign| {
-        let id = plugin.get(foreign.field)?["id"].as_str()?.parse().ok()?;
-        Some((foreign.reference, id))
-    });
-    scope.collect()
-}
-
-/// Whether a part of a scope depends on who sends the request.
-pub(crate) fn is_client(entity: &str) -> bool {
-    !matches!(entity, "routes" | "services")
 }
 
 fn counted(registry: &Registry) -> impl Iterator<Item = &'static str> {

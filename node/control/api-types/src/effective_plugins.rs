@@ -41,7 +41,7 @@ pub struct ScopeRecord {
 #[serde(rename_all = "snake_case")]
 pub enum PluginState {
     Runs,
-    /// It runs for the consumer or group of its scope, in place of the instances after it.
+    /// It runs for the consumer or group of its scope, or for one of the route's backends, in place of the instances after it.
     Conditional,
     /// An instance with a narrower scope always runs in its place.
     Overridden,

@@ -1,31 +1,26 @@
 //! `GET /troop/effective-plugins?route=NAME` or `?service=NAME`: the plugin instances that its requests meet, in the
-//! order in which they run, and those that do not run, with the reason. Order and precedence are the functions of
-//! `plugin-api` that the proxy uses.
+//! order in which they run, and those that do not run, with the reason. The model says which of them run.
 
 use crate::{
     access::Needs,
     context::ApiContext,
-    custom::{
-        lists::each_child,
-        row::{EndpointDef, Parameter, handler},
-    },
+    custom::row::{EndpointDef, Parameter, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
-    inventory::{is_client, scope_of},
     response,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 use tokio::task::spawn_blocking;
 use troop_api_types::{
     effective_plugins::{EffectivePlugin, EffectivePlugins, PluginState, ScopeRecord},
     lists::label,
 };
-use troop_catalog::{Found, Parent, Selector};
-use troop_plugin_api::{Scope, runs_before};
-use troop_schema::Record;
+use troop_catalog::Selector;
+use troop_model::{Model, Plugin, Scope, Traffic};
+use troop_plugin_api::runs_before;
 use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, read};
+use troop_store::{Key, ReadView, read};
 use troop_writer::joined;
 use uuid::Uuid;
 
@@ -44,22 +39,13 @@ pub(super) const ENDPOINTS: &[EndpointDef] =
 
 /// Each consumer may have instances of its own.
 const CONDITIONAL_MAX: usize = 20;
-const STREAM_PROTOCOLS: [&str; 4] = ["tcp", "tls", "tls_passthrough", "udp"];
-const PLUGINS: &str = "plugins";
 
-/// The route or service that is asked about.
-struct Subject {
-    /// With a consumer that stands for any client.
-    scope: Scope,
-    is_stream: bool,
-}
-
-struct Instance {
-    id: Uuid,
-    record: Record,
-    scope: Vec<(&'static str, Uuid)>,
-    /// Its place among the scopes of a request; the lowest takes precedence.
-    rank: usize,
+/// The requests of the route or service that is asked about.
+struct Requests<'m> {
+    model: &'m Model,
+    /// One for each service that they may go to.
+    scopes: Vec<Scope>,
+    traffic: Traffic,
 }
 
 async fn effective(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -70,16 +56,13 @@ async fn effective(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     };
     api.ready_to_read(request).await?;
     let api = api.clone();
-    // The first request reads all plugins.
     let plugins = spawn_blocking(move || {
-        let inventory = &api.inventory;
-        let of_all =
-            inventory.plugins_of_all_routes(&*api.whole_store, api.registry(), CONDITIONAL_MAX + 1)?;
+        let model = api.current_model()?;
         read(&*api.store, |view| {
-            let subject = Subject::find(&api, view, entity, key)?;
-            let (instances, more) = subject.instances(&api, view, &of_all)?;
+            let requests = Requests::find(&model, view, entity, &key)?;
+            let (instances, more) = requests.instances(view)?;
             Ok::<_, ApiError>(EffectivePlugins {
-                data: subject.ordered(&api, view, instances)?,
+                data: requests.ordered(&api, view, instances)?,
                 more,
                 sees_all: api.role.limits().is_none_or(|rights| rights.all),
             })
@@ -88,196 +71,145 @@ async fn effective(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     Ok(response::ok(&json!(joined(plugins.await)?)))
 }
 
-impl Subject {
-    fn find(api: &ApiContext, view: &dyn ReadView, entity: &str, key: String) -> Result<Self, ApiError> {
-        let selector = match key.parse() {
-            Ok(id) if key.len() == 36 => Selector::Id(id),
-            _ => Selector::Unique {
-                field: "name",
-                value: key,
-            },
+impl<'m> Requests<'m> {
+    fn find(
+        model: &'m Model,
+        view: &dyn ReadView,
+        entity: &'static str,
+        key: &str,
+    ) -> Result<Self, ApiError> {
+        let id = model.find(entity, key).ok_or(ApiError::NotFound)?;
+        view.get(&Key::record(entity, id.as_bytes()))?
+            .ok_or(ApiError::NotFound)?;
+        let (scopes, traffic) = match model.route(id).filter(|_| entity == "routes") {
+            Some(route) => {
+                let services = model.services_of(route).into_iter();
+                (
+                    services.map(|service| Scope::of(Some(id), service)).collect(),
+                    route.traffic(),
+                )
+            }
+            None => (
+                vec![Scope::of(None, Some(id))],
+                model.service(id).ok_or(ApiError::NotFound)?.traffic(),
+            ),
         };
-        let found = api.catalog.find(view, entity, &selector, now_ms())?;
-        let Found { id, record, .. } = found.ok_or(ApiError::NotFound)?;
-        let record = Value::Object(record);
-        let (route, service, protocol) = if entity == "routes" {
-            let service = record["service"]["id"].as_str().and_then(|id| id.parse().ok());
-            (Some(id), service, &record["protocols"][0])
-        } else {
-            (None, Some(id), &record["protocol"])
-        };
-        Ok(Subject {
-            scope: Scope {
-                route,
-                service,
-                consumer: Some(Uuid::nil()),
-            },
-            is_stream: is_stream(protocol),
+        Ok(Requests {
+            model,
+            scopes,
+            traffic,
         })
     }
 
-    /// Those whose scope covers it, and whether there are more for single clients.
-    fn instances(
-        &self,
-        api: &ApiContext,
-        view: &dyn ReadView,
-        of_all_routes: &[Uuid],
-    ) -> Result<(Vec<Instance>, bool), ApiError> {
+    /// Those that the role sees and whose scope covers the requests, and whether there are more for single clients.
+    fn instances(&self, view: &dyn ReadView) -> Result<(Vec<&'m Plugin>, bool), ApiError> {
         let (mut found, mut conditional, mut more) = (BTreeMap::new(), 0, false);
-        let mut take = |id: Uuid, record: Record| {
-            let scope = scope_of(api.registry(), &record);
-            let Some(rank) = self.rank(&scope).filter(|_| !found.contains_key(&id)) else {
-                return Ok(());
-            };
-            let instance = Instance {
-                id,
-                record,
-                scope,
-                rank,
-            };
-            if instance.is_conditional() && conditional == CONDITIONAL_MAX {
-                more = true;
-            } else {
-                conditional += usize::from(instance.is_conditional());
-                found.insert(id, instance);
-            }
-            Ok(())
-        };
-        for (field, id) in [("route", self.scope.route), ("service", self.scope.service)] {
-            if let Some(id) = id {
-                each_child(
-                    &api.catalog,
-                    view,
-                    (PLUGINS, Parent { field, id }),
-                    now_ms(),
-                    &mut take,
-                )?;
-            }
-        }
-        for id in of_all_routes {
-            if let Some(plugin) = api.catalog.find(view, PLUGINS, &Selector::Id(*id), now_ms())? {
-                take(plugin.id, plugin.record)?;
+        for scope in self.scopes.iter().flat_map(|request| request.preferred(&[])) {
+            // The instances for all clients come first.
+            let plugins = self.model.plugins_from(scope);
+            for plugin in plugins.take_while(|own| Scope::of(own.scope.route, own.scope.service) == scope) {
+                if found.contains_key(&plugin.id)
+                    || view.get(&Key::record("plugins", plugin.id.as_bytes()))?.is_none()
+                {
+                    continue;
+                }
+                if !plugin.scope.is_for_all() && conditional == CONDITIONAL_MAX {
+                    more = true;
+                    break;
+                }
+                conditional += usize::from(!plugin.scope.is_for_all());
+                found.insert(plugin.id, plugin);
             }
         }
         Ok((found.into_values().collect(), more))
-    }
-
-    /// `None` if it is the scope of another route or service.
-    fn rank(&self, scope: &[(&'static str, Uuid)]) -> Option<usize> {
-        let id = |wanted: &str| {
-            scope
-                .iter()
-                .find(|(entity, _)| *entity == wanted)
-                .map(|(_, id)| *id)
-        };
-        let own = Scope {
-            route: id("routes"),
-            service: id("services"),
-            consumer: scope.iter().any(|(entity, _)| is_client(entity)).then(Uuid::nil),
-        };
-        self.scope.preferred().position(|scope| scope == own)
     }
 
     fn ordered(
         &self,
         api: &ApiContext,
         view: &dyn ReadView,
-        mut instances: Vec<Instance>,
+        mut instances: Vec<&Plugin>,
     ) -> Result<Vec<EffectivePlugin>, ApiError> {
         let known = api.node_info.plugins().into_iter();
         let priorities: HashMap<String, i64> = known.map(|plugin| (plugin.name, plugin.priority)).collect();
-        let priority = |instance: &Instance| priorities.get(instance.name()).copied();
+        let priority = |plugin: &Plugin| priorities.get(&plugin.name).copied();
         // The proxy puts a plugin that it does not have last.
-        let place = |instance: &Instance| priority(instance).map_or(i32::MIN, |priority| priority as i32);
+        let place = |plugin: &Plugin| priority(plugin).map_or(i32::MIN, |priority| priority as i32);
         instances.sort_by(|one, other| {
-            let order = runs_before((place(one), one.name()), (place(other), other.name()));
-            order.then_with(|| one.precedence().cmp(&other.precedence()))
+            let order = runs_before((place(one), &one.name), (place(other), &other.name));
+            order.then_with(|| rank(one.scope).cmp(&rank(other.scope)))
         });
-        let mut plugins = Vec::new();
-        let mut running = None;
-        for instance in &instances {
-            let state = self.state(instance, running == Some(instance.name()));
-            if state == PluginState::Runs {
-                running = Some(instance.name());
-            }
-            let instance_name = instance.record.get("instance_name").and_then(Value::as_str);
-            plugins.push(EffectivePlugin {
-                id: instance.id,
-                name: instance.name().to_owned(),
-                instance_name: instance_name.map(str::to_owned),
-                priority: priority(instance),
-                scope: instance.named_scope(api, view)?,
-                state,
-                access_before: instance.ordering("before"),
-                access_after: instance.ordering("after"),
-            });
-        }
-        Ok(plugins)
+        let described = instances.into_iter().map(|plugin| {
+            Ok(EffectivePlugin {
+                id: plugin.id,
+                name: plugin.name.clone(),
+                instance_name: self.model.record(("plugins", plugin.id))["instance_name"]
+                    .as_str()
+                    .map(str::to_owned),
+                priority: priority(plugin),
+                scope: named_scope(api, view, plugin.scope)?,
+                state: self.state(plugin),
+                access_before: plugin.before.clone(),
+                access_after: plugin.after.clone(),
+            })
+        });
+        described.collect()
     }
 
-    fn state(&self, instance: &Instance, another_runs: bool) -> PluginState {
-        let protocols = instance.record.get("protocols").and_then(Value::as_array);
-        let fits = protocols.map_or(!self.is_stream, |protocols| {
-            protocols
-                .iter()
-                .any(|protocol| is_stream(protocol) == self.is_stream)
-        });
+    fn state(&self, plugin: &Plugin) -> PluginState {
+        let runs = |request: &Scope| {
+            let request = Scope {
+                consumer: plugin.scope.consumer,
+                ..*request
+            };
+            let chosen = self
+                .model
+                .plugins_of(request, plugin.scope.group.as_slice(), self.traffic);
+            chosen
+                .get(plugin.name.as_str())
+                .is_some_and(|own| own.id == plugin.id)
+        };
         match () {
-            () if instance.record.get("enabled") == Some(&Value::Bool(false)) => PluginState::Disabled,
-            () if !fits => PluginState::OtherProtocols,
-            () if another_runs => PluginState::Overridden,
-            () if instance.is_conditional() => PluginState::Conditional,
-            () => PluginState::Runs,
+            () if !plugin.enabled => PluginState::Disabled,
+            () if !plugin.protocols.cover(self.traffic) => PluginState::OtherProtocols,
+            () if !self.scopes.iter().any(runs) => PluginState::Overridden,
+            () if plugin.scope.is_for_all() && self.scopes.iter().all(runs) => PluginState::Runs,
+            () => PluginState::Conditional,
         }
     }
 }
 
-impl Instance {
-    fn name(&self) -> &str {
-        self.record
-            .get("name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    }
+/// The place of a scope in the order of precedence; the lowest comes first.
+fn rank(scope: Scope) -> Option<usize> {
+    let or_any = |id: Option<Uuid>| Some(id.unwrap_or_default());
+    let request = Scope {
+        consumer: or_any(scope.consumer),
+        ..Scope::of(or_any(scope.route), or_any(scope.service))
+    };
+    request
+        .preferred(&[scope.group.unwrap_or_default()])
+        .iter()
+        .position(|own| *own == scope)
+}
 
-    fn ordering(&self, side: &str) -> Vec<String> {
-        let names = self
-            .record
-            .get("ordering")
-            .and_then(|ordering| ordering[side]["access"].as_array());
-        let names = names.into_iter().flatten().filter_map(Value::as_str);
-        names.map(str::to_owned).collect()
-    }
-
-    fn is_conditional(&self) -> bool {
-        self.scope.iter().any(|(entity, _)| is_client(entity))
-    }
-
-    /// Kong: an instance for a consumer comes before one for its group. With one of route and service, both kinds of
-    /// consumers come before both kinds of groups.
-    fn precedence(&self) -> (usize, bool, usize) {
-        let is_of_group =
-            self.is_conditional() && !self.scope.iter().any(|(entity, _)| *entity == "consumers");
-        let tier = if self.rank == 2 { 1 } else { self.rank };
-        (tier, is_of_group, self.rank)
-    }
-
-    fn named_scope(&self, api: &ApiContext, view: &dyn ReadView) -> Result<Vec<ScopeRecord>, ApiError> {
-        let named = self.scope.iter().map(|(entity, id)| {
-            let found = api.catalog.find(view, entity, &Selector::Id(*id), now_ms())?;
+fn named_scope(api: &ApiContext, view: &dyn ReadView, scope: Scope) -> Result<Vec<ScopeRecord>, ApiError> {
+    let parts = [
+        ("routes", scope.route),
+        ("services", scope.service),
+        ("consumers", scope.consumer),
+        ("consumer_groups", scope.group),
+    ];
+    let named = parts
+        .into_iter()
+        .filter_map(|(entity, id)| Some((entity, id?)))
+        .map(|(entity, id)| {
+            let found = api.catalog.find(view, entity, &Selector::Id(id), now_ms())?;
             let name = found.and_then(|found| label(&found.record));
             Ok(ScopeRecord {
-                entity: (*entity).to_owned(),
-                id: *id,
+                entity: entity.to_owned(),
+                id,
                 name: name.unwrap_or_else(|| id.to_string()),
             })
         });
-        named.collect()
-    }
-}
-
-fn is_stream(protocol: &Value) -> bool {
-    protocol
-        .as_str()
-        .is_some_and(|protocol| STREAM_PROTOCOLS.contains(&protocol))
+    named.collect()
 }

@@ -127,3 +127,25 @@ async fn a_team_is_told_that_it_does_not_see_global_plugins() {
     assert_eq!(plugins["sees_all"], false);
     teams.check(&teams.b, request, Value::Null, 404, "").await;
 }
+
+#[tokio::test]
+async fn the_plugins_of_backends_are_listed_and_those_for_websockets_do_not_run() {
+    let test_admin = with_routes().await;
+    test_admin
+        .post("/services", json!({"name": "new", "host": "b.test"}))
+        .await;
+    let route =
+        json!({"name": "split", "paths": ["/"], "backends": [{"service": "shop"}, {"service": "new"}]});
+    test_admin.post("/routes", route).await;
+    test_admin
+        .post("/services/new/plugins", json!({"name": "key-auth"}))
+        .await;
+    test_admin
+        .post("/plugins", json!({"name": "cors", "protocols": ["ws"]}))
+        .await;
+    let plugins = test_admin.get("/troop/effective-plugins?route=split").await.body;
+    assert_eq!(
+        lines(&plugins),
+        ["cors [] other_protocols", "key-auth [new] conditional"]
+    );
+}
