@@ -107,6 +107,41 @@ fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
     );
 }
 
+/// What reasons about a configuration asks the descriptors of plugins.
+const WITHOUT_PLUGIN_NAMES: [&str; 5] = [
+    "node/config/lint/src/",
+    "node/config/model/src/",
+    "node/control/admin/src/guards/",
+    "node/proxy/gateway/src/",
+    "node/proxy/impact/src/",
+];
+
+/// They are also fields of routes, or words from which the preview guesses what the plugin of somebody else does.
+const ALSO_OTHER_WORDS: [&str; 5] = ["cors", "redirect", "jwt", "oidc", "rate-limiting"];
+
+#[test]
+fn the_model_and_its_readers_know_no_plugin_by_name() {
+    let sources = sources();
+    let plugins = sources
+        .iter()
+        .filter(|(path, text)| path.starts_with("node/plugins/") && text.contains("const DESCRIPTOR"));
+    let names =
+        plugins.filter_map(|(path, _)| Some(path.rsplit_once('/')?.1.strip_suffix(".rs")?.replace('_', "-")));
+    let names: Vec<String> = names
+        .filter(|name| !ALSO_OTHER_WORDS.contains(&name.as_str()))
+        .collect();
+    assert!(names.len() > 40, "{names:?}");
+    let mut found = Vec::new();
+    for (path, text) in sources.iter().filter(|(path, _)| !path.contains("tests")) {
+        if WITHOUT_PLUGIN_NAMES.iter().any(|folder| path.starts_with(folder)) {
+            let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+            let used = names.iter().filter(|name| code.contains(&format!("\"{name}\"")));
+            found.extend(used.map(|name| format!("{path}: {name}")));
+        }
+    }
+    assert!(found.is_empty(), "say it in the plugin's descriptor: {found:#?}");
+}
+
 #[test]
 fn every_crate_is_listed_in_a_layer() {
     let workspace = Workspace::read();
@@ -209,6 +244,7 @@ fn every_source_file_starts_with_a_header() {
 fn pure_logic_does_not_read_the_clock() {
     let pure = [
         "node/config/catalog/src/",
+        "node/config/model/src/",
         "node/config/schema/src/",
         "node/proxy/router/src/",
         "raft-store/txn/src/",
