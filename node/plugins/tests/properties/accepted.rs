@@ -239,7 +239,7 @@ async fn every_accepted_configuration_of_a_bundled_plugin_compiles_or_has_a_wron
                     return Some(stored);
                 };
                 let field = problem.field.split('.').next().unwrap_or_default();
-                let is_named = members(schema).iter().any(|(own, _)| *own == field);
+                let is_named = schema.to_string().contains(&format!("{{\"{field}\":"));
                 let is_for_null = self::problem(&**plugin, &with_defaults(schema, &stored)).is_none();
                 if !is_named || is_for_null {
                     let mut changes = stored.as_object().cloned().unwrap_or_default();

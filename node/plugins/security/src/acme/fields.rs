@@ -10,6 +10,8 @@ pub(super) const LETS_ENCRYPT: [&str; 2] = [
     "https://acme-staging-v02.api.letsencrypt.org",
 ];
 
+pub(super) const DEFAULT_DIRECTORY: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
 pub(super) fn schema() -> PluginSchema {
     let needs_redis =
         |field| Check::conditional("config.storage", Match::eq("redis"), field, Match::required());
@@ -51,7 +53,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "api_uri",
             typedef::url()
-                .default("https://acme-v02.api.letsencrypt.org/directory")
+                .default(DEFAULT_DIRECTORY)
                 .describe("Directory of the CA."),
         ),
         (

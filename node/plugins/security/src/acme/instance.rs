@@ -1,6 +1,6 @@
 //! The configuration of an instance: the authority, and the names that get certificates.
 
-use super::fields::LETS_ENCRYPT;
+use super::fields::{DEFAULT_DIRECTORY, LETS_ENCRYPT};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use troop_plugin_api::Misconfigured;
@@ -15,7 +15,7 @@ pub(super) const LOCAL_DIRECTORY: &str = "local";
 
 #[derive(Clone, Deserialize)]
 struct Options {
-    api_uri: String,
+    api_uri: Option<String>,
     account_email: Option<String>,
     account_key: Option<KeyName>,
     tos_accepted: bool,
@@ -70,7 +70,7 @@ impl Instance {
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
         let mut options: Options = read_part(config)?;
         let local = Options {
-            api_uri: LOCAL_DIRECTORY.to_owned(),
+            api_uri: Some(LOCAL_DIRECTORY.to_owned()),
             domains: options.local_domains.take(),
             allow_any_domain: false,
             ..options.clone()
@@ -86,7 +86,7 @@ impl Instance {
             _ => KeyType::Rsa(config.rsa_key_size.unwrap_or(4096)),
         };
         let domains = config.domains.unwrap_or_default();
-        let address = config.api_uri.as_str();
+        let address = config.api_uri.as_deref().unwrap_or(DEFAULT_DIRECTORY);
         Instance {
             local,
             // Kong: these addresses may lack the last part.
