@@ -2,8 +2,8 @@
 //! A response that is not `public` is stored for exactly these. They count as the client sent them, because plugins
 //! hide and rename them, and as the service gets them, because plugins add them.
 
-use super::{forwarded::Forwarded, key_parts::KeyParts};
-use troop_plugin_api::{Caller, Exchange, Shared, is_same_field};
+use super::{forwarded::lists, key_parts::KeyParts};
+use troop_plugin_api::{Caller, Exchange, Request, Shared, is_same_field};
 use troop_schema::names_a_secret;
 use troop_web::query;
 
@@ -12,16 +12,9 @@ const AUTHORIZATION: &str = "authorization";
 /// Empty if the request has no credential.
 pub(super) fn of(exchange: &Exchange<'_>) -> KeyParts {
     let (mut parts, request) = (KeyParts::default(), &exchange.request);
-    if request.arrived().first(AUTHORIZATION).is_some() || request.edits().headers.touches(AUTHORIZATION) {
-        request
-            .arrived()
-            .each_of(AUTHORIZATION, &mut |value| parts.add(value));
-        let forwarded = Forwarded::of(exchange).header(&request.edited(), AUTHORIZATION);
-        // A plugin may remove the header from a request that has none.
-        if !parts.is_empty() || request.has_header(AUTHORIZATION) {
-            parts.add(forwarded);
-            parts.end_list();
-        }
+    if request.has_header(AUTHORIZATION) || request.arrived().first(AUTHORIZATION).is_some() {
+        parts = KeyParts::with_room();
+        add_authorization(&mut parts, request);
     }
     let caller = exchange.caller();
     if caller.identities().next().is_some() || caller.subjects().next().is_some() {
@@ -35,6 +28,20 @@ pub(super) fn of(exchange: &Exchange<'_>) -> KeyParts {
 pub(super) fn is_secret_argument(exchange: &Exchange<'_>, argument: &[u8]) -> bool {
     let name = query::decode(query::split(argument).0);
     exchange.secrets.iter().any(|own| own.as_bytes() == &*name)
+}
+
+fn add_authorization(parts: &mut KeyParts, request: &Request<'_>) {
+    let sent = request.arrived();
+    sent.each_of(AUTHORIZATION, &mut |value| parts.add(value));
+    parts.end_list();
+    if request.edits().headers.touches(AUTHORIZATION) {
+        request.each_header(AUTHORIZATION, &mut |value| parts.add(value));
+        parts.end_list();
+    }
+    // The service does not get a header that `Connection` lists.
+    let mut is_listed = false;
+    request.each_header("connection", &mut |list| is_listed |= lists(list, AUTHORIZATION));
+    parts.add([u8::from(is_listed)]);
 }
 
 /// A consumer can have many credentials, and a route can demand several at once.

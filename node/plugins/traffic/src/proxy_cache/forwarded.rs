@@ -42,10 +42,7 @@ impl Forwarded {
                 parts.add(own);
                 parts.add(value);
             } else if own == "connection" {
-                is_listed |= value
-                    .split(|byte| *byte == b',')
-                    .map(<[u8]>::trim_ascii)
-                    .any(is_named);
+                is_listed |= lists(value, name);
             }
         });
         // The service does not get the client's value then, and its response is not the one for that value.
@@ -60,4 +57,10 @@ impl Forwarded {
         }
         parts.into_bytes()
     }
+}
+
+/// Whether a value of `Connection` names this header.
+pub(super) fn lists(connection: &[u8], name: &str) -> bool {
+    let mut names = connection.split(|byte| *byte == b',');
+    names.any(|own| is_same_field(own.trim_ascii(), name.as_bytes()))
 }

@@ -11,7 +11,7 @@ use super::{
 use aws_lc_rs::digest::{SHA256, digest};
 use http::HeaderValue;
 use serde::Deserialize;
-use siphasher::sip128::SipHasher24;
+use siphasher::sip128::SipHasher13;
 use std::{
     hash::{BuildHasher as _, RandomState},
     sync::LazyLock,
@@ -34,9 +34,9 @@ const USER: [&str; 2] = ["x-authenticated-userid", "x-authenticated-scope"];
 
 /// Keys are shown in responses and logs. Only this process knows the key of this hash, so nobody can use a cache key to
 /// test guesses of a password.
-static CREDENTIALS_HASHER: LazyLock<SipHasher24> = LazyLock::new(|| {
+static CREDENTIALS_HASHER: LazyLock<SipHasher13> = LazyLock::new(|| {
     let random = RandomState::new();
-    SipHasher24::new_with_keys(random.hash_one(0), random.hash_one(1))
+    SipHasher13::new_with_keys(random.hash_one(0), random.hash_one(1))
 });
 
 /// What of a request counts for its key.
@@ -106,7 +106,7 @@ impl KeyRules {
         shared.copy_from_slice(digest(&SHA256, &parts.into_bytes()).as_ref());
         if let Some(host) = host_beside_listener(exchange) {
             let seed = shared.last_chunk().expect("invariant: a key has 32 bytes");
-            shared = narrowed(shared, &SipHasher24::new_with_key(seed), host);
+            shared = narrowed(shared, &SipHasher13::new_with_key(seed), host);
         }
         let mut credentials = credentials::of(exchange);
         let personal = (!credentials.is_empty()).then(|| {
@@ -281,7 +281,7 @@ fn host_beside_listener<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {
 }
 
 /// Another key of the same resource.
-fn narrowed(mut key: CacheKey, hasher: &SipHasher24, text: &[u8]) -> CacheKey {
+fn narrowed(mut key: CacheKey, hasher: &SipHasher13, text: &[u8]) -> CacheKey {
     key[RESOURCE_BYTES..].copy_from_slice(&hasher.hash(text).as_bytes());
     key
 }
