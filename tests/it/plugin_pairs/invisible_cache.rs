@@ -10,7 +10,10 @@ mod plugins;
 mod scenario;
 mod service;
 
-use super::{add_plugin, create, logins::Logins};
+use super::{
+    add_plugin, create,
+    logins::{Logins, SECOND_LOGIN, USERS},
+};
 use plugins::PluginChoices;
 use scenario::{Scenario, Step};
 use service::{Page, SERIAL, Service};
@@ -38,6 +41,10 @@ struct Rig {
 fn a_route_answers_the_same_with_the_cache_and_keeps_credentials_apart() {
     let service = Service::start();
     let logins = Logins::start_with(service.address(), &[("trusted_ips", "127.0.0.1")]);
+    // Sessions begin now, because a login needs a page with the status 200.
+    for user in [USERS[0], USERS[1], SECOND_LOGIN] {
+        logins.with_credential("session", user, wire::Request::get("/"));
+    }
     let choices = PluginChoices::of(&logins, service.address());
     let mut rig = Rig {
         service,
