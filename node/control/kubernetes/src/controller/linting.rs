@@ -19,12 +19,15 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// One route can hide thousands, and each problem is a request to the API server.
 const PROBLEMS_MAX: usize = 100;
 
+/// A pass of the lint, with the model that it has read and the warnings that it has found.
+type FinishedPass = (Snapshot, FullPass, Vec<Warning>);
+
 #[derive(Default)]
 pub struct Linting {
     /// The running pass has these two.
     snapshot: Option<Snapshot>,
     pass: FullPass,
-    running: JoinSet<Result<(Snapshot, FullPass, Vec<Warning>), ViewError>>,
+    running: JoinSet<Result<FinishedPass, ViewError>>,
     finished: Option<Instant>,
     pub lasting: BTreeSet<Problem>,
 }
