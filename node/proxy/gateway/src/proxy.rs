@@ -47,6 +47,7 @@ pub(crate) mod plugins;
 mod policy;
 pub(crate) mod port_connection;
 pub(crate) mod refused_head;
+mod request_filters;
 mod respond;
 pub(crate) mod response_body;
 pub(crate) mod response_headers;
@@ -402,12 +403,20 @@ impl<'c> RequestState<'c> {
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);
         exchange.secrets = &self.chain.secrets;
         let chain = Rc::clone(&self.chain);
+        let (instances, headers) = (&routed.config.instances, &routed.request.headers);
+        let filter =
+            move |exchange: &mut Exchange<'_>| request_filters::filter_before_forward(routed, exchange);
         // The deadline is in here, so that logs still learn what the plugins so far have hidden.
         let AccessOutcome { chain, result } = match route.policy.as_ref().and_then(|own| own.request_timeout)
         {
-            None => chains.access(routed, scope, chain, &mut exchange).await,
+            None => {
+                chains
+                    .access(instances, scope, chain, headers, &mut exchange, filter)
+                    .await
+            }
             Some(timeout) => {
-                let running = Box::pin(chains.access(routed, scope, chain, &mut exchange));
+                let running =
+                    Box::pin(chains.access(instances, scope, chain, headers, &mut exchange, filter));
                 let outcome = Box::pin(timeout_at((self.started + timeout).into(), running)).await;
                 outcome.unwrap_or_else(|_| AccessOutcome::late(&self.chain))
             }

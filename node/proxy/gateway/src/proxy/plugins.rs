@@ -8,11 +8,7 @@ use crate::{
     },
     http::header_table::HeaderTable,
     in_place::boxed,
-    proxy::{
-        identity_headers::{IdentityHeaders, remove_other_spellings},
-        policy::filter_before_forward,
-        routed_request::RoutedRequest,
-    },
+    proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
 };
 use rustc_hash::FxHashMap;
 use std::{cell::RefCell, future::poll_fn, pin::Pin, rc::Rc, sync::Arc};
@@ -181,8 +177,7 @@ impl PluginChain {
         })
     }
 
-    async fn after_access(&self, routed: &RoutedRequest<'_>, exchange: &mut Exchange<'_>) -> PhaseResult {
-        filter_before_forward(routed, exchange);
+    async fn after_access(&self, exchange: &mut Exchange<'_>) -> PhaseResult {
         for entry in self.of(Phases::AFTER_ACCESS) {
             let result = match entry.handler.before_forward(exchange) {
                 AccessResult::Done(result) => result,
@@ -361,14 +356,18 @@ impl PluginChains {
     ///
     /// Kong: the handlers of later phases are those whose turn in `access` came or would have come, so a
     /// response made by a plugin is still filtered and logged by the plugins behind it.
+    ///
+    /// `received` are the headers that the client sent. `before_forward` makes the route's own changes to the request, and
+    /// is called only before a phase `after_access`.
     pub async fn access(
         &self,
-        routed: &RoutedRequest<'_>,
+        instances: &PluginInstances,
         mut scope: Scope,
         mut chain: Rc<PluginChain>,
+        received: &HeaderTable,
         exchange: &mut Exchange<'_>,
+        before_forward: impl Fn(&mut Exchange<'_>),
     ) -> AccessOutcome {
-        let (instances, received) = (&routed.config.instances, &routed.request.headers);
         if chain.depends_on_groups {
             // A script may have authenticated the client in `rewrite`.
             match boxed(|| self.get_for_groups(instances, scope, exchange)).await {
@@ -407,7 +406,8 @@ impl PluginChains {
                 if !chain.has(Phases::AFTER_ACCESS) {
                     break Ok(None);
                 }
-                break Box::pin(chain.after_access(routed, exchange)).await;
+                before_forward(exchange);
+                break Box::pin(chain.after_access(exchange)).await;
             };
             at += 1;
             if !entry.phases.has(Phases::ACCESS) {

@@ -14,8 +14,7 @@ use crate::{
     proxy::{
         ProxyOutcome, RequestState,
         exchange_log::MatchedEntity,
-        identity_headers::remove_other_spellings,
-        ingress_nginx::Variables,
+        request_filters::{Variables, filter_request_headers},
         routed_request::{RoutedRequest, client_scheme},
         worker::ConfigHandle,
     },
@@ -23,7 +22,7 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
-use troop_plugin_api::{Exchange, Phases, Reply, Request, Scope, Shared};
+use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
 
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
@@ -166,44 +165,4 @@ impl RequestState<'_> {
             self.matched = Some(MatchedEntity::of(route));
         }
     }
-}
-
-/// Changes the request headers before the phase `after_access`. Its handlers, such as a cache, must see the request as
-/// the service gets it.
-pub(super) fn filter_before_forward(routed: &RoutedRequest<'_>, exchange: &mut Exchange<'_>) {
-    if let Some(policy) = &routed.found.payload.policy {
-        let info = &exchange.info;
-        let variables = Variables {
-            routed,
-            request_id: info.request_id,
-            address: info.client.address,
-            is_trusted: info.peer.is_trusted,
-            scheme: info.scheme,
-        };
-        filter_request_headers(policy, &variables, &mut exchange.request);
-    }
-}
-
-/// Returns whether the route changes any header. The client cannot send such a header in another spelling.
-fn filter_request_headers(policy: &Policy, variables: &Variables<'_>, request: &mut Request<'_>) -> bool {
-    let (routed, edits) = (variables.routed, request.edits_mut());
-    let mut is_changed = routed.found.payload.settings.is_ingress_nginx;
-    if is_changed {
-        variables.set_ingress_nginx_headers(&mut edits.headers);
-    }
-    for filter in policy
-        .filters
-        .iter()
-        .filter_map(|own| own.request_headers.as_ref())
-    {
-        filter.apply_to_request(edits);
-        for (name, value) in variables.variable_headers(filter) {
-            edits.headers.set(name, value);
-        }
-        is_changed = true;
-    }
-    if is_changed {
-        remove_other_spellings(&routed.request.headers, request);
-    }
-    is_changed
 }
