@@ -95,6 +95,15 @@ impl Scenario {
             let (plugin, configs) = pick(random, &choices.others);
             plugins.insert(plugin, pick(random, &configs));
         }
+        // Kong: after a script has authenticated the client, a login with `anonymous` checks no credential.
+        if plugins
+            .values()
+            .any(|config| config.to_string().contains("authenticate("))
+        {
+            for config in plugins.values_mut().filter_map(Value::as_object_mut) {
+                config.remove("anonymous");
+            }
+        }
         let page = |_| {
             let page = page(random);
             let steps = steps(random, &page, &logins);
