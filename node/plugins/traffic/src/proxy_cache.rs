@@ -11,6 +11,7 @@ mod invalidation;
 mod key;
 mod key_parts;
 mod media_type;
+mod private_responses;
 mod request_body;
 mod revalidation;
 mod stored_head;

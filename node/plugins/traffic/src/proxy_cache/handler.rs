@@ -14,6 +14,7 @@ use super::{
     invalidation::Version,
     key::{KeyRules, Keys, is_rerouted_later},
     media_type::MediaType,
+    private_responses,
     request_body::RequestBody,
     revalidation,
     stored_head::{StoredHead, remove_written},
@@ -164,7 +165,7 @@ impl CacheHandler {
             && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
         {
             if found.is_marked_private {
-                storable::report_private(exchange.info.route);
+                private_responses::report(exchange.info.route);
             }
             let presentation = self.presentation(exchange);
             return hit(&found, presentation, &mut exchange.shared, now_ms).into();
@@ -203,7 +204,7 @@ impl CacheHandler {
                 };
                 if is_usable(found, usable_s, &directives, now_ms) {
                     if found.is_marked_private {
-                        storable::report_private(exchange.info.route);
+                        private_responses::report(exchange.info.route);
                     }
                     let reply = hit(found, presentation, &mut exchange.shared, now_ms);
                     return self

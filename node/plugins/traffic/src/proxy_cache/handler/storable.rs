@@ -6,13 +6,12 @@ use crate::proxy_cache::{
     cache::StoredResponse,
     cache_control::{Directives, Lifetime, age_s},
     media_type::MediaType,
-    revalidation,
+    private_responses, revalidation,
     stored_head::StoredHead,
     vary::Vary,
 };
-use troop_plugin_api::{Head, Matched, Response, Source};
+use troop_plugin_api::{Head, Response, Source};
 use troop_stdx::clock::now_ms;
-use troop_telemetry::incident::{self, IncidentKind};
 
 /// For a `cache_ttl` of null.
 const TTL_DEFAULT_S: u64 = 300;
@@ -82,7 +81,7 @@ impl CacheHandler {
             ..StoredResponse::under(key)
         };
         if stored.is_marked_private {
-            response.read_info(&mut |info| report_private(info.route));
+            response.read_info(&mut |info| private_responses::report(info.route));
         }
         // The plugins that run before a hit write their headers anew.
         let repeated = match self.is_for_all(&stored) {
@@ -126,16 +125,5 @@ impl CacheHandler {
                 false => lifetime.failing_s,
             },
         )
-    }
-}
-
-/// Kong: without `cache_control`, a private response is stored like any other. That stays, but the verdict names it.
-#[cold]
-pub(super) fn report_private(route: Option<Matched<'_>>) {
-    if let Some(Matched { id, name, .. }) = route {
-        incident::report(IncidentKind::PrivateCached, id, || match name {
-            Some(name) => format!("route {name}"),
-            None => format!("route {id}"),
-        });
     }
 }
