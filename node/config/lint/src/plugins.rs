@@ -147,7 +147,7 @@ impl<'m> PluginCheck<'m> {
             && !self.has_anonymous.get_or_init(has_anonymous)
     }
 
-    /// For any request that the plugin gets.
+    /// Whether any request that this plugin gets can have an authenticated caller.
     fn may_have_caller(&self, plugin: &Plugin) -> bool {
         let model = self.model;
         let on_route = |id: Uuid| {

@@ -57,7 +57,7 @@ impl Model {
         affected
     }
 
-    /// As [`Model::affected_by`], with the routes of the affected services among the routes.
+    /// Returns what [`Model::affected_by`] returns, and adds every route of each affected service.
     pub fn routes_affected_by(&self, entities: impl IntoIterator<Item = Subject>) -> Affected {
         let mut affected = self.affected_by(entities);
         affected.routes.extend(

@@ -17,7 +17,7 @@ pub struct Route {
     pub has_listeners: bool,
     /// Whether it has `match`.
     pub has_rules: bool,
-    /// Whether it may match paths that do not begin with one of its `prefixes`.
+    /// Whether the route may match a request whose path begins with none of the route's `prefixes`.
     pub is_irregular: bool,
     /// The beginning of each path with each host, in lower case and without a port. An empty text stands for any.
     pub prefixes: Box<[(Arc<str>, Arc<str>)]>,
@@ -173,7 +173,7 @@ impl Plugin {
     }
 }
 
-/// A route can take the requests of another only if one of its paths begins one of the other's.
+/// A route can take another route's requests only if one of its paths is a prefix of a path of that route.
 fn prefixes(route: &Value) -> Box<[(Arc<str>, Arc<str>)]> {
     let of_rules = values_at(route, "match.rules").into_iter().map(|rule| {
         let kinds = rule["path"].as_object();

@@ -18,7 +18,7 @@ pub struct Reference {
     pub entity: &'static str,
     /// A name or an id, as it is written.
     pub name: String,
-    /// It is a mistake if there is no such entity, and the store does not prevent that.
+    /// Whether the referenced entity must exist, although the store does not enforce that as for a foreign key.
     pub may_dangle: bool,
 }
 

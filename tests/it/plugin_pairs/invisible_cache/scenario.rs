@@ -210,7 +210,8 @@ fn pick<T: Clone>(random: &mut StdRng, values: &[T]) -> T {
     values.choose(random).expect("a value").clone()
 }
 
-/// None, one, or one beside `key-auth`. Then both must admit the client.
+/// Chooses the authentication plugins of a route: none, any one, or any one together with `key-auth`. A route with two
+/// demands both credentials.
 fn logins(random: &mut StdRng, choices: &PluginChoices) -> BTreeMap<String, Value> {
     let any = choices.logins.choose(random).expect("a login");
     let key_auth = choices.logins.iter().find(|login| login.name == "key-auth");

@@ -87,7 +87,7 @@ pub struct Broadcast {
     pub data: Bytes,
 }
 
-/// The entities of the model that each revision of a page has written or deleted.
+/// For each revision in a page of events, the entities of the model that the revision has written or deleted.
 type Written = BTreeMap<Revision, Vec<Subject>>;
 
 pub(crate) struct ConfigWatcher {
