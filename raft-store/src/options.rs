@@ -56,6 +56,16 @@ pub const LOG_HELD_MAX_BYTES: usize = 512 << 20;
 pub const PROPOSALS_MAX_BYTES: usize = 64 << 20;
 /// What a small proposal counts for: with it at most 4,096 are in flight.
 pub const PROPOSAL_MIN_BYTES: usize = 16 << 10;
+/// Proposals that are appended or forwarded together. Only those up to [`PROPOSAL_MIN_BYTES`] are forwarded together, so
+/// such a call has at most 2 MiB.
+pub const BATCH_MAX_PROPOSALS: usize = 128;
+/// Longest a proposal waits for the batch before it, so that several batches are under way on a slow disk or network.
+pub const BATCH_WAIT: Duration = Duration::from_millis(2);
+/// A batch waits for no more proposals than this. Its own cost is small beside theirs then, and further clients can
+/// prepare the next batch meanwhile.
+pub const BATCH_EXPECTED_MAX: usize = 32;
+/// How long a batch waits for each proposal that it expects: about what the write costs three members.
+pub const BATCH_WAIT_PER_PROPOSAL: Duration = Duration::from_micros(250);
 /// Longest wait for a change of membership to be committed; it may still be, later.
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of entries that an edge gets at once.

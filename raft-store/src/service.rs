@@ -3,17 +3,17 @@
 use crate::{
     disk::{Snapshot, StateDb, stream},
     network::{admission, convert},
-    options::{INSTALL_WAIT, MESSAGE_MAX_BYTES, SNAPSHOT_PART_TIMEOUT},
+    options::{BATCH_MAX_PROPOSALS, INSTALL_WAIT, MESSAGE_MAX_BYTES, SNAPSHOT_PART_TIMEOUT},
     store::{Raft, RaftStore, leader::LocalWrite},
     types::{LogId, Types},
 };
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, future};
 use openraft::{
     RaftState,
     raft::{AppendEntriesRequest, AppendError},
 };
-use std::{fmt::Display, future, pin::Pin, sync::Arc};
+use std::{fmt::Display, iter, pin::Pin, sync::Arc};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 use troop_proto::peer::{
@@ -97,6 +97,22 @@ impl PeerService {
             Err(_) => Err(Status::unavailable(format!(
                 "entries up to {committed} are still being applied here"
             ))),
+        }
+    }
+
+    async fn propose_one(&self, txn: Bytes) -> wire::ProposeReply {
+        let result = match self.store.write_local(txn).await {
+            LocalWrite::Done(outcome) => match codec::pack(&outcome) {
+                Ok(packed) => Proposed::Outcome(Bytes::from(packed)),
+                Err(error) => Proposed::Unknown(error.to_string()),
+            },
+            LocalWrite::NotLeader(leader, reason) => Proposed::NotLeader(self.not_leader(leader, reason)),
+            LocalWrite::Refused(reason) => Proposed::Refused(reason),
+            LocalWrite::Unknown(reason) => Proposed::Unknown(reason),
+        };
+        wire::ProposeReply {
+            result: Some(result),
+            further: Vec::new(),
         }
     }
 
@@ -231,16 +247,14 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::ProposeRequest>,
     ) -> Result<Response<wire::ProposeReply>, Status> {
         let (_, request) = self.admit(request)?;
-        let result = match self.store.write_local(request.txn).await {
-            LocalWrite::Done(outcome) => {
-                let packed = codec::pack(&outcome).map_err(|e| Status::internal(e.to_string()))?;
-                Proposed::Outcome(Bytes::from(packed))
-            }
-            LocalWrite::NotLeader(leader, reason) => Proposed::NotLeader(self.not_leader(leader, reason)),
-            LocalWrite::Refused(reason) => Proposed::Refused(reason),
-            LocalWrite::Unknown(reason) => return Err(Status::aborted(reason)),
-        };
-        Ok(Response::new(wire::ProposeReply { result: Some(result) }))
+        // The sender tries again what gets no reply.
+        let proposals = iter::once(request.txn).chain(request.further);
+        let replies = proposals
+            .take(BATCH_MAX_PROPOSALS)
+            .map(|txn| self.propose_one(txn));
+        let mut further = future::join_all(replies).await;
+        let first = further.remove(0);
+        Ok(Response::new(wire::ProposeReply { further, ..first }))
     }
 
     async fn current_vote(&self, request: Request<wire::Empty>) -> Result<Response<wire::Vote>, Status> {

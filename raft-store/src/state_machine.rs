@@ -241,7 +241,7 @@ impl DecodedEntry {
 }
 
 /// Whether a transaction unstages chunks.
-fn is_chunked(txn: &Txn) -> bool {
+pub(crate) fn is_chunked(txn: &Txn) -> bool {
     txn.ops.iter().any(|op| matches!(op, Op::Unstage { .. }))
 }
 

@@ -1,6 +1,7 @@
 //! The store on one node: opens the data directory, runs Raft on it and reports its status. Local reads still
 //! work after Raft has stopped.
 
+mod batches;
 mod dead_leader;
 mod elections;
 pub mod forward;
@@ -21,6 +22,7 @@ use crate::{
     state_machine::{Progress, StateMachine},
     types::{Types, Vote},
 };
+use batches::Batches;
 use futures_util::future::BoxFuture;
 use openraft::{
     Config, Instant as _, RaftMetrics, SnapshotPolicy, async_runtime::WatchReceiver, error::Fatal,
@@ -96,6 +98,9 @@ pub struct RaftStore {
     network: Network,
     /// Permits for proposals in flight, in KiB.
     proposals: Semaphore,
+    /// Proposals on their way into the log of this node, and to another leader.
+    appends: Batches<leader::LocalWrite>,
+    forwards: Batches<forward::Forwarded>,
     stopped: watch::Receiver<Option<String>>,
     leader_changes: watch::Receiver<Option<u64>>,
     /// Why this node has stopped Raft itself.
@@ -164,7 +169,7 @@ impl RaftStore {
         let (leader, leader_changes) = watch::channel(None);
         let successor = Arc::new(Mutex::new(None));
         let stopped = watch_raft(&raft, Arc::clone(&successor), leader, Arc::clone(&own_reason));
-        let store = Arc::new(RaftStore {
+        let store = Arc::new_cyclic(|store| RaftStore {
             raft: RwLock::new(raft),
             successor,
             options,
@@ -174,6 +179,8 @@ impl RaftStore {
             progress,
             network,
             proposals: Semaphore::new(options::PROPOSALS_MAX_BYTES >> 10),
+            appends: leader::append_in_batches(store.clone()),
+            forwards: forward::forward_in_batches(store.clone()),
             stopped,
             leader_changes,
             own_reason,

@@ -80,12 +80,25 @@ fn change_leaders(cluster: &mut Cluster, single: usize) {
                 cluster.make_leader(n);
                 cluster.wait_writable(from, "between");
             }
+            write_concurrently(cluster.node(from));
             cluster.node_mut(to).kill();
             cluster.leader();
             cluster.wait_writable(from, "between");
             cluster.start_stopped();
         });
     }
+}
+
+/// A follower sends concurrent writes to the leader in one call, which a leader of another version must cope with.
+fn write_concurrently(follower: &Node) {
+    let admin = follower.admin();
+    let write = || {
+        let name = format!("together-{}", rand::random::<u64>());
+        admin
+            .post("/consumers", &json!({"username": name}))
+            .expecting(201);
+    };
+    thread::scope(|scope| (0..16).for_each(|_| drop(scope.spawn(write))));
 }
 
 /// Each node counts the requests to all nodes against a new limit, and each of them once.

@@ -4,15 +4,16 @@
 //! arrived when time runs out, the error says that nothing was written; otherwise it says that the outcome is
 //! unknown.
 
-use super::{RaftStore, leader::LocalWrite};
+use super::{RaftStore, batches::Batches, leader::LocalWrite, turns::Update};
 use crate::{
     network::{TrafficClass, client::Client},
     options::{PROPOSAL_MIN_BYTES, PROPOSALS_MAX_BYTES},
+    state_machine::is_chunked,
 };
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use openraft::async_runtime::WatchReceiver;
-use std::{error::Error, time::Duration};
+use std::{error::Error, iter, sync::Weak, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -34,6 +35,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait for one reply before another attempt, on a fast network; a leader that hangs is replaced within two
 /// elections.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+const NO_LEADER: &str = "no leader is known";
 
 /// The connection was never made, so the request cannot have arrived. [`Connector`](crate::Connector)s put
 /// this into the source chain of their errors.
@@ -110,7 +112,7 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
         let mut leader_changes = leader_changes(store);
         let attempt = until.min(Instant::now() + attempt_max(store));
         let tried = tokio::select! {
-            tried = timeout_at(attempt, try_propose(store, packed.clone())) => tried,
+            tried = timeout_at(attempt, try_propose(store, &txn, packed.clone())) => tried,
             () = leader_changed(store) => Ok(Attempt::PerhapsSent("the leader has changed".into())),
         };
         let reason = match tried.unwrap_or_else(|_| Attempt::unanswered()) {
@@ -140,8 +142,9 @@ fn weight(packed: &Bytes) -> u32 {
 }
 
 /// The result of one attempt.
-enum Attempt<T> {
-    Done(T),
+#[derive(Clone)]
+pub(super) enum Attempt {
+    Done(Outcome),
     /// No node will do it.
     Final(String),
     /// It did not reach the leader.
@@ -150,13 +153,23 @@ enum Attempt<T> {
     PerhapsSent(String),
 }
 
-impl<T> Attempt<T> {
+impl Attempt {
     fn unanswered() -> Self {
         Attempt::PerhapsSent("the leader did not reply in time".into())
     }
 }
 
-async fn try_propose(store: &RaftStore, packed: Bytes) -> Attempt<Outcome> {
+/// The result of a proposal that was sent with others. `None` if the leader has ignored it: up to version 0.2.0, a leader
+/// reads only the first transaction of a call.
+pub(super) type Forwarded = Option<Attempt>;
+
+/// Whether the leader can answer about a transaction together with others. It may hold back an update, and a staged
+/// change set takes long to apply.
+fn can_share_call(txn: &Txn, packed: &Bytes) -> bool {
+    packed.len() <= PROPOSAL_MIN_BYTES && Update::of(txn).is_none() && !is_chunked(txn)
+}
+
+async fn try_propose(store: &RaftStore, txn: &Txn, packed: Bytes) -> Attempt {
     match find_leader(store) {
         Target::Local => match store.write_local(packed).await {
             LocalWrite::Done(outcome) => Attempt::Done(outcome),
@@ -164,21 +177,66 @@ async fn try_propose(store: &RaftStore, packed: Bytes) -> Attempt<Outcome> {
             LocalWrite::NotLeader(_, reason) => Attempt::NotSent(reason),
             LocalWrite::Unknown(reason) => Attempt::PerhapsSent(reason),
         },
-        Target::Node(mut client) => match client.propose(wire::ProposeRequest { txn: packed }).await {
-            Ok(reply) => match reply.into_inner().result {
-                Some(Proposed::Outcome(bytes)) => match codec::unpack(&bytes) {
-                    Ok(outcome) => Attempt::Done(outcome),
-                    Err(e) => Attempt::PerhapsSent(format!("cannot decode the leader's reply: {e}")),
-                },
-                Some(Proposed::Refused(reason)) => Attempt::Final(reason),
-                Some(Proposed::NotLeader(hint)) => Attempt::NotSent(hint.reason),
-                None => Attempt::PerhapsSent("the leader's reply is empty".into()),
-            },
-            Err(status) if never_connected(&status) => Attempt::NotSent(status.message().to_owned()),
-            Err(status) => Attempt::PerhapsSent(status.message().to_owned()),
-        },
-        Target::Unknown => Attempt::NotSent("no leader is known".into()),
+        Target::Node(id) => {
+            if can_share_call(txn, &packed) {
+                let stopped = || Some(Attempt::PerhapsSent("raft has stopped".into()));
+                if let Some(attempt) = store
+                    .forwards
+                    .submit(packed.clone())
+                    .await
+                    .unwrap_or_else(stopped)
+                {
+                    return attempt;
+                }
+            }
+            let mut results = forward(client_of(store, id), vec![packed]).await;
+            results.pop().unwrap_or_else(Attempt::unanswered)
+        }
+        Target::Unknown => Attempt::NotSent(NO_LEADER.into()),
     }
+}
+
+pub(super) fn forward_in_batches(store: Weak<RaftStore>) -> Batches<Forwarded> {
+    Batches::start(move |proposals| {
+        let client = store.upgrade().and_then(|store| match find_leader(&store) {
+            Target::Node(id) => client_of(&store, id),
+            Target::Local | Target::Unknown => None,
+        });
+        let results = forward(client, proposals).map(stream::iter).flatten_stream();
+        results.map(Some).chain(stream::repeat(None)).boxed()
+    })
+}
+
+/// Sends transactions to the leader in one call. Returns the results of those that the leader has read.
+async fn forward(client: Option<Client>, proposals: Vec<Bytes>) -> Vec<Attempt> {
+    let count = proposals.len();
+    let Some(mut client) = client else {
+        return vec![Attempt::NotSent(NO_LEADER.into()); count];
+    };
+    let mut proposals = proposals.into_iter();
+    let request = wire::ProposeRequest {
+        txn: proposals.next().unwrap_or_default(),
+        further: proposals.collect(),
+    };
+    let reply = match client.propose(request).await {
+        Ok(reply) => reply.into_inner(),
+        Err(status) if never_connected(&status) => {
+            return vec![Attempt::NotSent(status.message().to_owned()); count];
+        }
+        Err(status) => return vec![Attempt::PerhapsSent(status.message().to_owned()); count],
+    };
+    let results = iter::once(reply.result).chain(reply.further.into_iter().map(|further| further.result));
+    let attempts = results.map(|result| match result {
+        Some(Proposed::Outcome(bytes)) => match codec::unpack(&bytes) {
+            Ok(outcome) => Attempt::Done(outcome),
+            Err(e) => Attempt::PerhapsSent(format!("cannot decode the leader's reply: {e}")),
+        },
+        Some(Proposed::Refused(reason)) => Attempt::Final(reason),
+        Some(Proposed::NotLeader(hint)) => Attempt::NotSent(hint.reason),
+        Some(Proposed::Unknown(reason)) => Attempt::PerhapsSent(reason),
+        None => Attempt::PerhapsSent("the leader's reply is empty".into()),
+    });
+    attempts.collect()
 }
 
 async fn linearize(store: &RaftStore, deadline: Duration) -> Result<Revision, ReadError> {
@@ -208,15 +266,20 @@ async fn linearize(store: &RaftStore, deadline: Duration) -> Result<Revision, Re
 async fn try_read_index(store: &RaftStore) -> Result<u64, String> {
     match find_leader(store) {
         Target::Local => store.read_index_local(None).await.map_err(|(_, reason)| reason),
-        Target::Node(mut client) => match client.read_index(store.stored_vote()?).await {
-            Ok(reply) => match reply.into_inner().result {
+        Target::Node(id) => {
+            let mut client = client_of(store, id).ok_or(NO_LEADER)?;
+            let reply = client.read_index(store.stored_vote()?).await;
+            match reply
+                .map_err(|status| status.message().to_owned())?
+                .into_inner()
+                .result
+            {
                 Some(ReadIndex::Index(index)) => Ok(index),
                 Some(ReadIndex::NotLeader(hint)) => Err(hint.reason),
                 None => Err("the leader's reply is empty".into()),
-            },
-            Err(status) => Err(status.message().to_owned()),
-        },
-        Target::Unknown => Err("no leader is known".into()),
+            }
+        }
+        Target::Unknown => Err(NO_LEADER.into()),
     }
 }
 
@@ -249,19 +312,21 @@ async fn leader_changed(store: &RaftStore) {
 
 enum Target {
     Local,
-    Node(Client),
+    Node(u64),
     Unknown,
 }
 
 fn find_leader(store: &RaftStore) -> Target {
     match store.status().leader {
         Some(id) if id == store.node_id() => Target::Local,
-        Some(id) => match store.address_of(id) {
-            Some(address) => Target::Node(store.network.client(id, &address, TrafficClass::Control)),
-            None => Target::Unknown,
-        },
+        Some(id) => Target::Node(id),
         None => Target::Unknown,
     }
+}
+
+fn client_of(store: &RaftStore, id: u64) -> Option<Client> {
+    let address = store.address_of(id)?;
+    Some(store.network.client(id, &address, TrafficClass::Control))
 }
 
 /// Reports changes of leadership from now on. Created before an attempt, so that changes during it are not

@@ -4,13 +4,19 @@
 //! Entries in the log are applied by every node, and one that cannot be decoded stops all of them. So the
 //! leader decodes each transaction before it appends it.
 
-use super::{DiskSpace, RaftStore, turns::Update};
+use super::{DiskSpace, Raft, RaftStore, batches::Batches, turns::Update};
 use crate::types::{ApplyResponse, Packed, Types, Vote};
 use bytes::Bytes;
+use futures_util::{
+    StreamExt, TryFutureExt,
+    stream::{self, BoxStream},
+};
 use openraft::{
     LinearizerOption,
     error::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError},
+    raft::WriteOption,
 };
+use std::sync::Weak;
 use tokio::time::Instant;
 use troop_store::{ChangeNote, Op, Outcome, Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
 
@@ -41,37 +47,22 @@ impl RaftStore {
             // An entry that is not appended cannot have an unknown outcome.
             return LocalWrite::NotLeader(None, "no majority of the voters answers the leader".into());
         }
-        let checked = decode_txn(&packed).and_then(|txn| self.check_disk_space(&txn).map(|()| txn));
-        let update = match checked.map(|txn| Update::of(&txn)) {
-            Ok(update) => update,
+        let (update, frees_space) = match decode_txn(&packed) {
+            Ok(txn) => (Update::of(&txn), frees_space(&txn)),
             Err(reason) => return LocalWrite::Refused(reason),
         };
-        let Some(update) = update else {
-            return self.append_and_apply(packed).await;
+        if let Some(update) = &update {
+            self.turns.wait(update).await;
+        }
+        let written = match self.appends.submit(packed.clone()).await {
+            // The disk is nearly full, and this transaction makes room.
+            Some(LocalWrite::Refused(_)) if frees_space => append(self.raft(), vec![packed]).next().await,
+            written => written,
         };
-        self.turns.wait(&update).await;
-        let written = self.append_and_apply(packed).await;
-        if let LocalWrite::Done(outcome) = &written {
-            self.turns.record(&update, outcome, Instant::now());
+        if let (Some(update), Some(LocalWrite::Done(outcome))) = (&update, &written) {
+            self.turns.record(update, outcome, Instant::now());
         }
-        written
-    }
-
-    async fn append_and_apply(&self, packed: Bytes) -> LocalWrite {
-        match self.raft().client_write(Packed(packed)).await {
-            Ok(response) => match response.data {
-                ApplyResponse(Some(outcome)) => LocalWrite::Done(outcome),
-                ApplyResponse(None) => {
-                    LocalWrite::Unknown("the entry at this index is not a transaction".into())
-                }
-            },
-            // openraft: rejected before it was appended.
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-                let (leader, reason) = not_leader(&to);
-                LocalWrite::NotLeader(leader, reason)
-            }
-            Err(error) => LocalWrite::Unknown(error.to_string()),
-        }
+        written.unwrap_or_else(|| LocalWrite::Unknown("raft has stopped".into()))
     }
 
     /// The log index up to which entries must be applied for a linearizable read, if this node leads and a
@@ -97,19 +88,43 @@ impl RaftStore {
             Err(error) => Err((None, error.to_string())),
         }
     }
+}
 
-    /// Below the reserve only transactions that free space are accepted.
-    fn check_disk_space(&self, txn: &Txn) -> Result<(), String> {
-        // If the free space is not known, the write is tried.
-        let full = self.disk_space().filter(DiskSpace::is_full);
-        let Some(disk) = full.filter(|_| !frees_space(txn)) else {
-            return Ok(());
+/// Refuses a whole batch while the free space is below the reserve. If the free space is not known, the write is tried.
+pub(super) fn append_in_batches(store: Weak<RaftStore>) -> Batches<LocalWrite> {
+    Batches::start(move |proposals| {
+        let Some(store) = store.upgrade() else {
+            return stream::empty().boxed();
+        };
+        let Some(disk) = store.disk_space().filter(DiskSpace::is_full) else {
+            return append(store.raft(), proposals);
         };
         let free_mib = disk.free_bytes >> 20;
-        Err(format!(
+        let reason = format!(
             "the leader's disk is nearly full ({free_mib} MiB free): only deletes are accepted until there is space"
-        ))
-    }
+        );
+        stream::repeat_with(move || LocalWrite::Refused(reason.clone())).boxed()
+    })
+}
+
+/// Appends the transactions, and gives the result of each when it is applied.
+fn append(raft: Raft, proposals: Vec<Bytes>) -> BoxStream<'static, LocalWrite> {
+    let entries = proposals.into_iter().map(Packed);
+    let appended = async move { raft.client_write_many(entries, WriteOption::default()).await };
+    let results = appended.try_flatten_stream().map(|result| match result {
+        Ok(Ok(written)) => match written.response {
+            ApplyResponse(Some(outcome)) => LocalWrite::Done(outcome),
+            ApplyResponse(None) => LocalWrite::Unknown("the entry at this index is not a transaction".into()),
+        },
+        // openraft: rejected before it was appended.
+        Ok(Err(ClientWriteError::ForwardToLeader(to))) => {
+            let (leader, reason) = not_leader(&to);
+            LocalWrite::NotLeader(leader, reason)
+        }
+        Ok(Err(error)) => LocalWrite::Unknown(error.to_string()),
+        Err(fatal) => LocalWrite::Unknown(fatal.to_string()),
+    });
+    results.boxed()
 }
 
 fn decode_txn(packed: &Bytes) -> Result<Txn, String> {

@@ -7,7 +7,7 @@ use crate::{
 use bytes::Bytes;
 use tokio::task::JoinSet;
 use troop_proto::peer::{Empty, ProposeRequest, Vote, propose_reply::Result as Proposed};
-use troop_store::{Guard, Op, Outcome, ProposeError, Revision, Store, codec, entry::ENTRY_MAX_BYTES};
+use troop_store::{Guard, Op, Outcome, ProposeError, Revision, Store, codec, entry::ENTRY_MAX_BYTES, read};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_through_a_follower_is_applied_on_every_node() {
@@ -105,6 +105,28 @@ async fn of_many_concurrent_writers_of_one_name_exactly_one_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn concurrent_writes_through_any_node_get_their_own_outcomes() {
+    let cluster = Cluster::of(3).await;
+    let mut writers = JoinSet::new();
+    for sequence in 1..=600 {
+        let (store, name) = (cluster.dyn_store(1 + sequence % 3), sequence.to_string());
+        let guards = Vec::from_iter((sequence % 5 == 0).then(|| Guard::Present(key("none"))));
+        let wanted = txn(sequence, guards, vec![put(&name, "1")]);
+        writers.spawn(async move { (name, store.propose(wanted, DEADLINE).await.unwrap()) });
+    }
+    let outcomes = writers.join_all().await;
+    cluster.wait_converged().await;
+    for (name, outcome) in outcomes {
+        let row = read(&*cluster.dyn_store(1), |view| view.get(&key(&name))).unwrap();
+        match outcome {
+            Outcome::Applied(revision) => assert_eq!(row.map(|row| row.created), Some(revision)),
+            Outcome::Refused { .. } => assert!(row.is_none() && name.ends_with(['0', '5']), "{name}"),
+        }
+    }
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_larger_than_an_entry_is_refused() {
     let cluster = Cluster::of(1).await;
     let large = txn(1, Vec::new(), vec![put("a", vec![0; ENTRY_MAX_BYTES])]);
@@ -126,6 +148,7 @@ async fn a_forwarded_transaction_is_decoded_before_it_is_appended() {
     ] {
         let request = ProposeRequest {
             txn: Bytes::from(bytes),
+            further: Vec::new(),
         };
         let reply = cluster.client("c1", 2, 1).propose(request).await.unwrap();
         let Some(Proposed::Refused(refused)) = reply.into_inner().result else {
