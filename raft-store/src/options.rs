@@ -33,6 +33,8 @@ pub const APPLY_MAX_ENTRIES: usize = 512;
 /// Bytes of entries applied in one write batch, with [`APPLY_MAX_ENTRIES`] whichever comes first: rows, their
 /// events and what they replace are a few times this.
 pub const APPLY_MAX_BYTES: usize = 4 << 20;
+/// Memory for the latest events: about a thousand changes of usual size, far more than a reader that keeps up is behind.
+pub const RECENT_EVENTS_BYTES: usize = 1 << 20;
 /// Bytes of rows in one block of a snapshot stream.
 pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// Blocks read ahead of the network.

@@ -19,7 +19,7 @@ use crate::{
     },
     failpoints::{Failpoint, Timing},
     log_holds::LogHolds,
-    options::{APPLY_MAX_BYTES, APPLY_MAX_ENTRIES},
+    options::{APPLY_MAX_BYTES, APPLY_MAX_ENTRIES, RECENT_EVENTS_BYTES},
     panics,
     types::{ApplyResponse, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types},
 };
@@ -36,7 +36,7 @@ use std::{
 };
 use tokio::sync::watch::{self, error::RecvError};
 use troop_store::{
-    Op, Outcome, Overlay, Revision, StateError, StateView, Table, Txn, codec,
+    Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
     event::event_key,
     feature_level,
     frame::Kind,
@@ -55,6 +55,7 @@ pub struct Progress {
     pub applied: watch::Sender<Option<LogId>>,
     pub apply_times: Arc<ApplyTimes>,
     pub content_marks: Arc<ContentMarks>,
+    pub(crate) recent_events: Arc<RecentEvents>,
     generation: Arc<Mutex<u64>>,
     /// Closed when the state machine has ended, which may be after Raft.
     pub(crate) state_machines: watch::Sender<()>,
@@ -99,6 +100,7 @@ impl StateMachine {
             applied: watch::Sender::new(None),
             apply_times: Arc::default(),
             content_marks: Arc::default(),
+            recent_events: Arc::new(RecentEvents::new(RECENT_EVENTS_BYTES)),
             generation: Arc::default(),
             state_machines: watch::Sender::new(()),
         };
@@ -178,11 +180,15 @@ impl StateMachine {
 
     /// Applies entries as one batch.
     fn apply_run(&mut self, run: Vec<DecodedEntry>) -> Result<(), io::Error> {
+        let Some(last) = run.last().map(|decoded| decoded.entry.0.log_id) else {
+            return Ok(());
+        };
         let state = self.state.current();
         let mut before = applied_in(&state)?.map(|id| id.index);
         let mut batch = Overlay::new(&*state);
         let mut responses: Vec<(ApplyResponder<Types>, ApplyResponse)> = Vec::new();
-        let (mut last, mut revision) = (None, None);
+        let mut summary = state_machine::summary(&batch).map_err(io::Error::other)?;
+        let revision_before = summary.revision;
         for DecodedEntry { entry, txn } in run {
             let (entry, responder) = entry;
             check_order(before, entry.log_id.index)?;
@@ -190,21 +196,17 @@ impl StateMachine {
             self.hit_membership(&entry.payload, Timing::Before)?;
             let response = apply_one(&mut batch, &entry.log_id, &entry.payload, txn.as_ref())?;
             self.hit_membership(&entry.payload, Timing::After)?;
-            if let ApplyResponse(Some(Outcome::Applied(now))) = response {
-                // A retried request returns its old revision; the newest one counts.
-                revision = revision.max(Some(now));
-            }
-            last = Some(entry.log_id);
-            let summary = state_machine::summary(&batch).map_err(io::Error::other)?;
+            summary = state_machine::summary(&batch).map_err(io::Error::other)?;
             self.progress.content_marks.record(entry.log_id.index, &summary);
             responses.extend(responder.map(|responder| (responder, response)));
         }
-        let Some(last) = last else { return Ok(()) };
         write_meta(&mut batch, APPLIED, &StoredLogId::from(last))?;
         self.state.hit(Failpoint::Apply, Timing::Before)?;
-        self.state.watchdog().run(|| state.write(batch.into_changes()))?;
+        let write = |changes| self.state.watchdog().run(|| state.write(changes));
+        let recent_events = &self.progress.recent_events;
+        recent_events.record(revision_before, &summary, batch.into_changes(), write)?;
         self.state.hit(Failpoint::Apply, Timing::After)?;
-        self.announce_at(Some(last), revision.unwrap_or_default());
+        self.announce_at(Some(last), summary.revision);
         for (responder, response) in responses {
             responder.send(response);
         }
@@ -495,6 +497,7 @@ impl StateMachine {
             return Err(damaged(&own, what.to_owned()));
         }
         drop(own);
+        self.progress.recent_events.clear();
         self.state.switch_to(received)?;
         self.state.hit(Failpoint::Install, Timing::After)?;
         self.announce()?;

@@ -62,6 +62,7 @@ impl StateMachine {
         let before = applied_in(&self.state.current())?.map(|id| id.index);
         check_order(before, stored_id.index)?;
         let _large = troop_stdx::LargeChange::begin();
+        self.progress.recent_events.clear();
         self.state.pin_readers()?;
         let outcome = loop {
             if let Some(outcome) = panics::as_error(|| self.apply_chunk(&mut chunked, stored_id))? {

@@ -13,6 +13,7 @@ impl StateMachine {
         progress: &Progress,
         failure: Arc<OnceLock<String>>,
     ) -> Result<Self, DiskError> {
+        progress.recent_events.clear();
         state.pin_readers()?;
         // So that it is not closed while the locks are held.
         let _former = state.for_readers();

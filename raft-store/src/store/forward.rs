@@ -78,6 +78,9 @@ impl Store for RaftStore {
     }
 
     fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
+        if let Some(page) = self.progress.recent_events.page(after, limit) {
+            return Ok(page);
+        }
         self.state
             .for_readers()
             .with_snapshot(|view| events_of(view, after, limit))

@@ -6,7 +6,8 @@ use crate::{
 };
 use proptest::prelude::*;
 use troop_store::{
-    Event, Key, Op, Outcome, Overlay, Revision, Row, StateView, Table, Txn,
+    Event, Key, Op, Outcome, Overlay, RecentEvents, Revision, Row, StateView, Table, Txn,
+    memory::events_of,
     state::{MemoryState, Pair},
     state_machine::{self, StateSummary, chunked},
 };
@@ -198,6 +199,42 @@ proptest! {
     }
 
     #[test]
+    fn a_page_from_memory_is_the_page_of_the_state(
+        history in drafts(40),
+        size in 1..5usize,
+        bytes_max in 500..20_000usize,
+        limit in 0..9usize,
+    ) {
+        let (mut state, recent) = (MemoryState::default(), RecentEvents::new(bytes_max));
+        let compare = |state: &MemoryState| {
+            for after in (0..summary(state).revision.get() + 2).map(Revision::new) {
+                if let Some(page) = recent.page(after, limit) {
+                    assert_eq!(Some(page), events_of(state, after, limit).ok(), "after {after}");
+                }
+            }
+        };
+        for run in entries(&history).chunks(size) {
+            let mut batch = Overlay::new(&state);
+            for (index, txn) in run {
+                state_machine::apply(&mut batch, *index, txn).unwrap();
+            }
+            let (before, after) = (summary(&state).revision, state_machine::summary(&batch).unwrap());
+            let written = recent.record(before, &after, batch.into_changes(), |changes| {
+                compare(&state);
+                state.write(changes);
+                compare(&state);
+                Ok::<(), ()>(())
+            });
+            prop_assert_eq!(written, Ok(()));
+            compare(&state);
+            let latest = events_of(&state, before, usize::MAX);
+            if bytes_max > 10_000 && latest.is_ok_and(|page| page.events.len() < 10) {
+                prop_assert!(recent.page(before, limit).is_some());
+            }
+        }
+    }
+
+    #[test]
     fn pages_of_any_size_add_up_to_the_history(history in drafts(40), limit in 1..9usize, after in 0..60u64) {
         let state = in_overlays(&entries(&history), &[5]);
         let from = summary(&state).events_from.get();
@@ -206,7 +243,7 @@ proptest! {
         let mut position = Revision::new(after);
         let mut received = Vec::new();
         loop {
-            let page = troop_store::memory::events_of(&state, position, limit).unwrap();
+            let page = events_of(&state, position, limit).unwrap();
             prop_assert!(page.upto >= position);
             prop_assert!(page.events.iter().all(|e| e.revision > position && e.revision <= page.upto));
             let last_page = page.upto >= summary(&state).revision;
