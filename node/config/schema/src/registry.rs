@@ -36,6 +36,8 @@ pub enum RegistryError {
 pub struct Registry {
     flavor: Flavor,
     entities: Vec<Entity>,
+    /// The entities of plugins follow this many built-in ones.
+    built_in: usize,
     by_name: HashMap<&'static str, usize>,
     children: HashMap<&'static str, Vec<Child>>,
     descriptions: Vec<Entity>,
@@ -65,6 +67,7 @@ impl Registry {
         }
         let descriptions = entities::described_only();
         let mut entities = entities::all(&by_plugin, flavor);
+        let built_in = entities.len();
         add_own_entities(&by_plugin, &descriptions, &mut entities)?;
         let by_name = entities
             .iter()
@@ -75,6 +78,7 @@ impl Registry {
         Ok(Registry {
             flavor,
             entities,
+            built_in,
             by_name,
             children,
             descriptions,
@@ -149,8 +153,7 @@ impl Registry {
 
     /// Whether a plugin brought this entity along.
     pub fn is_of_plugin(&self, entity: &str) -> bool {
-        let mut own = self.plugins().flat_map(PluginSchema::entities);
-        own.any(|own| own.name() == entity)
+        self.by_name.get(entity).is_some_and(|at| *at >= self.built_in)
     }
 
     /// "did you mean …?", if the name is similar to that of a plugin, or what replaces a plugin of Kong Enterprise.

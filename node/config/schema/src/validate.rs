@@ -16,6 +16,7 @@ use crate::{
     vault_reference::is_vault_reference,
 };
 use serde_json::Value;
+use std::borrow::{Borrow, Cow};
 
 /// Kong: the message for an abstract field without a subschema.
 const ABSTRACT_FIELD: &str = "error in schema definition: abstract field was not specialized";
@@ -73,8 +74,23 @@ impl<'r> Validator<'r> {
     }
 
     pub(crate) fn field(&self, field: &Field, value: &Value) -> Result<(), FieldError> {
+        self.by_rules(
+            field,
+            (&field.rules, &field.unlisted_values, field.required),
+            value,
+        )
+    }
+
+    /// Validates a value by other requirements than the field's own.
+    fn by_rules(
+        &self,
+        field: &Field,
+        (rules, unlisted_values, required): (&[impl Borrow<Rule>], &[Value], bool),
+        value: &Value,
+    ) -> Result<(), FieldError> {
+        let rules = rules.iter().map(Borrow::borrow);
         if value.is_null() {
-            return null(field);
+            return null(field, rules, required);
         }
         if field.referenceable && is_vault_reference(value) {
             return Ok(()); // its value is not known yet
@@ -82,7 +98,7 @@ impl<'r> Validator<'r> {
         if *value == crate::MASK && field.accepts_mask() {
             return Ok(());
         }
-        if let Some(Rule::Eq(Value::Null)) = field.rules.first() {
+        if let Some(Rule::Eq(Value::Null)) = rules.clone().next() {
             return Err(with_field_message(
                 field,
                 FieldError::Text(text::eq(&Value::Null)),
@@ -92,9 +108,8 @@ impl<'r> Validator<'r> {
             return Err(ABSTRACT_FIELD.into());
         }
         self.kind(&field.kind, value)?;
-        let applies =
-            |rule: &&Rule| !matches!(rule, Rule::OneOf(_)) || !field.unlisted_values.contains(value);
-        field.rules.iter().filter(applies).try_for_each(|rule| {
+        let applies = |rule: &&Rule| !matches!(rule, Rule::OneOf(_)) || !unlisted_values.contains(value);
+        rules.filter(applies).try_for_each(|rule| {
             rule.validate(value)
                 .map_err(|error| with_field_message(field, error))
         })
@@ -169,17 +184,17 @@ impl<'r> Validator<'r> {
     }
 }
 
-fn null(field: &Field) -> Result<(), FieldError> {
-    match field
-        .rules
-        .iter()
-        .find(|r| matches!(r, Rule::Eq(_) | Rule::Ne(Value::Null)))
-    {
+fn null<'r>(
+    field: &Field,
+    mut rules: impl Iterator<Item = &'r Rule>,
+    required: bool,
+) -> Result<(), FieldError> {
+    match rules.find(|r| matches!(r, Rule::Eq(_) | Rule::Ne(Value::Null))) {
         Some(Rule::Eq(wanted)) if !wanted.is_null() => {
             Err(with_field_message(field, text::eq(wanted).into()))
         }
         Some(Rule::Ne(refused)) => Err(with_field_message(field, text::ne(refused).into())),
-        _ if field.required => Err(text::REQUIRED.into()),
+        _ if required => Err(text::REQUIRED.into()),
         _ => Ok(()),
     }
 }
@@ -300,12 +315,26 @@ impl Checks<'_> {
 
     /// Validates the value with the field's own rules and the additional requirements.
     fn field_result(&self, path: &str, conditions: &Match) -> Result<(), FieldError> {
-        match self.layers.field_at(path) {
-            Some(field) => self
-                .validator
-                .field(&with_conditions(field, conditions), self.value(path)),
-            None => Ok(()),
+        let Some(mut field) = self.layers.field_at(path).map(Cow::Borrowed) else {
+            return Ok(());
+        };
+        if !conditions.elements.is_empty() {
+            let rules = conditions.elements.iter().cloned();
+            let elements = rules.fold(Field::string(), Field::rule);
+            field.to_mut().kind = Kind::Set(Box::new(elements.required()));
         }
+        // As in `Field::rule`, a later rule replaces one of the same rank. A copy of the field would cost most of the check.
+        let mut rules = Vec::from_iter(field.rules.iter().chain(&conditions.rules).rev());
+        rules.sort_by_key(|rule| rule.rank());
+        rules.dedup_by_key(|rule| rule.rank());
+        let lists_values = conditions.rules.iter().any(|rule| matches!(rule, Rule::OneOf(_)));
+        let unlisted_values = if lists_values {
+            &[][..]
+        } else {
+            &field.unlisted_values
+        };
+        let requirements = (&rules[..], unlisted_values, field.required || conditions.required);
+        self.validator.by_rules(&field, requirements, self.value(path))
     }
 
     fn value(&self, path: &str) -> &Value {
@@ -331,17 +360,4 @@ impl Checks<'_> {
 
 fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise()) }
-}
-
-/// The field with these requirements added.
-fn with_conditions(field: &Field, conditions: &Match) -> Field {
-    let rules = conditions.rules.iter().cloned();
-    let mut field = rules.fold(field.clone(), Field::rule);
-    field.required |= conditions.required;
-    if !conditions.elements.is_empty() {
-        let rules = conditions.elements.iter().cloned();
-        let elements = rules.fold(Field::string(), Field::rule);
-        field.kind = Kind::Set(Box::new(elements.required()));
-    }
-    field
 }

@@ -94,7 +94,10 @@ impl Entity {
 
 fn literal_in(layers: Layers<'_>, record: &Record, parent_path: &str, found: &mut Vec<String>) {
     for (name, value) in record {
-        if let Some(field) = layers.field(name) {
+        let may_have_one = value
+            .as_str()
+            .map_or(value.is_array() || value.is_object(), |text| text.contains(OPEN));
+        if may_have_one && let Some(field) = layers.field(name) {
             literal(field, value, &format!("{parent_path}{name}"), found);
         }
     }
