@@ -159,7 +159,7 @@ impl<'a> Check<'a> {
             found.extend(about_target(model, id));
         }
         for name in model
-            .references(subject)
+            .references(subject, &record)
             .into_iter()
             .filter(|name| name.may_dangle)
         {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeMap};
 use troop_catalog::{Catalog, CatalogError, decode};
 use troop_model::{Model, Subject};
-use troop_store::{EventBody, Revision, Store, ViewError, read};
+use troop_store::{Event, EventBody, Revision, Store, ViewError, read};
 use uuid::Uuid;
 
 /// Of one change, whose response waits for them.
@@ -38,6 +38,14 @@ impl Written {
             }
             view.history().from(revision, 0, count)
         })?;
+        Written::of_events(&events, revision)
+    }
+
+    /// The same for events that were read already. Those of other revisions are ignored.
+    ///
+    /// # Errors
+    /// If a record cannot be decoded.
+    pub fn of_events(events: &[Event], revision: Revision) -> Result<Option<Self>, CatalogError> {
         let changes = events
             .iter()
             .filter(|event| event.revision == revision)
@@ -71,6 +79,11 @@ impl Written {
             }
         }
         Ok((!written.entities.is_empty() || !written.gone.is_empty()).then_some(written))
+    }
+
+    /// Whether [`Written::warnings`] looks at one entity alone. Routes and plugins are compared with many others.
+    pub fn is_quick(&self) -> bool {
+        self.gone.is_empty() && matches!(self.entities[..], [("services" | "targets" | "listeners", _)])
     }
 
     /// About the entities, and what they do to others. `model` has the revision.

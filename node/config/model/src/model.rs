@@ -176,10 +176,10 @@ impl Model {
         }
     }
 
-    /// What an entity refers to.
-    pub fn references(&self, subject: Subject) -> Vec<Reference> {
+    /// What an entity refers to. The caller passes its [`Model::record`], so that it is parsed only once.
+    pub fn references(&self, subject: Subject, record: &Value) -> Vec<Reference> {
         let plugin = self.plugin(subject.1).map(|plugin| plugin.descriptor);
-        references(subject.0, &self.record(subject), plugin.unwrap_or_default())
+        references(subject.0, record, plugin.unwrap_or_default())
     }
 
     /// The entities that refer to this name or id, whether an entity has it or not.

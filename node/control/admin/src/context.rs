@@ -118,21 +118,26 @@ impl ApiContext {
         Some(VisibleView::with_secrets(view, self.registry(), rights))
     }
 
+    /// The model that the proxy serves, if that is at this revision or a later one.
+    pub(crate) fn served_model(&self, revision: Revision) -> Option<Model> {
+        let generation = self.whole_store.generation();
+        let served = self.node_info.snapshot();
+        let served =
+            served.filter(|served| served.generation == generation && served.revision >= revision)?;
+        if let Ok(mut own) = self.own_snapshot.try_lock() {
+            *own = None;
+        }
+        Some(served.model)
+    }
+
     /// The whole configuration at this revision or a later one. Blocks if the proxy does not serve that yet.
     pub(crate) fn model(&self, revision: Revision) -> Result<Model, ViewError> {
+        if let Some(model) = self.served_model(revision) {
+            return Ok(model);
+        }
         let (generation, store) = (self.whole_store.generation(), &*self.whole_store);
         let own = || self.own_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
-        let served = self.node_info.snapshot();
-        if let Some(served) = served
-            .as_ref()
-            .filter(|served| served.generation == generation && served.revision >= revision)
-        {
-            if let Ok(mut own) = self.own_snapshot.try_lock() {
-                *own = None;
-            }
-            return Ok(served.model.clone());
-        }
-        let known = own().clone().into_iter().chain(served);
+        let known = own().clone().into_iter().chain(self.node_info.snapshot());
         let known = known.max_by_key(|known| (known.generation, known.revision));
         let current = read(store, |view| {
             Snapshot::of(view, generation, known, self.registry().descriptors())

@@ -128,8 +128,11 @@ impl ApiContext {
         let attempt = || {
             let (revision, prepared) = first.take().unwrap_or_else(prepare_now);
             ready(match prepared {
-                Ok(Some(KeyedWrite::New(prepared))) => {
-                    Prepared::Write(writer.txn(prepared.clone(), &author), (Some(prepared), revision))
+                Ok(Some(KeyedWrite::New(mut prepared))) => {
+                    // The transaction needs no copy of the record.
+                    let record = std::mem::take(&mut prepared.record);
+                    let txn = writer.txn(prepared.clone(), &author);
+                    Prepared::Write(txn, (Some(PreparedWrite { record, ..prepared }), revision))
                 }
                 Ok(Some(KeyedWrite::Replayed(stored))) => {
                     let prepared = PreparedWrite::of_record(stored.record);
@@ -159,10 +162,10 @@ impl ApiContext {
     fn with_warnings(
         &self,
         request: &ApiRequest,
-        result: WriteResult,
+        mut result: WriteResult,
         respond: impl FnOnce(WriteResult) -> ApiResult,
     ) -> ApiResult {
-        let warnings = match &result.prepared {
+        let warnings = match &mut result.prepared {
             Some(prepared) if request.method != Method::DELETE => write_warnings::of_values(self, prepared),
             _ => Vec::new(),
         };

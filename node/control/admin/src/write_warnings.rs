@@ -62,16 +62,14 @@ pub(crate) fn warnings_of(api: &ApiContext, revision: Revision) -> Vec<String> {
 
 /// `before`: what was applied when the request came. A response with no later revision has changed nothing.
 pub(crate) async fn add_warnings(response: &mut Response, api: &ApiContext, before: Revision) {
-    let Some(revision) = response
-        .extensions()
-        .get::<ResponseInfo>()
-        .map(|info| info.revision)
-    else {
+    let Some(info) = response.extensions().get::<ResponseInfo>() else {
         return;
     };
+    let (revision, is_of_one_entity) = (info.revision, info.entity.is_some());
     let mut found = Ok(Vec::new());
     if revision > before {
-        found = match timeout(api.options.read_timeout, linted(api, Some(revision))).await {
+        let linting = of_revision(api, revision, is_of_one_entity);
+        found = match timeout(api.options.read_timeout, linting).await {
             Ok(found) => found.map_err(|error| error.to_string()),
             Err(elapsed) => Err(elapsed.to_string()),
         };
@@ -103,37 +101,56 @@ fn report<B>(
     }
 }
 
-/// The warnings about one revision, or about everything.
-pub(crate) async fn linted(
+/// Most writes are checked on the thread of their request, because the way to another thread costs more than the check.
+async fn of_revision(
     api: &ApiContext,
-    revision: Option<Revision>,
+    revision: Revision,
+    is_of_one_entity: bool,
 ) -> Result<Vec<Warning>, CatalogError> {
-    let mut full_pass = match revision {
-        Some(_) => None,
-        None => Some(Arc::clone(&api.full_pass).lock_owned().await),
-    };
-    let (api, sees_all) = (api.clone(), api.role.limits().is_none_or(|rights| rights.all));
-    let found = spawn_blocking(move || {
-        let (whole, visible, mut found) = (&*api.whole_store, &api.store, Vec::new());
-        if let Some(pass) = &mut full_pass {
-            found = pass.run(&api.current_model()?, whole, &api.catalog, now_ms());
-        } else if let Some(revision) = revision
-            && let Some(written) = Written::of(whole, revision)?
-        {
-            found = written.warnings(&api.model(revision)?, whole, &api.catalog, now_ms());
-        }
-        let sees = |(entity, id): Subject| {
-            let row = read(&**visible, |view| view.get(&Key::record(entity, id.as_bytes())));
-            matches!(row, Ok(Some(_)))
+    let before = Revision::new(revision.get().saturating_sub(1));
+    if is_of_one_entity && let Ok(page) = api.whole_store.events(before, 1) {
+        let Some(written) = Written::of_events(&page.events, revision)? else {
+            return Ok(Vec::new());
         };
-        found.retain(|warning| sees_all || (!warning.is_about_absence() && warning.entities().all(sees)));
-        Ok::<_, CatalogError>(found)
+        if let Some(model) = api.served_model(revision).filter(|_| written.is_quick()) {
+            let found = written.warnings(&model, &*api.whole_store, &api.catalog, now_ms());
+            return Ok(visible(api, found));
+        }
+    }
+    let api = api.clone();
+    let found = spawn_blocking(move || {
+        let Some(written) = Written::of(&*api.whole_store, revision)? else {
+            return Ok(Vec::new());
+        };
+        let found = written.warnings(&api.model(revision)?, &*api.whole_store, &api.catalog, now_ms());
+        Ok(visible(&api, found))
     });
     joined(found.await)
 }
 
+/// The warnings about the whole configuration.
+pub(crate) async fn of_everything(api: &ApiContext) -> Result<Vec<Warning>, CatalogError> {
+    let (api, mut pass) = (api.clone(), Arc::clone(&api.full_pass).lock_owned().await);
+    let found = spawn_blocking(move || {
+        let found = pass.run(&api.current_model()?, &*api.whole_store, &api.catalog, now_ms());
+        Ok(visible(&api, found))
+    });
+    joined(found.await)
+}
+
+/// Leaves out the warnings that would tell the role about entities that it cannot see.
+fn visible(api: &ApiContext, mut found: Vec<Warning>) -> Vec<Warning> {
+    let sees_all = api.role.limits().is_none_or(|rights| rights.all);
+    let sees = |(entity, id): Subject| {
+        let row = read(&*api.store, |view| view.get(&Key::record(entity, id.as_bytes())));
+        matches!(row, Ok(Some(_)))
+    };
+    found.retain(|warning| sees_all || (!warning.is_about_absence() && warning.entities().all(sees)));
+    found
+}
+
 /// What the entity alone shows, also in a dry run.
-pub(crate) fn of_values(api: &ApiContext, prepared: &PreparedWrite) -> Vec<String> {
+pub(crate) fn of_values(api: &ApiContext, prepared: &mut PreparedWrite) -> Vec<String> {
     let written = prepared.ops.iter().find_map(|op| {
         let Op::Put { key, .. } = op else { return None };
         let (schema, id) = key.as_record()?;
@@ -142,8 +159,12 @@ pub(crate) fn of_values(api: &ApiContext, prepared: &PreparedWrite) -> Vec<Strin
             .filter(|_| id == prepared.id.as_bytes())
     });
     let Some(entity) = written else { return Vec::new() };
-    let record = Value::Object(prepared.record.clone());
+    // The record is only lent to the lint, because a copy costs more than the check.
+    let record = Value::Object(std::mem::take(&mut prepared.record));
     let found = troop_lint::of_record(api.registry(), (entity.name(), prepared.id), &record);
+    if let Value::Object(record) = record {
+        prepared.record = record;
+    }
     found.iter().map(Warning::to_string).collect()
 }
 

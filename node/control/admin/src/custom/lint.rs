@@ -18,7 +18,7 @@ pub(super) const ENDPOINTS: &[EndpointDef] =
 
 async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     api.ready_to_read(request).await?;
-    let all = write_warnings::linted(api, None).await?;
+    let all = write_warnings::of_everything(api).await?;
     let shown: Vec<Value> = all.iter().take(WARNINGS_MAX).map(document).collect();
     Ok(response::ok(&json!({ "warnings": shown, "total": all.len() })))
 }
