@@ -188,7 +188,7 @@ impl Model {
     }
 
     /// The entities that refer to this one, by its id or by its name.
-    pub(crate) fn referrers_of(&self, subject: Subject) -> impl Iterator<Item = Subject> {
+    pub fn referrers_of(&self, subject: Subject) -> impl Iterator<Item = Subject> {
         let name = self.entry(subject).and_then(|entry| entry.name.clone());
         let links = name.map(|name| Link::Name(name, subject.0)).into_iter();
         links
@@ -202,6 +202,19 @@ impl Model {
         let mut services: Vec<_> = backends
             .map(|own| self.backend_service(route, own.service.as_deref()))
             .collect();
+        services.extend(services.is_empty().then_some(route.service));
+        services
+    }
+
+    /// The services that a route names, also those that get no requests now or do not exist. `None` stands for a name
+    /// that no service has, and for a route without a service.
+    pub fn named_services(&self, route: &Route) -> Vec<Option<Uuid>> {
+        let id = |name: &str| match Link::to("services", name) {
+            Link::Id(id, _) => Some(id),
+            Link::Name(..) => self.find("services", name),
+        };
+        let names = route.backends.iter().filter_map(|own| own.service.as_deref());
+        let mut services: Vec<_> = names.map(id).collect();
         services.extend(services.is_empty().then_some(route.service));
         services
     }
@@ -274,6 +287,19 @@ impl Model {
     pub fn plugins_in(&self, scope: Scope) -> impl Iterator<Item = &Plugin> {
         self.plugins_from(scope)
             .take_while(move |plugin| plugin.scope == scope)
+    }
+
+    /// The instances that are limited to the route of a request, to its service or to both, for any consumer or group.
+    pub fn plugins_below(&self, request: Scope) -> impl Iterator<Item = &Plugin> {
+        let scopes = Scope::of(request.route, request.service)
+            .preferred(&[])
+            .into_iter();
+        scopes
+            .filter(|scope| *scope != Scope::default())
+            .flat_map(|scope| {
+                self.plugins_from(scope)
+                    .take_while(move |own| Scope::of(own.scope.route, own.scope.service) == scope)
+            })
     }
 
     /// The instances from this scope on, in the order of route, service, consumer and group.

@@ -39,7 +39,7 @@ impl Link {
     }
 }
 
-/// Without the foreign keys of plugins and targets, which have indexes of their own.
+/// Leaves out the route and the service of a plugin, and the upstream of a target, which have indexes of their own.
 pub(crate) fn references(entity: &str, record: &Value, plugin: Descriptor) -> Vec<Reference> {
     let mut found = Vec::new();
     let mut add = |field: &str, entity: &'static str, name: &Value, may_dangle: bool| {
@@ -59,6 +59,10 @@ pub(crate) fn references(entity: &str, record: &Value, plugin: Descriptor) -> Ve
             ("host", "upstreams"),
             ("client_certificate.id", "certificates"),
             ("ca_certificates", "ca_certificates"),
+        ],
+        "plugins" => &[
+            ("consumer.id", "consumers"),
+            ("consumer_group.id", "consumer_groups"),
         ],
         "upstreams" => &[("client_certificate.id", "certificates")],
         "snis" => &[("certificate.id", "certificates")],

@@ -16,8 +16,9 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// That of `view`, which belongs to `generation`. The events since `known` are applied to its model. If there is
-    /// none, or the history lacks some of them, all entities are read.
+    /// Returns a snapshot that has at least the revision of `view`, which belongs to `generation`. The events since
+    /// `known` are applied to the model of `known`. Without `known`, or if the history lacks some of those events, all
+    /// entities are read.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -28,8 +29,8 @@ impl Snapshot {
         descriptors: &Descriptors,
     ) -> Result<Snapshot, ViewError> {
         let revision = view.revision();
-        let model = match known.filter(|known| known.generation == generation && known.revision <= revision) {
-            Some(known) if known.revision == revision => known.model,
+        let model = match known.filter(|known| known.generation == generation) {
+            Some(known) if known.revision >= revision => return Ok(known),
             Some(known) if view.history().complete_floor()?.get() <= known.revision.get() + 1 => {
                 followed(known, view)?
             }

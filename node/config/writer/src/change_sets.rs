@@ -97,9 +97,7 @@ impl ChangeSets {
         open: &OpenChangeSet,
         changes: &[Value],
     ) -> Result<usize, ChangeError> {
-        let Writer {
-            store, catalog, role, ..
-        } = writer;
+        let Writer { store, catalog, .. } = writer;
         let mut unfinished = open.work.lock().await;
         let work = unfinished.as_mut().ok_or(ChangeError::NotOpen)?;
         let added = read(&**store, |view| {
@@ -112,8 +110,11 @@ impl ChangeSets {
         // They stay in the set if the client leaves while a chunk is written.
         work.count += changes.len();
         let ops = work.bulk_write.take_ops();
-        let approved =
-            added.and_then(|()| read(&**store, |view| work.approval.check(role, catalog, view, &ops)));
+        let approved = added.and_then(|()| {
+            read(&**store, |view| {
+                work.approval.check(writer.requester(), view, &ops)
+            })
+        });
         let staged = match open.check_unchanged(writer, approved) {
             Ok(_) => work.staging.add(ops).await,
             Err(refused) => Err(refused),
@@ -136,9 +137,7 @@ impl ChangeSets {
         writer: &Writer,
         id: &str,
     ) -> Result<(Revision, usize, Option<GuardRequest>), ChangeError> {
-        let Writer {
-            store, catalog, role, ..
-        } = writer;
+        let Writer { store, catalog, .. } = writer;
         let _committing = self.committing(id);
         let open = self.close(id)?;
         let work = open.work.lock().await.take().ok_or(ChangeError::NotOpen)?;
@@ -150,8 +149,8 @@ impl ChangeSets {
         } = work;
         let rest = read(&**store, |view| {
             let rest = bulk_write.finish(catalog, view)?;
-            approval.check(role, catalog, view, &rest)?;
-            approval.finish(role)?;
+            approval.check(writer.requester(), view, &rest)?;
+            approval.finish(&writer.role)?;
             Ok(rest)
         });
         let staged = match open.check_unchanged(writer, rest) {

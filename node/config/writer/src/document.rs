@@ -133,6 +133,7 @@ impl DocumentWriter {
             role: Role::admin(),
             request_ids: Arc::new(RequestIds::random()),
             read_timeout: self.read_timeout,
+            snapshot: None,
         };
         let author = Author {
             actor: self.actor.to_owned(),
@@ -186,27 +187,26 @@ impl Writer {
         &self,
         source: Source,
     ) -> Result<Result<(ChangeSet, Revision), LoadError>, ChangeError> {
-        let Writer {
-            store, catalog, role, ..
-        } = self.clone();
+        let writer = self.clone();
         let comparing = spawn_blocking(move || {
+            let (store, catalog, role) = (&*writer.store, &*writer.catalog, &*writer.role);
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
-            read(&*store, |view| catalog.check_code(view))?;
+            read(store, |view| catalog.check_code(view))?;
             let document = match source.load(catalog.registry(), &mut context) {
                 Ok(document) => document,
                 Err(error) => return Ok(Err(error)),
             };
-            let (changes, ops, revision) = read(&*store, |view| {
-                let (document, current) = matched(&catalog, view, &role, document, &mut context)?;
+            let (changes, ops, revision) = read(store, |view| {
+                let (document, current) = matched(catalog, view, role, document, &mut context)?;
                 let changes = diff(catalog.registry(), &current, document.records());
-                let changes = changes.retain(|change| counts(&catalog, &role, change));
+                let changes = changes.retain(|change| counts(catalog, role, change));
                 let copies = changes.changes().iter().cloned();
-                let ops = ops(&catalog, view, copies, now_ms())?;
-                Approval::of_write(&role, &catalog, view, &ops)?;
+                let ops = ops(catalog, view, copies, now_ms())?;
+                Approval::of_write(writer.requester(), view, &ops)?;
                 Ok::<_, ChangeError>((changes, ops, view.revision()))
             })?;
-            Growth::of(&*store, &ops)?.check(&*store)?;
+            Growth::of(store, &ops)?.check(store)?;
             Ok(Ok((changes, revision)))
         });
         joined(comparing.await)
@@ -247,21 +247,19 @@ impl Writer {
     }
 
     async fn compare(&self, source: &Arc<Source>, only_first: bool) -> Result<Comparison, ChangeError> {
-        let Writer {
-            store, catalog, role, ..
-        } = self.clone();
-        let source = Arc::clone(source);
+        let (writer, source) = (self.clone(), Arc::clone(source));
         let comparing = spawn_blocking(move || {
+            let (store, catalog) = (&*writer.store, &*writer.catalog);
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
-            read(&*store, |view| catalog.check_code(view))?;
+            read(store, |view| catalog.check_code(view))?;
             match source.load(catalog.registry(), &mut context) {
-                Ok(document) => read(&*store, |view| {
+                Ok(document) => read(store, |view| {
                     let fingerprint = source.fingerprint();
-                    if only_first && let Some(not_first) = not_first(&catalog, view, &fingerprint)? {
+                    if only_first && let Some(not_first) = not_first(catalog, view, &fingerprint)? {
                         return Ok(Comparison::NotFirst(not_first));
                     }
-                    compare(&catalog, view, &role, document, &fingerprint, &mut context)
+                    compare(&writer, view, document, &fingerprint, &mut context)
                 }),
                 Err(error) => Ok(Comparison::Refused(error)),
             }
@@ -301,20 +299,20 @@ pub fn joined<T>(joined: Result<T, tokio::task::JoinError>) -> T {
 }
 
 fn compare(
-    catalog: &Catalog,
+    writer: &Writer,
     view: &dyn ReadView,
-    role: &Role,
     document: Document,
     fingerprint: &str,
     context: &mut WriteContext<'_>,
 ) -> Result<Comparison, ChangeError> {
+    let Writer { catalog, role, .. } = writer;
     let (document, current) = matched(catalog, view, role, document, context)?;
     let mut changed = false;
     let changes = each_change(catalog.registry(), &current, document.records())
         .filter(|change| counts(catalog, role, change))
         .inspect(|_| changed = true);
     let mut ops = ops(catalog, view, changes, now_ms())?;
-    Approval::of_write(role, catalog, view, &ops)?;
+    Approval::of_write(writer.requester(), view, &ops)?;
     sort_index_rows(&mut ops);
     // The fingerprint is that of a whole configuration.
     let is_whole = role.limits().is_none_or(|rights| rights.all);

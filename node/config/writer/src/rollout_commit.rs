@@ -6,13 +6,13 @@ use crate::{
     document::joined,
     error::{ChangeError, no_change},
     guards::{PendingChange, StoredGuard},
-    roles::{Approval, Role},
+    roles::{Approval, Requester, Role},
     writer::Writer,
 };
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use troop_api_types::guards::GuardState;
-use troop_catalog::{Catalog, Conditions};
+use troop_catalog::Conditions;
 use troop_store::{Op, ReadView, Revision, read};
 
 /// How often it is prepared when others write at the same time.
@@ -41,7 +41,7 @@ impl Writer {
             self.store.linearize(self.read_timeout).await.map_err(no_change)?;
             let (writer, revision) = (self.clone(), guard.revision);
             let preparing =
-                spawn_blocking(move || read(&*writer.store, |view| prepare(&writer.catalog, view, revision)));
+                spawn_blocking(move || read(&*writer.store, |view| prepare(&writer, view, revision)));
             let Some(Commit {
                 since,
                 role,
@@ -85,11 +85,7 @@ impl Writer {
     }
 }
 
-fn prepare(
-    catalog: &Catalog,
-    view: &dyn ReadView,
-    revision: Revision,
-) -> Result<Option<Commit>, ChangeError> {
+fn prepare(writer: &Writer, view: &dyn ReadView, revision: Revision) -> Result<Option<Commit>, ChangeError> {
     let Some(guard) = StoredGuard::find(view, revision)?.filter(StoredGuard::is_pending) else {
         return Ok(None);
     };
@@ -101,7 +97,11 @@ fn prepare(
     let role = Role::find(view, &guard.row.role)?.ok_or_else(deleted)?;
     let mut conditions = change.conditions();
     if role.limits().is_some() {
-        let guards = Approval::of_write(&role, catalog, view, change.ops())?;
+        let requester = Requester {
+            role: &role,
+            ..writer.requester()
+        };
+        let guards = Approval::of_write(requester, view, change.ops())?;
         if let Some(conditions) = &mut conditions {
             conditions.guards.extend(guards);
         }

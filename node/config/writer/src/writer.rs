@@ -4,7 +4,7 @@ use crate::{
     author::Author,
     error::ChangeError,
     request_ids::RequestIds,
-    roles::Role,
+    roles::{Requester, Role},
     staging::{ENVELOPE_BYTES, Staging},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -21,9 +21,20 @@ pub struct Writer {
     pub request_ids: Arc<RequestIds>,
     /// How long to wait for the leader to confirm that this node's state is current.
     pub read_timeout: Duration,
+    /// See [`Requester::snapshot`].
+    pub snapshot: Option<troop_model::Snapshot>,
 }
 
 impl Writer {
+    pub fn requester(&self) -> Requester<'_> {
+        Requester {
+            role: &self.role,
+            catalog: &self.catalog,
+            store: &*self.store,
+            snapshot: self.snapshot.as_ref(),
+        }
+    }
+
     /// An empty change set.
     pub fn staging(&self, author: Author) -> Staging {
         let (store, request_ids) = (Arc::clone(&self.store), Arc::clone(&self.request_ids));

@@ -136,13 +136,18 @@ impl ApiContext {
             return Ok(model);
         }
         let (generation, store) = (self.whole_store.generation(), &*self.whole_store);
-        let own = || self.own_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = own().clone().into_iter().chain(self.node_info.snapshot());
-        let known = known.max_by_key(|known| (known.generation, known.revision));
+        let known = self.latest_snapshot();
         let current = read(store, |view| {
             Snapshot::of(view, generation, known, self.registry().descriptors())
         })?;
-        Ok(own().insert(current).model.clone())
+        let mut own = self.own_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(own.insert(current).model.clone())
+    }
+
+    fn latest_snapshot(&self) -> Option<Snapshot> {
+        let own = self.own_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = own.clone().into_iter().chain(self.node_info.snapshot());
+        known.max_by_key(|known| (known.generation, known.revision))
     }
 
     /// As [`ApiContext::model`], with all that this node has applied.
@@ -161,6 +166,7 @@ impl ApiContext {
             role: Arc::clone(&self.role),
             request_ids: Arc::clone(&self.request_ids),
             read_timeout: self.options.read_timeout,
+            snapshot: self.role.limits().and_then(|_| self.latest_snapshot()),
         }
     }
 }

@@ -191,7 +191,7 @@ impl ApiContext {
         view: &dyn ReadView,
         mut prepared: PreparedWrite,
     ) -> Result<PreparedWrite, ApiError> {
-        let guards = Approval::of_write(&self.role, &self.catalog, view, &prepared.ops)?;
+        let guards = Approval::of_write(self.writer().requester(), view, &prepared.ops)?;
         prepared.guards.extend(guards);
         if request.options.guard.is_some() && !request.options.dry_run {
             self.writer().add_guard(&mut prepared, &request.author(), view)?;

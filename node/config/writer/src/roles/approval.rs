@@ -11,6 +11,7 @@ use crate::{
         ownership::Ownership,
         privileges::{scripts, texts},
         protected_plugins::ProtectedPlugins,
+        requester::Requester,
         role::{EntityRights, Role},
         shared_counters,
         visible::{Parent, includes, is_parent, reference, stored},
@@ -19,7 +20,6 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
-use troop_catalog::Catalog;
 use troop_schema::{
     EXTERNAL_VAULTS, Entity, MASK, Record, Registry, backend_services, mirror_services, route_filters,
 };
@@ -39,7 +39,7 @@ pub struct Approval {
 struct Check<'a> {
     role: &'a Role,
     rights: &'a EntityRights,
-    catalog: &'a Catalog,
+    protected: ProtectedPlugins<'a>,
     registry: &'a Registry,
     view: &'a dyn ReadView,
 }
@@ -47,25 +47,24 @@ struct Check<'a> {
 impl Approval {
     /// Checks a whole write. Returns the guards that it needs.
     pub fn of_write(
-        role: &Role,
-        catalog: &Catalog,
+        requester: Requester<'_>,
         view: &dyn ReadView,
         ops: &[Op],
     ) -> Result<Vec<Guard>, ChangeError> {
         let mut approval = Approval::default();
-        let guards = approval.check(role, catalog, view, ops)?;
-        approval.finish(role)?;
+        let guards = approval.check(requester, view, ops)?;
+        approval.finish(requester.role)?;
         Ok(guards)
     }
 
     /// Checks a part of a change set. `view` is the state without the part.
     pub(crate) fn check(
         &mut self,
-        role: &Role,
-        catalog: &Catalog,
+        requester: Requester<'_>,
         view: &dyn ReadView,
         ops: &[Op],
     ) -> Result<Vec<Guard>, ChangeError> {
+        let Requester { role, catalog, .. } = requester;
         let registry = catalog.registry();
         let Some(rights) = role.limits() else {
             refuse_masks(registry, view, ops)?;
@@ -75,7 +74,7 @@ impl Approval {
         let check = Check {
             role,
             rights,
-            catalog,
+            protected: ProtectedPlugins::new(rights, requester, view),
             registry,
             view,
         };
@@ -86,6 +85,7 @@ impl Approval {
         for (key, after) in &writes {
             check.write(key, after.as_ref(), self, &mut guards)?;
         }
+        check.refuse_undoing(check.protected.undone_for_routes(ops)?)?;
         if !rights.all {
             shared_counters::check(role, rights, catalog, view, &writes)?;
         }
@@ -135,18 +135,11 @@ impl Check<'_> {
         if entity.name() == "listeners" && !self.rights.all {
             return Err(self.refused("change listeners: that needs a role for all entities"));
         }
-        let protected = ProtectedPlugins {
-            rights: self.rights,
-            catalog: self.catalog,
-            view: self.view,
-        };
         if let Some(before) = &before {
-            if protected.is_unchanged(entity, before, after)? {
+            if self.protected.is_unchanged(entity, before, after)? {
                 return Ok(());
             }
-            if let Some(what) = protected.undone_by(entity, before, after)? {
-                return Err(self.refused(&format!("{what}: the role has to list it in 'plugins'")));
-            }
+            self.refuse_undoing(self.protected.undone_by(entity, before, after)?)?;
         }
         let Some(after) = after else { return Ok(()) };
         let mut awaited = HashSet::new();
@@ -156,6 +149,11 @@ impl Check<'_> {
         self.check_uses(entity, before.as_ref(), after, approval, &mut awaited)?;
         approval.awaited.extend(awaited);
         self.check_values(entity, before.as_ref(), after)
+    }
+
+    fn refuse_undoing(&self, undoing: Option<String>) -> Result<(), ChangeError> {
+        let refusal = |what| self.refused(&format!("{what}: the role has to list it in 'plugins'"));
+        undoing.map(refusal).map_or(Ok(()), Err)
     }
 
     fn includes(

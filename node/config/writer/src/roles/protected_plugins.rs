@@ -1,26 +1,41 @@
 //! A plugin that a role may not configure stays in force: the role cannot change or delete it, neither by itself nor
 //! with its parent, and cannot move a route, a credential or a consumer to where it does not run.
+//!
+//! The model says which instances run before a write and after it. It is never older than the view of the write.
 
-use crate::roles::{role::EntityRights, visible::is_parent};
+use crate::roles::{requester::Requester, role::EntityRights};
 use serde_json::Value;
-use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector, id_of, parent_id};
-use troop_schema::{Entity, MEMBERSHIPS, Record, backend_services};
+use std::{cell::OnceCell, collections::BTreeSet};
+use troop_catalog::{CatalogError, parent_id};
+use troop_model::{Model, Plugin, Route, Scope, Snapshot, Traffic};
+use troop_schema::{Entity, MEMBERSHIPS, Record};
 use troop_stdx::clock::now_ms;
-use troop_store::ReadView;
+use troop_store::{Op, ReadView, ViewError};
 use uuid::Uuid;
 
 const PLUGINS: &str = "plugins";
-const GROUP: &str = "consumer_group";
-/// The fields by which a plugin is attached.
-const SCOPES: [&str; 4] = ["service", "route", "consumer", GROUP];
 
 pub(super) struct ProtectedPlugins<'a> {
-    pub(super) rights: &'a EntityRights,
-    pub(super) catalog: &'a Catalog,
-    pub(super) view: &'a dyn ReadView,
+    rights: &'a EntityRights,
+    requester: Requester<'a>,
+    view: &'a dyn ReadView,
+    /// Most writes do not need the model.
+    model: OnceCell<Model>,
 }
 
-impl ProtectedPlugins<'_> {
+/// What decides which instances run for a request: its scope, the groups of its consumer, and its kind of traffic.
+type Request<'g> = (Scope, &'g [Uuid], Traffic);
+
+impl<'a> ProtectedPlugins<'a> {
+    pub(super) fn new(rights: &'a EntityRights, requester: Requester<'a>, view: &'a dyn ReadView) -> Self {
+        ProtectedPlugins {
+            rights,
+            requester,
+            view,
+            model: OnceCell::new(),
+        }
+    }
+
     /// Whether a write leaves such a plugin as it is. A tool that sees asterisks takes it for changed if its file has
     /// the real values.
     pub(super) fn is_unchanged(
@@ -29,14 +44,16 @@ impl ProtectedPlugins<'_> {
         before: &Record,
         after: Option<&Record>,
     ) -> Result<bool, CatalogError> {
-        let Some(after) = after.filter(|_| entity.name() == PLUGINS && self.is_protected(before)) else {
+        let Some(after) = after.filter(|_| entity.name() == PLUGINS && self.is_protected(name(before)))
+        else {
             return Ok(false);
         };
-        let rest = |record: &Record| self.catalog.without_clocks(PLUGINS, record.clone());
+        let rest = |record: &Record| self.requester.catalog.without_clocks(PLUGINS, record.clone());
         Ok(rest(before)? == rest(after)?)
     }
 
-    /// What a write does to such a plugin, in words; `None` if it leaves all of them in force.
+    /// What the write of a plugin, a credential or a membership does to such a plugin, in words. `None` if it leaves all
+    /// of them in force.
     pub(super) fn undone_by(
         &self,
         entity: &Entity,
@@ -46,192 +63,140 @@ impl ProtectedPlugins<'_> {
         if entity.name() == PLUGINS {
             let verb = if after.is_some() { "configure" } else { "delete" };
             let what = || format!("{verb} the plugin '{}'", name(before));
-            return Ok(self.is_protected(before).then(what));
+            return Ok(self.is_protected(name(before)).then(what));
         }
-        let left = match after {
-            None if entity.name() == MEMBERSHIPS => {
-                self.in_force(GROUP, parent_id(before, GROUP), before)?.pop()
+        let parents = |record: &Record| (parent_id(record, "consumer"), parent_id(record, "consumer_group"));
+        let lost = match (parents(before), after.map(parents)) {
+            (old, new) if Some(old) == new => None,
+            // The other groups of the consumer do not count, because another write may remove it from them meanwhile.
+            ((_, group), _) if entity.name() == MEMBERSHIPS => {
+                self.lost_by_client((None, group.as_slice()), (None, &[]))?
             }
-            None => None,
-            Some(after) => match self.left_by_move(entity, before, after)? {
-                None if entity.name() == "routes" => match self.left_by_backends(before, after)? {
-                    None => self.left_by_protocol(before, after)?,
-                    left => left,
-                },
-                None => self.left_with_groups(before, after)?,
-                left => left,
-            },
+            ((old, _), Some((new, _))) => {
+                self.lost_by_client((old, &self.groups_of(old)?), (new, &self.groups_of(new)?))?
+            }
+            (_, None) => None,
         };
-        Ok(left.map(|plugin| {
-            format!(
-                "take this one of {} away from the plugin '{}'",
-                entity.name(),
-                name(&plugin)
-            )
-        }))
+        Ok(lost.map(|plugin| taken_away(entity.name(), plugin)))
     }
 
-    /// A plugin of the old parent, unless the new one has the same.
-    fn left_by_move(
-        &self,
-        entity: &Entity,
-        before: &Record,
-        after: &Record,
-    ) -> Result<Option<Record>, CatalogError> {
-        let parents = entity.foreigns().filter(is_parent).map(|foreign| foreign.field);
-        for field in parents.filter(|field| SCOPES.contains(field)) {
-            let (old, new) = (parent_id(before, field), parent_id(after, field));
-            // Routes with `backends` have several services.
-            let has_backends = field == "service" && backend_services(after).next().is_some();
-            if !has_backends && let Some(left) = self.left_behind(field, (old, before), (new, after))? {
-                return Ok(Some(left));
-            }
-        }
-        Ok(None)
-    }
-
-    /// A plugin of a service of the route, unless each service that the route gets has the same.
-    fn left_by_backends(&self, before: &Record, after: &Record) -> Result<Option<Record>, CatalogError> {
-        let (old, new) = (self.services(before)?, self.services(after)?);
-        for added in new.iter().filter(|service| !old.contains(service)) {
-            for service in &old {
-                if let Some(left) = self.left_behind("service", (*service, before), (*added, after))? {
-                    return Ok(Some(left));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// `None` stands for one that does not exist.
-    fn services(&self, route: &Record) -> Result<Vec<Option<Uuid>>, CatalogError> {
-        let mut services = Vec::new();
-        for name in backend_services(route) {
-            let selector = Selector::Unique {
-                field: "name",
-                value: name.to_owned(),
-            };
-            services.push(match name.parse() {
-                Ok(id) if name.len() == 36 => Some(id),
-                _ => self
-                    .catalog
-                    .find(self.view, "services", &selector, now_ms())?
-                    .map(|found| found.id),
-            });
-        }
-        if services.is_empty() {
-            services.push(parent_id(route, "service"));
-        }
-        Ok(services)
-    }
-
-    /// A plugin of the first parent that the second one lacks.
-    fn left_behind(
-        &self,
-        field: &'static str,
-        (old, before): (Option<Uuid>, &Record),
-        (new, after): (Option<Uuid>, &Record),
-    ) -> Result<Option<Record>, CatalogError> {
-        if old == new {
+    /// As [`ProtectedPlugins::undone_by`], for all routes and services among the ops. A service matters because
+    /// `backends` may refer to its name.
+    pub(super) fn undone_for_routes(&self, ops: &[Op]) -> Result<Option<String>, ViewError> {
+        let written = ops.iter().filter_map(|op| {
+            let Op::Put { key, value } = op else { return None };
+            let (entity, id) = key.as_record()?;
+            let entity = ["routes", "services"].into_iter().find(|own| *own == entity)?;
+            Some((entity, Uuid::from_slice(id).ok()?, Some(&value[..])))
+        });
+        let written: Vec<(&'static str, _, _)> = written.collect();
+        if written.is_empty() {
             return Ok(None);
         }
-        let there = self.in_force(field, new, after)?;
-        let is_same = |one: &Record, other: &Record| {
-            let members = ["name", "config", "protocols"].into_iter().chain(SCOPES);
-            members
-                .filter(|member| *member != field)
-                .all(|member| one.get(member) == other.get(member))
-        };
-        let mut here = self.in_force(field, old, before)?.into_iter();
-        Ok(here.find(|plugin| !there.iter().any(|other| is_same(plugin, other))))
-    }
-
-    /// A plugin of a group that the old consumer of a credential is in, and the new one is not.
-    fn left_with_groups(&self, before: &Record, after: &Record) -> Result<Option<Record>, CatalogError> {
-        let (old, new) = (parent_id(before, "consumer"), parent_id(after, "consumer"));
-        if old == new {
-            return Ok(None);
-        }
-        let groups = |consumer: Option<Uuid>| -> Result<Vec<Uuid>, CatalogError> {
-            let found = consumer.map(|id| self.catalog.groups_of(self.view, id, now_ms()));
-            let found = found.transpose()?.unwrap_or_default();
-            Ok(found.iter().map(|group| group.id).collect())
-        };
-        let kept = groups(new)?;
-        for group in groups(old)?.into_iter().filter(|group| !kept.contains(group)) {
-            if let Some(left) = self.in_force(GROUP, Some(group), before)?.pop() {
-                return Ok(Some(left));
-            }
-        }
-        Ok(None)
-    }
-
-    /// A plugin that runs for a route, but not for a protocol that the route gets.
-    fn left_by_protocol(&self, before: &Record, after: &Record) -> Result<Option<Record>, CatalogError> {
-        let added = protocols(after)
+        let before = self.model()?;
+        let after = before.with(written.clone());
+        let subjects = written
             .iter()
-            .filter(|one| !protocols(before).contains(one));
-        let added: Vec<&Value> = added.collect();
-        if added.is_empty() {
-            return Ok(None);
-        }
-        let mut plugins = Vec::new();
-        for service in self.services(before)? {
-            plugins.extend(self.in_force("service", service, before)?);
-        }
-        plugins.extend(self.in_force("route", id_of(before), before)?);
-        Ok(plugins.into_iter().find(|plugin| {
-            let runs_for = |protocol: &Value| protocols(plugin).contains(protocol);
-            protocols(before).iter().any(runs_for) && !added.iter().copied().all(runs_for)
+            .map(|&(entity, id, _)| (entity, id))
+            .filter(|own| own.0 == "routes" || before.name(*own) != after.name(*own));
+        let affected = [before, &after].map(|model| model.routes_affected_by(subjects.clone()).routes);
+        let mut routes = affected[0].union(&affected[1]);
+        let lost = routes.find_map(|id| self.lost_by_route(before, &after, *id));
+        Ok(lost.map(|plugin| taken_away("routes", plugin)))
+    }
+
+    /// Each service and kind of traffic that a route gets must have the plugins of all those that the route had. A
+    /// backend counts also while it gets no requests, because the role can change its weight and enable its service.
+    fn lost_by_route<'m>(&self, before: &'m Model, after: &Model, id: Uuid) -> Option<&'m Plugin> {
+        let targets = |model: &Model, route: &Route| -> Vec<(Option<Uuid>, Traffic)> {
+            let services = model.named_services(route).into_iter();
+            services.map(|service| (service, route.traffic())).collect()
+        };
+        let (old, new) = (
+            targets(before, before.route(id)?),
+            targets(after, after.route(id)?),
+        );
+        let added = new.iter().filter(|target| !old.contains(target));
+        let mut pairs = added.flat_map(|new| old.iter().map(move |old| (old, new)));
+        pairs.find_map(|(old, new)| {
+            let [from, to] = [old, new].map(|(service, _)| Scope::of(Some(id), *service));
+            // Requests without a consumer, and those of each consumer and group that has an instance there.
+            let mut clients = BTreeSet::from([(None, None)]);
+            let instances = [from, to].into_iter().flat_map(|own| before.plugins_below(own));
+            clients.extend(instances.map(|plugin| (plugin.scope.consumer, plugin.scope.group)));
+            clients.into_iter().find_map(|(consumer, group)| {
+                let request = |scope, traffic| (Scope { consumer, ..scope }, group.as_slice(), traffic);
+                self.lost(before, request(from, old.1), request(to, new.1))
+            })
+        })
+    }
+
+    /// Compares two consumers with their groups, wherever one of them has an instance.
+    fn lost_by_client(
+        &self,
+        old: (Option<Uuid>, &[Uuid]),
+        new: (Option<Uuid>, &[Uuid]),
+    ) -> Result<Option<&Plugin>, ViewError> {
+        let model = self.model()?;
+        let consumers = [old.0, new.0].into_iter().flatten().map(|id| ("consumers", id));
+        let groups = old.1.iter().chain(new.1).map(|id| ("consumer_groups", *id));
+        let referrers = consumers.chain(groups).flat_map(|own| model.referrers_of(own));
+        let mut instances = referrers.filter_map(|(_, id)| model.plugin(id));
+        Ok(instances.find_map(|Plugin { scope, .. }| {
+            let mut kinds = [Traffic::Http, Traffic::WebSocket, Traffic::Stream].into_iter();
+            kinds.find_map(|traffic| {
+                let request = |(consumer, groups)| (Scope { consumer, ..*scope }, groups, traffic);
+                self.lost(model, request(old), request(new))
+            })
         }))
     }
 
-    /// The enabled ones of a parent of `record`, without those for other routes.
-    fn in_force(
-        &self,
-        field: &'static str,
-        parent: Option<Uuid>,
-        record: &Record,
-    ) -> Result<Vec<Record>, CatalogError> {
-        let Some(parent) = parent else {
-            return Ok(Vec::new());
+    /// A protected instance that runs for the old request, unless one with the same configuration runs for the new.
+    fn lost<'m>(&self, model: &'m Model, old: Request<'_>, new: Request<'_>) -> Option<&'m Plugin> {
+        let [old, new] = [old, new].map(|(scope, groups, traffic)| model.plugins_of(scope, groups, traffic));
+        let is_same = |one: Uuid, other: Uuid| {
+            let [one, other] = [one, other].map(|id| model.record((PLUGINS, id)));
+            one["config"] == other["config"] && one["ordering"] == other["ordering"]
         };
-        let mut query = PageQuery {
-            parent: Some(Parent { field, id: parent }),
-            ..PageQuery::default()
-        };
-        let counts = |plugin: &Record| {
-            let route = parent_id(plugin, "route").filter(|_| field == "service");
-            self.is_protected(plugin)
-                && plugin.get("enabled") != Some(&Value::Bool(false))
-                && route.is_none_or(|route| Some(route) == id_of(record))
-        };
-        let mut found = Vec::new();
-        loop {
-            let page = self.catalog.page(self.view, PLUGINS, &query, now_ms())?;
-            found.extend(page.data.into_iter().filter(counts));
-            query.offset = page.offset;
-            if query.offset.is_none() {
-                return Ok(found);
-            }
+        old.into_values().find(|plugin| {
+            let is_kept = |other: &&Plugin| other.id == plugin.id || is_same(other.id, plugin.id);
+            self.is_protected(&plugin.name) && !new.get(plugin.name.as_str()).is_some_and(is_kept)
+        })
+    }
+
+    /// In the order of their names, which is their precedence.
+    fn groups_of(&self, consumer: Option<Uuid>) -> Result<Vec<Uuid>, CatalogError> {
+        let found = consumer.map(|id| self.requester.catalog.groups_of(self.view, id, now_ms()));
+        let mut groups = found.transpose()?.unwrap_or_default();
+        groups.sort_by(|one, other| name(&one.record).cmp(name(&other.record)));
+        Ok(groups.iter().map(|group| group.id).collect())
+    }
+
+    fn model(&self) -> Result<&Model, ViewError> {
+        if let Some(model) = self.model.get() {
+            return Ok(model);
         }
+        let Requester {
+            store,
+            catalog,
+            snapshot,
+            ..
+        } = self.requester;
+        let descriptors = catalog.registry().descriptors();
+        let snapshot = Snapshot::of(self.view, store.generation(), snapshot.cloned(), descriptors)?;
+        Ok(self.model.get_or_init(|| snapshot.model))
     }
 
-    fn is_protected(&self, plugin: &Record) -> bool {
-        let descriptor = self.catalog.registry().descriptors().of_instance(plugin);
-        !self
-            .rights
-            .may_configure(name(plugin), descriptor.is_privileged())
+    fn is_protected(&self, plugin: &str) -> bool {
+        let descriptor = self.requester.catalog.registry().descriptors().get(plugin);
+        !self.rights.may_configure(plugin, descriptor.is_privileged())
     }
 }
 
-fn name(plugin: &Record) -> &str {
-    plugin.get("name").and_then(Value::as_str).unwrap_or_default()
+fn taken_away(entity: &str, plugin: &Plugin) -> String {
+    format!("take this one of {entity} away from the plugin '{}'", plugin.name)
 }
 
-fn protocols(record: &Record) -> &[Value] {
-    record
-        .get("protocols")
-        .and_then(Value::as_array)
-        .map_or(&[], Vec::as_slice)
+fn name(record: &Record) -> &str {
+    record.get("name").and_then(Value::as_str).unwrap_or_default()
 }

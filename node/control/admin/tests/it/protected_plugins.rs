@@ -182,3 +182,77 @@ async fn a_team_applies_its_configuration_with_the_plugin_unchanged() {
         )
         .await;
 }
+
+/// Adds the service `second` and the route `r` of the service `a`.
+async fn with_second_service() -> Teams {
+    let teams = Teams::new().await;
+    let second = json!({ "name": "second", "host": "a.internal", "tags": ["a"] });
+    teams.check(&teams.a, "POST /services", second, 201, "").await;
+    let route = json!({ "name": "r", "paths": ["/a"], "tags": ["a"] });
+    teams
+        .check(&teams.a, "POST /services/a/routes", route, 201, "")
+        .await;
+    teams
+}
+
+#[tokio::test]
+async fn a_route_cannot_be_taken_away_from_a_global_plugin() {
+    let teams = with_second_service().await;
+    protect(&teams, "").await;
+    let other = json!({ "name": "file-log", "config": { "path": "/dev/zero" } });
+    teams
+        .guarded
+        .prepare("POST", "/services/second/plugins", other)
+        .await;
+    let stream = json!({ "protocols": ["tcp"], "paths": null, "destinations": [{ "port": 9000 }] });
+    for change in [json!({ "service": { "name": "second" } }), stream] {
+        teams
+            .check(&teams.a, "PATCH /routes/r", change, 403, REFUSED)
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn a_route_may_change_if_the_same_instance_runs_for_it_afterwards() {
+    let teams = with_second_service().await;
+    protect(&teams, "/services/a").await;
+    let own = json!({ "name": "file-log", "config": { "path": "/dev/zero" }, "protocols": ["http"] });
+    teams.guarded.prepare("POST", "/routes/r/plugins", own).await;
+    // An instance for one of the HTTP protocols runs for all of them.
+    for change in [
+        json!({ "protocols": ["grpc"], "strip_path": false }),
+        json!({ "service": { "name": "second" } }),
+    ] {
+        teams.check(&teams.a, "PATCH /routes/r", change, 200, "").await;
+    }
+}
+
+#[tokio::test]
+async fn a_backend_keeps_its_plugin_when_its_service_is_renamed_or_disabled() {
+    let teams = with_second_service().await;
+    let a = &teams.a;
+    let split = json!({ "service": null, "backends": [{ "service": "second" }] });
+    teams.guarded.prepare("PATCH", "/routes/r", split).await;
+    protect(&teams, "/services/second").await;
+    let (renamed, disabled) = (json!({ "name": "third" }), json!({ "enabled": false }));
+    teams
+        .check(a, "PATCH /services/second", renamed, 403, REFUSED)
+        .await;
+    teams.check(a, "PATCH /services/second", disabled, 200, "").await;
+    let moved = json!({ "service": { "name": "a" }, "backends": null });
+    teams.check(a, "PATCH /routes/r", moved, 403, REFUSED).await;
+}
+
+#[tokio::test]
+async fn a_route_cannot_be_moved_away_from_the_plugin_of_one_consumer() {
+    let teams = with_second_service().await;
+    let ann = json!({ "username": "ann" });
+    let ann = teams.guarded.prepare("POST", "/consumers", ann).await;
+    let plugin =
+        json!({ "name": "file-log", "config": { "path": "/dev/null" }, "consumer": { "id": ann["id"] } });
+    teams.guarded.prepare("POST", "/services/a/plugins", plugin).await;
+    let moved = json!({ "service": { "name": "second" } });
+    teams
+        .check(&teams.a, "PATCH /routes/r", moved, 403, REFUSED)
+        .await;
+}

@@ -190,6 +190,7 @@ impl Writing {
             role: Role::admin(),
             request_ids: Arc::clone(&self.request_ids),
             read_timeout: *read_timeout,
+            snapshot: None,
         };
         let mut staging = writer.staging(Author {
             actor: ACTOR.to_owned(),
