@@ -145,12 +145,17 @@ impl Model {
         self.entries(entity).map(|(id, _)| *id)
     }
 
-    /// Parses the whole record; null if there is none.
+    /// Parses the whole record of an entity. Returns null if the model does not have the record.
     pub fn record(&self, subject: Subject) -> Value {
-        let entry = self.entry(subject);
-        entry
-            .and_then(|entry| serde_json::from_slice(&entry.json).ok())
-            .unwrap_or_default()
+        let parsed = self
+            .json(subject)
+            .and_then(|json| serde_json::from_slice(json).ok());
+        parsed.unwrap_or_default()
+    }
+
+    /// The record of an entity as it was written.
+    pub fn json(&self, subject: Subject) -> Option<&[u8]> {
+        Some(&self.entry(subject)?.json)
     }
 
     /// The revision of its last change.

@@ -40,17 +40,15 @@ use crate::{
         compile::{Route, RouteEntry, Service},
         listeners::Listeners,
         plugins::PluginInstances,
-        route_backends::ServiceKeys,
         stream_routes::StreamRoutes,
         tls_clients::UpstreamTlsCache,
         unusable::UnusableRecords,
         vaults::Vaults,
     },
     lookup::ConsumerLookup,
-    policy::ServiceKey,
-    records::{KeyRecord, PluginRecord, ServiceRecord, UpstreamRecord},
+    records::{KeyRecord, UpstreamRecord},
 };
-use imbl::{HashMap, OrdMap, OrdSet};
+use imbl::HashMap;
 use std::sync::Arc;
 use troop_model::Model;
 use troop_router::Router;
@@ -68,7 +66,7 @@ pub(crate) struct CompiledConfig {
     pub generation: u64,
     /// Nothing was loaded yet, so a request without a route may have one in the store.
     pub is_missing: bool,
-    /// That of the committed state, also while the change of a roll-out is laid over it.
+    /// The records that were compiled, and the references between them.
     pub model: Model,
     /// Routes without listeners whose service exists and is enabled.
     pub router: Router<Route>,
@@ -89,26 +87,14 @@ pub(crate) struct CompiledConfig {
     /// The percentage of connections that get the change of a roll-out, and their configuration.
     pub share: Option<(u8, Arc<CompiledConfig>)>,
     services: HashMap<Uuid, Arc<Service>>,
-    service_keys: ServiceKeys,
     /// All routes, including those that cannot be matched now.
     routes: HashMap<Uuid, Arc<RouteEntry>>,
-    /// (service, route)
-    routes_of: OrdSet<(Uuid, Uuid)>,
     upstream_records: HashMap<Uuid, Arc<UpstreamRecord>>,
-    /// (upstream, target)
-    targets: OrdMap<(Uuid, Uuid), Arc<TargetEntry>>,
-    /// target to upstream
-    upstream_of_target: HashMap<Uuid, Uuid>,
+    targets: HashMap<Uuid, Arc<TargetEntry>>,
     vaults: Vaults,
     upstream_tls: UpstreamTlsCache,
-    /// Services that name certificates or authorities.
-    tls_services: HashMap<Uuid, Arc<ServiceRecord>>,
-    /// Plugins whose configuration contains vault references.
-    vault_dependents: HashMap<Uuid, Arc<PluginRecord>>,
     /// Keys with vault references. Only scripts use keys; they are here to be reported.
     keys: HashMap<Uuid, Arc<KeyRecord>>,
-    /// Instances of plugins whose code can change.
-    code_dependents: HashMap<Uuid, Arc<PluginRecord>>,
 }
 
 impl CompiledConfig {
@@ -140,8 +126,9 @@ impl CompiledConfig {
         (connection.wrapping_mul(SPREAD) / (u64::MAX / 100) < u64::from(*percent)).then_some(config)
     }
 
-    pub fn service_of(&self, key: &ServiceKey) -> Option<&Arc<Service>> {
-        self.services.get(&self.service_keys.id(key)?)
+    /// The service with this name or id.
+    pub fn service_of(&self, name: &str) -> Option<&Arc<Service>> {
+        self.services.get(&self.model.find("services", name)?)
     }
 
     pub fn upstream(&self, id: Uuid) -> Option<&Arc<Upstream>> {

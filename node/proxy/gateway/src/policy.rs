@@ -14,7 +14,6 @@ use crate::{http::host::in_brackets, limits::Timeouts};
 use http::HeaderValue;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{sync::Arc, time::Duration};
-use uuid::Uuid;
 
 /// For the requests of a route, or for those of one of its backends.
 #[derive(Debug)]
@@ -83,34 +82,17 @@ fn host_header<'de, D: Deserializer<'de>>(from: D) -> Result<Option<HeaderValue>
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct Mirror {
-    pub service: ServiceKey,
+    /// The name or id of a service that need not exist.
+    pub service: String,
     pub percent: f64,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Backend {
-    pub service: Option<ServiceKey>,
+    pub service: Option<String>,
     pub weight: u32,
     pub status: u16,
     pub filters: Option<Arc<Filters>>,
-}
-
-/// A service that need not exist.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(from = "String")]
-pub(crate) enum ServiceKey {
-    Id(Uuid),
-    Name(Arc<str>),
-}
-
-impl From<String> for ServiceKey {
-    /// As in the paths of the Admin API, an id has 36 characters.
-    fn from(text: String) -> Self {
-        match text.parse() {
-            Ok(id) if text.len() == 36 => ServiceKey::Id(id),
-            _ => ServiceKey::Name(text.into()),
-        }
-    }
 }
 
 /// In milliseconds.

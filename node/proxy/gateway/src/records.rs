@@ -352,7 +352,6 @@ pub(crate) struct SniRecord {
 #[derive(Debug, Deserialize)]
 pub(crate) struct TargetRecord {
     pub id: Uuid,
-    pub upstream: Reference,
     pub target: String,
     pub weight: u32,
     #[serde(default)]

@@ -26,7 +26,7 @@ use crate::{
     },
 };
 use std::{collections::BTreeSet, sync::Arc};
-use troop_model::{Protocols, Traffic};
+use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;
 use troop_store::Revision;
@@ -65,7 +65,12 @@ impl ConfigBuilder {
         &self.config.vaults
     }
 
-    /// As [`ConfigBuilder::apply`] for a committed record, which the model gets too.
+    /// Applies a record that is not committed, as [`ConfigBuilder::apply_committed`] does.
+    pub fn apply(&mut self, schema: &str, id: Uuid, written: Option<&[u8]>) -> Result<(), CompileError> {
+        self.apply_committed(schema, id, written, Revision::new(u64::MAX))
+    }
+
+    /// Applies a record that was written, or with `None` deleted, and rebuilds what refers to its entity.
     pub fn apply_committed(
         &mut self,
         schema: &str,
@@ -73,21 +78,70 @@ impl ConfigBuilder {
         written: Option<&[u8]>,
         revision: Revision,
     ) -> Result<(), CompileError> {
-        self.config.model.apply(schema, id, written, revision.get());
-        self.apply(schema, id, written)
-    }
-
-    /// Applies a record that was written, or with `None` deleted. One that cannot be compiled also replaces its previous
-    /// version, which a node that starts now would not have either. The configuration then keeps the reason.
-    pub fn apply(&mut self, schema: &str, id: Uuid, written: Option<&[u8]>) -> Result<(), CompileError> {
         let Some(schema) = CONFIG_ENTITIES.into_iter().find(|own| *own == schema) else {
             return Ok(());
         };
+        // A service may lose the name by which routes refer to it, and a target may move to another upstream.
+        let mut dependents = self.dependents((schema, id));
+        self.config.model.apply(schema, id, written, revision.get());
+        dependents.extend(self.dependents((schema, id)));
+        let compiled = self.compile(schema, id, written);
+        self.rebuild(dependents);
+        compiled
+    }
+
+    /// The routes that name a service, or the upstream of a target.
+    fn dependents(&self, subject: Subject) -> BTreeSet<Subject> {
+        let model = &self.config.model;
+        match subject {
+            ("services", _) => model.referrers_of(subject).collect(),
+            ("targets", id) => BTreeSet::from_iter(model.target(id).map(|own| ("upstreams", own.upstream))),
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Brings entities up to date after a change of something that they refer to.
+    fn rebuild(&mut self, entities: impl IntoIterator<Item = Subject>) {
+        let mut entities = Vec::from_iter(entities);
+        while let Some(subject @ (entity, id)) = entities.pop() {
+            match entity {
+                "routes" => {
+                    self.streams_changed |= self.config.streams.has(id);
+                    self.config.certificate_requests.invalidate();
+                    if let Some(entry) = self.config.routes.get(&id).cloned() {
+                        self.insert_route(&entry);
+                    }
+                }
+                "upstreams" => _ = self.upstreams.insert(id),
+                "services" | "plugins" => {
+                    if let Some(json) = self.config.model.json(subject).map(<[u8]>::to_vec) {
+                        // A problem is noted and logged there.
+                        let _ = self.put_or_note(entity, id, &json);
+                    }
+                    entities.extend(self.dependents(subject));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// A record that cannot be compiled also replaces its previous version, which a node that starts now would not have
+    /// either. The configuration then keeps the reason.
+    fn compile(
+        &mut self,
+        schema: &'static str,
+        id: Uuid,
+        written: Option<&[u8]>,
+    ) -> Result<(), CompileError> {
         self.config.unusable.set(schema, id, None);
         let Some(bytes) = written else {
             self.remove(schema, id);
             return Ok(());
         };
+        self.put_or_note(schema, id, bytes)
+    }
+
+    fn put_or_note(&mut self, schema: &'static str, id: Uuid, bytes: &[u8]) -> Result<(), CompileError> {
         self.put(schema, bytes).inspect_err(|error| {
             if !matches!(error, CompileError::Unusable) {
                 self.put_unreadable(schema, id, bytes, error);
@@ -121,11 +175,15 @@ impl ConfigBuilder {
             "ca_certificates" => self.put_authority(read(schema, bytes)?)?,
             "keys" => self.put_key(&Arc::new(read(schema, bytes)?)),
             "listeners" => self.config.listeners.put(read(schema, bytes)?),
-            "services" => self.put_service_record(read(schema, bytes)?)?,
+            "services" => self.put_service(&read(schema, bytes)?)?,
             "routes" => self.put_route(bytes)?,
-            "plugins" => self.put_plugin(bytes)?,
+            "plugins" => self.put_plugin(&read(schema, bytes)?)?,
             "upstreams" => self.put_upstream(bytes)?,
-            "targets" => self.put_target(bytes)?,
+            "targets" => {
+                let record: TargetRecord = read(schema, bytes)?;
+                let entry = TargetEntry::compile(&record)?;
+                self.config.targets.insert(record.id, Arc::new(entry));
+            }
             "vaults" => {
                 self.config.vaults.put(read(schema, bytes)?);
                 self.vaults_changed = true;
@@ -152,18 +210,11 @@ impl ConfigBuilder {
             }
             "snis" => self.config.certificates.remove_sni(id),
             "listeners" => self.config.listeners.remove(id),
-            "services" => {
-                self.config.tls_services.remove(&id);
-                self.replace_service(id, None);
-            }
+            "services" => _ = self.config.services.remove(&id),
             "routes" => self.remove_route(id),
-            "plugins" => {
-                self.set_plugin_instance(id, None);
-                self.config.vault_dependents.remove(&id);
-                self.config.code_dependents.remove(&id);
-            }
+            "plugins" => self.set_plugin_instance(id, None),
             "upstreams" => self.remove_upstream(id),
-            "targets" => self.remove_target(id),
+            "targets" => _ = self.config.targets.remove(&id),
             "vaults" => {
                 self.config.vaults.remove(id);
                 self.vaults_changed = true;
@@ -185,10 +236,8 @@ impl ConfigBuilder {
         }
         self.rebuild_certificate_requests();
         if self.streams_changed {
-            let (services, keys) = (&self.config.services, &self.config.service_keys);
-            self.config
-                .streams
-                .rebuild_router(|key| services.get(&keys.id(key)?).cloned());
+            let config = &mut self.config;
+            config.streams.rebuild_router(&config.model, &config.services);
         }
         self.finish_listeners();
         let rebuilt = std::mem::take(&mut self.upstreams);
@@ -241,32 +290,8 @@ impl ConfigBuilder {
         Ok(self.config.upstream_tls.put_authority(&record)?)
     }
 
-    fn put_service_record(&mut self, record: Arc<ServiceRecord>) -> Result<(), CompileError> {
-        let (id, tls_key) = (
-            record.id,
-            UpstreamTlsKey::of(&record, &self.plugin_registry.verification),
-        );
-        let service = self.compile_service(&record, &tls_key);
-        // Also a service that cannot be compiled now: the certificate that it needs may change later.
-        if tls_key.is_custom() {
-            self.config.tls_services.insert(id, record);
-        } else {
-            self.config.tls_services.remove(&id);
-        }
-        let problem = service
-            .as_ref()
-            .err()
-            .map(|error| format!("services/{id} is not served: {error}"));
-        self.config.unusable.set("services", id, problem.as_deref());
-        self.replace_service(id, service.ok().map(Arc::new));
-        problem.map_or(Ok(()), |_| Err(CompileError::Unusable))
-    }
-
-    fn compile_service(
-        &mut self,
-        record: &ServiceRecord,
-        tls_key: &UpstreamTlsKey,
-    ) -> Result<Service, CompileError> {
+    fn put_service(&mut self, record: &ServiceRecord) -> Result<(), CompileError> {
+        let tls_key = &UpstreamTlsKey::of(record, &self.plugin_registry.verification);
         let CompiledConfig {
             upstream_tls: upstream_tls_cache,
             certificates,
@@ -280,30 +305,22 @@ impl ConfigBuilder {
         {
             limit.continue_from(earlier);
         }
-        Ok(service)
+        self.config.unusable.set("services", record.id, None);
+        self.config.services.insert(record.id, Arc::new(service));
+        Ok(())
     }
 
     /// Rebuilds what uses changed certificates or authorities.
     fn rebuild_tls(&mut self) {
         let changed = std::mem::take(&mut self.changed_certificates);
         self.config.upstream_tls.invalidate(&changed);
-        for record in self.config.tls_services.clone().values() {
-            let tls_key = UpstreamTlsKey::of(record, &self.plugin_registry.verification);
-            if tls_key.uses_any_of(&changed) {
-                // A problem is noted and logged there.
-                let _ = self.put_service_record(Arc::clone(record));
-            }
-        }
-        let uses_changed = |record: &UpstreamRecord| {
-            record
-                .client_certificate
-                .is_some_and(|certificate| changed.contains(&certificate.id))
-        };
-        let records = self.config.upstream_records.iter();
-        let affected = records
-            .filter(|(_, record)| uses_changed(record))
-            .map(|(id, _)| *id);
-        self.upstreams.extend(affected);
+        let subjects = changed
+            .iter()
+            .flat_map(|id| [("certificates", *id), ("ca_certificates", *id)]);
+        let users = subjects.flat_map(|subject| self.config.model.referrers_of(subject));
+        // A plugin looks up its authorities when it needs them.
+        let users: BTreeSet<_> = users.filter(|(entity, _)| *entity != "plugins").collect();
+        self.rebuild(users);
     }
 
     /// Compiles the listeners that have changed, and warns of those that routes name in vain.
@@ -335,9 +352,10 @@ impl ConfigBuilder {
             return;
         }
         let mut requests = std::mem::take(&mut self.config.certificate_requests);
+        let entry = |route: Uuid| self.config.routes.get(&route).cloned();
         let routes = |scope: Scope| match (scope.route, scope.service) {
-            (Some(route), _) => Some(self.config.routes.get(&route).cloned().into_iter().collect()),
-            (None, Some(service)) => Some(self.routes_of(service)),
+            (Some(route), _) => Some(Vec::from_iter(entry(route))),
+            (None, Some(service)) => Some(self.config.model.routes_of(service).filter_map(entry).collect()),
             (None, None) => None,
         };
         let problems = requests.rebuild(routes, &self.config.upstream_tls);
@@ -347,47 +365,6 @@ impl ConfigBuilder {
                 .unusable
                 .set("ca_certificates", id, problem.as_deref());
         }
-    }
-
-    /// Rebuilds the routes that use it, by its id, its old name or its new one.
-    fn replace_service(&mut self, id: Uuid, new: Option<Arc<Service>>) {
-        let mut routes = self.routes_of(id);
-        let old = match &new {
-            Some(new) => self.config.services.insert(id, Arc::clone(new)),
-            None => self.config.services.remove(&id),
-        };
-        self.config.service_keys.replace(old.as_deref(), new.as_deref());
-        let name = |service: &Option<Arc<Service>>| service.as_ref().map(|own| own.name.clone());
-        if name(&old) != name(&new) {
-            routes.extend(self.routes_of(id));
-            routes.sort_by_key(|entry| entry.settings.id);
-            routes.dedup_by_key(|entry| entry.settings.id);
-            if !routes.is_empty() {
-                self.config.certificate_requests.invalidate();
-            }
-        }
-        let streams = &self.config.streams;
-        self.streams_changed |= old
-            .iter()
-            .chain(&new)
-            .any(|service| streams.any_to_service(service));
-        for entry in routes {
-            self.insert_route(&entry);
-        }
-    }
-
-    fn routes_of(&self, service: Uuid) -> Vec<Arc<RouteEntry>> {
-        let ids = self
-            .config
-            .routes_of
-            .range((service, Uuid::nil())..=(service, Uuid::max()));
-        let service = self.config.services.get(&service);
-        let by_backends = service.map(|service| self.config.service_keys.routes_of(service));
-        let ids = ids
-            .map(|(_, route)| *route)
-            .chain(by_backends.unwrap_or_default());
-        ids.filter_map(|route| self.config.routes.get(&route).cloned())
-            .collect()
     }
 
     fn put_route(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
@@ -403,10 +380,6 @@ impl ConfigBuilder {
         if let Some(entry) = compiled {
             let entry = Arc::new(entry);
             self.insert_route(&entry);
-            self.config.service_keys.add_route(id, entry.backends());
-            if let Some(service) = entry.service {
-                self.config.routes_of.insert((service, id));
-            }
             self.config
                 .instances
                 .set_websocket_route(id, entry.is_for_websockets);
@@ -419,42 +392,22 @@ impl ConfigBuilder {
         self.config.certificate_requests.invalidate();
         self.streams_changed |= self.config.streams.remove(id);
         self.config.instances.set_websocket_route(id, false);
-        let Some(entry) = self.config.routes.remove(&id) else {
-            return;
-        };
-        self.config.withdraw_route(&entry);
-        self.config.service_keys.remove_route(id, entry.backends());
-        if let Some(service) = entry.service {
-            self.config.routes_of.remove(&(service, id));
+        if let Some(entry) = self.config.routes.remove(&id) {
+            self.config.withdraw_route(&entry);
         }
     }
 
     /// Adds a route to the router if its service can serve it.
     fn insert_route(&mut self, entry: &RouteEntry) {
-        let Some(route) = route_of(entry, |key| self.config.service_of(key).cloned()) else {
+        let Some(route) = route_of(entry, &self.config.model, &self.config.services) else {
             self.config.withdraw_route(entry);
             return;
         };
         self.config.insert_route(entry, Arc::new(route));
     }
 
-    fn put_plugin(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: PluginRecord = read("plugins", bytes)?;
-        let record = Arc::new(record);
-        // Also a plugin that cannot be compiled now: the vault that it needs may be created later.
-        if may_hold_vault_reference(bytes) {
-            self.config
-                .vault_dependents
-                .insert(record.id, Arc::clone(&record));
-        } else {
-            self.config.vault_dependents.remove(&record.id);
-        }
-        if self.plugin_registry.is_fixed(&record.name) {
-            self.config.code_dependents.remove(&record.id);
-        } else {
-            self.config.code_dependents.insert(record.id, Arc::clone(&record));
-        }
-        let instance = self.plugin_registry.compile(&record, &self.config.vaults);
+    fn put_plugin(&mut self, record: &PluginRecord) -> Result<(), CompileError> {
+        let instance = self.plugin_registry.compile(record, &self.config.vaults);
         let is_usable = instance
             .as_ref()
             .is_none_or(|instance| instance.unusable.is_none());
@@ -462,10 +415,16 @@ impl ConfigBuilder {
         is_usable.then_some(()).ok_or(CompileError::Unusable)
     }
 
-    /// Recompiles the instances of a plugin whose code changed.
-    pub fn replace_plugin(&mut self, name: &str) {
-        let instances = self.config.code_dependents.clone();
-        self.recompile(instances.values().filter(|record| record.name == name));
+    /// Recompiles the instances of a plugin whose code changed, and returns them.
+    pub fn replace_plugin(&mut self, name: &str) -> Vec<Subject> {
+        let instances = self
+            .config
+            .model
+            .plugins()
+            .filter(|(_, plugin)| plugin.name == name);
+        let instances: Vec<Subject> = instances.map(|(id, _)| ("plugins", id)).collect();
+        self.rebuild(instances.iter().copied());
+        instances
     }
 
     /// Adds an instance for HTTP requests, stream sessions or both, and removes it where it no longer
@@ -502,15 +461,9 @@ impl ConfigBuilder {
         for record in self.config.keys.clone().values() {
             self.put_key(record);
         }
-        let dependents = self.config.vault_dependents.clone();
-        self.recompile(dependents.values());
-    }
-
-    fn recompile<'r>(&mut self, records: impl Iterator<Item = &'r Arc<PluginRecord>>) {
-        for record in records {
-            let instance = self.plugin_registry.compile(record, &self.config.vaults);
-            self.set_plugin_instance(record.id, instance);
-        }
+        let model = self.config.model.clone();
+        let plugins = model.ids("plugins").map(|id| ("plugins", id));
+        self.rebuild(plugins.filter(|own| model.json(*own).is_some_and(may_hold_vault_reference)));
     }
 
     fn put_upstream(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
@@ -543,28 +496,12 @@ impl ConfigBuilder {
         self.upstreams.remove(&id);
     }
 
-    fn put_target(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: TargetRecord = read("targets", bytes)?;
-        let entry = TargetEntry::compile(&record)?;
-        self.remove_target(record.id);
-        let upstream = record.upstream.id;
-        self.config.targets.insert((upstream, record.id), Arc::new(entry));
-        self.config.upstream_of_target.insert(record.id, upstream);
-        self.upstreams.insert(upstream);
-        Ok(())
-    }
-
-    fn remove_target(&mut self, id: Uuid) {
-        if let Some(upstream) = self.config.upstream_of_target.remove(&id) {
-            self.config.targets.remove(&(upstream, id));
-            self.upstreams.insert(upstream);
-        }
-    }
-
     fn rebuild_upstream(&mut self, id: Uuid, resolver: &Resolver) -> Option<Arc<Upstream>> {
         let record = Arc::clone(self.config.upstream_records.get(&id)?);
-        let targets = self.config.targets.range((id, Uuid::nil())..=(id, Uuid::max()));
-        let mut targets: Vec<_> = targets.map(|(_, entry)| Arc::clone(entry)).collect();
+        let targets = self.config.model.targets_of(id);
+        let mut targets: Vec<_> = targets
+            .filter_map(|(id, _)| self.config.targets.get(&id).cloned())
+            .collect();
         targets.sort_by(|one, other| one.by_age(other));
         let certified_keys = record
             .client_certificate

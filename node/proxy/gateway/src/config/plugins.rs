@@ -155,12 +155,6 @@ impl PluginRegistry {
         }
     }
 
-    /// Whether the code of this plugin stays the same as long as the node runs.
-    pub fn is_fixed(&self, name: &str) -> bool {
-        let fixed = &self.plugins[..self.fixed];
-        fixed.iter().any(|(plugin, _)| plugin.name() == name)
-    }
-
     pub fn with_flavor(self, flavor: Flavor) -> Self {
         PluginRegistry { flavor, ..self }
     }

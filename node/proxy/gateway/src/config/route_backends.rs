@@ -3,86 +3,42 @@
 
 use crate::{
     config::compile::{Route, RouteEntry, Service},
-    policy::{Backend, Policy, ServiceKey, millis, weighted::Weighted},
+    policy::{Backend, Policy, millis, weighted::Weighted},
 };
-use imbl::{HashMap, OrdSet};
+use imbl::HashMap;
 use std::sync::Arc;
+use troop_model::Model;
 use uuid::Uuid;
 
 /// For a route whose backends all have the weight 0.
 const NO_WEIGHT_STATUS: u16 = 500;
 
-/// The names of services, and the routes that use them in `backends`.
-#[derive(Clone, Default)]
-pub(crate) struct ServiceKeys {
-    ids: HashMap<Arc<str>, Uuid>,
-    /// With the id of the route.
-    uses: OrdSet<(ServiceKey, Uuid)>,
-}
-
-impl ServiceKeys {
-    pub fn id(&self, key: &ServiceKey) -> Option<Uuid> {
-        match key {
-            ServiceKey::Id(id) => Some(*id),
-            ServiceKey::Name(name) => self.ids.get(name).copied(),
-        }
-    }
-
-    /// A service is created, changed or deleted.
-    pub fn replace(&mut self, old: Option<&Service>, new: Option<&Service>) {
-        // Within one change, another service may have taken the name already.
-        if let Some(Service {
-            id, name: Some(name), ..
-        }) = old
-            && self.ids.get(name) == Some(id)
-        {
-            self.ids.remove(name);
-        }
-        if let Some(Service {
-            id, name: Some(name), ..
-        }) = new
-        {
-            self.ids.insert(Arc::clone(name), *id);
-        }
-    }
-
-    pub fn add_route(&mut self, route: Uuid, backends: &[Backend]) {
-        let keys = backends.iter().filter_map(|backend| backend.service.clone());
-        self.uses.extend(keys.map(|key| (key, route)));
-    }
-
-    pub fn remove_route(&mut self, route: Uuid, backends: &[Backend]) {
-        for key in backends.iter().filter_map(|backend| backend.service.clone()) {
-            self.uses.remove(&(key, route));
-        }
-    }
-
-    /// The routes that have it among their backends.
-    pub fn routes_of(&self, service: &Service) -> Vec<Uuid> {
-        let name = service.name.clone().map(ServiceKey::Name);
-        let keys = name.into_iter().chain([ServiceKey::Id(service.id)]);
-        let uses = keys.flat_map(|key| self.uses.range((key.clone(), Uuid::nil())..=(key, Uuid::max())));
-        uses.map(|(_, route)| *route).collect()
-    }
-}
-
 /// `None` if the route is not served. Kong: routes of a disabled service are not there. The same holds for HTTP routes
 /// of a TCP or UDP service.
 pub(super) fn route_of(
     entry: &RouteEntry,
-    find: impl Fn(&ServiceKey) -> Option<Arc<Service>>,
+    model: &Model,
+    services: &HashMap<Uuid, Arc<Service>>,
 ) -> Option<Route> {
-    let usable = |key: &ServiceKey| find(key).filter(|service| service.enabled && !service.raw);
+    let usable = |id: Uuid| {
+        services
+            .get(&id)
+            .filter(|service| service.enabled && !service.raw)
+            .cloned()
+    };
     let backends = entry.backends();
     if backends.is_empty() {
         let service = match entry.service {
-            Some(id) => Some(usable(&ServiceKey::Id(id))?),
+            Some(id) => Some(usable(id)?),
             None => None,
         };
         return Some(with_service(entry, service, None, None));
     }
     let shares = backends.iter().map(|backend| {
-        let service = backend.service.as_ref().and_then(&usable);
+        let service = backend
+            .service
+            .as_ref()
+            .and_then(|name| usable(model.find("services", name)?));
         let status = service.is_none().then_some(backend.status);
         (
             backend.weight,

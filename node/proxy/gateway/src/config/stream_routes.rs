@@ -7,12 +7,13 @@ use crate::{
         compile::{Service, endpoints},
         plugins::PluginInstances,
     },
-    policy::{Backend, ServiceKey, weighted::Weighted},
+    policy::{Backend, weighted::Weighted},
     records::{CompileError, RouteRecord},
 };
 use imbl::OrdMap;
 use std::{collections::HashMap, sync::Arc};
 use troop_expression::{Expression, Flavor, Subsystem};
+use troop_model::Model;
 use troop_plugin_api::Matched;
 use troop_router::{Protocols, StreamFields, StreamRouter, StreamSpec};
 use uuid::Uuid;
@@ -154,26 +155,23 @@ impl StreamRoutes {
         entries.map(|entry| (entry.id, entry.listeners.as_deref().unwrap_or_default()))
     }
 
-    /// Whether any route uses this service.
-    pub fn any_to_service(&self, service: &Service) -> bool {
-        let is_it = |backend: &Backend| match &backend.service {
-            Some(ServiceKey::Id(id)) => *id == service.id,
-            Some(ServiceKey::Name(name)) => service.name.as_ref() == Some(name),
-            None => false,
-        };
-        let mut entries = self.entries.values();
-        entries.any(|entry| entry.service == Some(service.id) || entry.backends.iter().any(is_it))
+    pub fn has(&self, id: Uuid) -> bool {
+        self.entries.contains_key(&id)
     }
 
     /// Kong: routes of a service that is disabled are not there.
-    pub fn rebuild_router(&mut self, find: impl Fn(&ServiceKey) -> Option<Arc<Service>>) {
+    pub fn rebuild_router(&mut self, model: &Model, services: &imbl::HashMap<Uuid, Arc<Service>>) {
+        let find = |id: Uuid| services.get(&id).cloned();
         let route_of = |entry: &Arc<StreamEntry>| {
             let service = match entry.service {
                 None => None,
-                Some(id) => Some(find(&ServiceKey::Id(id)).filter(|service| service.enabled)?),
+                Some(id) => Some(find(id).filter(|service| service.enabled)?),
             };
             let shares = entry.backends.iter().map(|backend| {
-                let service = backend.service.as_ref().and_then(&find);
+                let service = backend
+                    .service
+                    .as_ref()
+                    .and_then(|name| find(model.find("services", name)?));
                 (
                     backend.weight,
                     service.filter(|service| service.enabled && service.raw),

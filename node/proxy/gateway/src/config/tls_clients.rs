@@ -70,12 +70,7 @@ impl UpstreamTlsKey {
         }
     }
 
-    /// Whether a certificate or an authority is set.
-    pub fn is_custom(&self) -> bool {
-        self.client_certificate.is_some() || !self.authorities.is_empty()
-    }
-
-    pub fn uses_any_of(&self, ids: &BTreeSet<Uuid>) -> bool {
+    fn uses_any_of(&self, ids: &BTreeSet<Uuid>) -> bool {
         self.client_certificate.is_some_and(|id| ids.contains(&id)) || !self.authorities.is_disjoint(ids)
     }
 }

@@ -423,13 +423,8 @@ impl ConfigWatcher {
             let config = CompiledConfig::clone(&self.committed.load());
             let builder = builder.insert(ConfigBuilder::new(config, registry));
             for name in plugins.changed() {
-                builder.replace_plugin(name);
-                let config = self.committed.load();
-                let instances = config.code_dependents.values().filter(|own| own.name == name);
-                written
-                    .entry(page.upto)
-                    .or_default()
-                    .extend(instances.map(|own| ("plugins", own.id)));
+                let instances = builder.replace_plugin(name);
+                written.entry(page.upto).or_default().extend(instances);
             }
         }
         for event in &page.events {

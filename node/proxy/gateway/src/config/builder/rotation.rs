@@ -10,9 +10,10 @@ impl ConfigBuilder {
         let outdated = self.config.vaults.outdated();
         for (schema, id) in &outdated {
             let config = &self.config;
-            let (certificates, plugins) = (&config.certificates.vault_dependents, &config.vault_dependents);
             match *schema {
-                "certificates" => certificates
+                "certificates" => config
+                    .certificates
+                    .vault_dependents
                     .get(id)
                     .cloned()
                     .iter()
@@ -23,10 +24,7 @@ impl ConfigBuilder {
                     .cloned()
                     .iter()
                     .for_each(|record| self.put_key(record)),
-                _ => {
-                    let record = plugins.get(id).cloned();
-                    self.recompile(record.iter());
-                }
+                _ => self.rebuild([("plugins", *id)]),
             }
         }
         !outdated.is_empty()
