@@ -221,8 +221,7 @@ pub fn registry(flavor: Flavor, settings: Option<&Settings>) -> Result<Registry>
         let installed = installed(settings, &bundled, &own_files, &lua)?;
         plugins = offered(&settings.plugins, plugins, installed.plugins);
     }
-    let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
-    Ok(Registry::of_flavor(flavor, schemas)?.with_descriptors(&bundled))
+    Ok(Registry::of_flavor(flavor, troop_plugins::schemas(&plugins))?.with_descriptors(&bundled))
 }
 
 /// Those of a node with these settings, for commands that load plugins without being one.

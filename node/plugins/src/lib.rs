@@ -9,6 +9,7 @@ mod descriptor_tests;
 mod malformed_requests;
 #[cfg(test)]
 mod typed_configurations;
+mod validation;
 
 use std::sync::Arc;
 use troop_plugin_api::{NoScripts, Plugin, Scripts};
@@ -20,10 +21,20 @@ use troop_plugins_serverless as serverless;
 use troop_plugins_shared as shared;
 use troop_plugins_traffic as traffic;
 use troop_plugins_transform as transform;
+use troop_schema::PluginSchema;
 
 pub use ai::{Ledger, LedgerFile, LedgerSync, ai_mcp_proxy::AiMcpProxy};
 pub use auth::TokenIssuer;
 pub use shared::limits::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
+
+/// The schemas with which writes are validated. Those of bundled plugins also refuse a configuration that the plugin
+/// cannot be configured with.
+pub fn schemas(plugins: &[Arc<dyn Plugin>]) -> Vec<PluginSchema> {
+    let schemas = plugins
+        .iter()
+        .map(|plugin| validation::schema(&**plugin, bundled));
+    schemas.collect()
+}
 
 /// All plugins, on a node without a cluster and without Lua.
 pub fn bundled() -> Vec<Arc<dyn Plugin>> {

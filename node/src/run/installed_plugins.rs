@@ -50,7 +50,7 @@ impl InstalledPlugins {
         let saving = budget_sync::keep_saved(Arc::clone(&ledger), file, process.shutdown.clone());
         process.tasks.spawn("budget file", saving);
         let allowed = plugins::allowed(settings, &counters, &ledger, &lua)?;
-        let schemas = allowed.plugins.iter().map(|plugin| plugin.schema()).collect();
+        let schemas = troop_plugins::schemas(&allowed.plugins);
         let registry = Registry::of_flavor(settings.router_flavor, schemas)
             .context("the plugins' schemas contradict each other")?
             .with_descriptors(&allowed.bundled);

@@ -231,12 +231,19 @@ impl Registry {
         let record = &*websocket::as_http(entity.name(), record);
         entity.subschema_error(record)?;
         let validated = Validator::new(self, updating).shape(entity.layers(record), record);
-        Ok(
-            validated.map_err(|errors| match Owner::of(entity.name(), &[record]) {
-                Some(owner) => owner.explained(&errors),
-                None => errors,
-            })?,
-        )
+        validated.map_err(|errors| match Owner::of(entity.name(), &[record]) {
+            Some(owner) => owner.explained(&errors),
+            None => errors,
+        })?;
+        let name = value_at(record, "name")
+            .as_str()
+            .filter(|_| entity.name() == "plugins");
+        if let Some(check) = name.and_then(|name| self.plugin(name)?.last_check.as_ref()) {
+            let mut stored = record.clone();
+            store(entity, &mut stored);
+            check.call(&Value::Object(stored))?;
+        }
+        Ok(())
     }
 
     /// Validates sent fields without a stored record.

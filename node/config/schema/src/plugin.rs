@@ -10,7 +10,8 @@ use crate::{
     document,
     entity::Entity,
     field::{Field, Shape, Shorthand},
-    field_errors::FieldError,
+    field_errors::{FieldError, FieldErrors},
+    function::Function,
     layers::Layers,
     record::Record,
     rule::{Custom, Rule},
@@ -42,6 +43,7 @@ pub struct PluginSchema {
     entities: Vec<Entity>,
     is_scripted: bool,
     descriptor: Option<Descriptor>,
+    pub(crate) last_check: Option<Function<Value, Result<(), FieldErrors>>>,
 }
 
 impl Descriptors {
@@ -75,6 +77,7 @@ impl PluginSchema {
             entities: Vec::new(),
             is_scripted: false,
             descriptor: None,
+            last_check: None,
         }
     }
 
@@ -143,6 +146,15 @@ impl PluginSchema {
     /// A check over several fields, named from the root: `config.minute`.
     pub fn check(mut self, check: Check) -> Self {
         self.checks.push(check);
+        self
+    }
+
+    /// A check of the whole instance in its stored form. It runs only if all other checks have passed.
+    pub fn last_check(
+        mut self,
+        check: impl Fn(&Value) -> Result<(), FieldErrors> + Send + Sync + 'static,
+    ) -> Self {
+        self.last_check = Some(Function::new(check));
         self
     }
 

@@ -77,7 +77,8 @@ impl Plugin for AiMcpProxy {
                 passthrough::Passthrough::new(&options, !self.is_legacy).map_err(of_tools)?,
             ));
         }
-        if options.mode == Mode::ConversionOnly && setup.scope.route.is_none() {
+        let is_without_route = setup.scope.route.is_none() && !setup.background_tasks.is_for_validation();
+        if options.mode == Mode::ConversionOnly && is_without_route {
             tracing::warn!(plugin = NAME, id = %setup.id, "an instance without a route offers no tools");
         }
         let tools = tool::compile_all(&options).map_err(of_tools)?;

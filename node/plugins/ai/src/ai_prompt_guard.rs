@@ -17,7 +17,9 @@ use std::{
     time::{Duration, Instant},
 };
 use texts::TextSearch;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Setup,
+};
 use troop_plugins_shared::{
     body,
     config::{flag, wrong},
@@ -99,9 +101,10 @@ impl Plugin for AiPromptGuard {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(GuardHandler(Arc::new(Guard::configure(
-            setup.read(self)?,
-        )?))))
+        Ok(match Guard::configure(setup.read(self)?) {
+            Ok(guard) => Arc::new(GuardHandler(Arc::new(guard))),
+            Err(error) => Arc::new(InvalidPattern(error)),
+        })
     }
 }
 
@@ -117,6 +120,9 @@ struct Options {
 
 /// Shares the guard with the threads that check large bodies.
 struct GuardHandler(Arc<Guard>);
+
+/// Kong: a pattern that is not a regular expression is stored, and requests get a 500. The lint warns of it.
+struct InvalidPattern(Misconfigured);
 
 struct Guard {
     allowed: Vec<Pattern>,
@@ -217,6 +223,16 @@ impl Handler for GuardHandler {
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         AccessResult::later(async move { finish(self.check(exchange).await) })
+    }
+}
+
+impl Handler for InvalidPattern {
+    fn phases(&self) -> Phases {
+        Phases::ACCESS
+    }
+
+    fn access<'a>(&'a self, _: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::Done(Err(PluginError::new(self.0.to_string())))
     }
 }
 

@@ -54,7 +54,7 @@ impl ModelCaller {
         let google = match auth.gcp_use_service_account {
             true => {
                 let own = env::var("GCP_SERVICE_ACCOUNT").ok();
-                let own = own.filter(|file| !file.is_empty());
+                let own = own.filter(|file| !file.is_empty() && !tasks.is_for_validation());
                 let key_file = auth.gcp_service_account_json.as_deref().or(own.as_deref());
                 let account = GoogleAccount::new(key_file, tasks);
                 Some(account.map_err(|reason| wrong("auth", reason))?)

@@ -1,7 +1,7 @@
 //! What is accepted can be served: every entity that passes validation compiles.
 //!
-//! The exception is the `config` of a plugin with a value that Kong's schema accepts and that cannot work, such as a
-//! header name with a space. It is refused by the name of its field, and never for a null that has a default.
+//! What a node lacks is not part of the configuration: the files that an instance names, and the region of AWS, which may
+//! come from the environment. A null is never refused where the default of its field would be accepted.
 
 use crate::{
     node::Cluster,
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_gateway::Plugins;
 use troop_plugin_api::{BackgroundTasks, LookupError, Misconfigured, Plugin, Scope, Setup};
-use troop_schema::{Flavor, Record, Registry, WriteContext};
+use troop_schema::{Flavor, Meaning, Record, Registry, ValidationError, WriteContext};
 use troop_test_kit::raw_client::get;
 use uuid::Uuid;
 
@@ -196,11 +196,16 @@ impl BackgroundTasks for NoTasks {
 
 /// The configuration as it is stored; `None` if it is refused.
 fn validated(registry: &Registry, name: &str, config: &Value) -> Option<Value> {
-    let (plugins, mut random) = (registry.entity("plugins")?, || [7; 16]);
+    checked(registry, json!({"name": name, "config": config}))
+        .ok()?
+        .remove("config")
+}
+
+fn checked(registry: &Registry, body: Value) -> Result<Record, ValidationError> {
+    let (plugins, mut random) = (registry.entity("plugins").expect("an entity"), || [7; 16]);
     let mut context = WriteContext::new(1_700_000_000_000, &mut random);
-    let body = json!({"name": name, "config": config}).as_object().cloned()?;
-    let record = registry.new_record(plugins, body, &mut context).ok()?;
-    registry.validated(plugins, record, false).ok()?.remove("config")
+    let body = body.as_object().cloned().expect("an object");
+    registry.validated(plugins, registry.new_record(plugins, body, &mut context)?, false)
 }
 
 fn problem(plugin: &dyn Plugin, config: &Value) -> Option<Misconfigured> {
@@ -216,11 +221,13 @@ fn problem(plugin: &dyn Plugin, config: &Value) -> Option<Misconfigured> {
 
 /// It never yields, so no task of a plugin runs.
 #[tokio::test]
-async fn every_accepted_configuration_of_a_bundled_plugin_compiles_or_has_a_wrong_value_that_is_named() {
+async fn every_accepted_configuration_of_a_bundled_plugin_compiles() {
     let plugins = troop_plugins::bundled();
-    let registry = Registry::new(plugins.iter().map(|plugin| plugin.schema()).collect()).expect("a registry");
+    let registry = Registry::new(troop_plugins::schemas(&plugins)).expect("a registry");
+    let only_fields =
+        Registry::new(plugins.iter().map(|plugin| plugin.schema()).collect()).expect("a registry");
     let needed: Value = serde_json::from_str(NEEDED).expect("JSON");
-    let (mut failures, mut accepted) = (BTreeMap::new(), 0);
+    let (mut failures, mut accepted, mut refused) = (BTreeMap::new(), 0, 0);
     for (number, mut round) in rounds(2).enumerate() {
         for plugin in &plugins {
             let (name, table) = (plugin.name(), registry.entity("plugins").expect("an entity"));
@@ -233,20 +240,31 @@ async fn every_accepted_configuration_of_a_bundled_plugin_compiles_or_has_a_wron
                 .expect("a field");
             let mut config = validated(&registry, name, needed.get(name).unwrap_or(&json!({}))).expect(name);
             let mut write = |old: &Value, body: &Value| {
-                let stored = validated(&registry, name, body)?;
-                accepted += 1;
-                let Some(problem) = problem(&**plugin, &stored) else {
-                    return Some(stored);
+                let stored = validated(&only_fields, name, body)?;
+                let is_accepted = validated(&registry, name, body).is_some();
+                let wrong = match (is_accepted, problem(&**plugin, &stored)) {
+                    (true, None) => {
+                        accepted += 1;
+                        return Some(stored);
+                    }
+                    (true, Some(problem)) => {
+                        let mut files = registry.descriptors().get(name).values(Meaning::File, &stored);
+                        let is_of_node = files.next().is_some() || problem.field == "aws_region";
+                        (!is_of_node).then(|| format!("is accepted with {problem}"))
+                    }
+                    (false, None) => Some("is refused although it compiles".to_owned()),
+                    (false, Some(problem)) => {
+                        refused += 1;
+                        let field = problem.field.split('.').next().unwrap_or_default();
+                        let is_named = schema.to_string().contains(&format!("{{\"{field}\":"));
+                        let is_for_null = self::problem(&**plugin, &with_defaults(schema, &stored)).is_none();
+                        (!is_named || is_for_null).then(|| format!("is refused with {problem}"))
+                    }
                 };
-                let field = problem.field.split('.').next().unwrap_or_default();
-                let is_named = schema.to_string().contains(&format!("{{\"{field}\":"));
-                let is_for_null = self::problem(&**plugin, &with_defaults(schema, &stored)).is_none();
-                if !is_named || is_for_null {
-                    let mut changes = stored.as_object().cloned().unwrap_or_default();
-                    changes.retain(|field, value| old[field] != *value);
-                    let example = format!("{}: {}", round.replay, json!(changes));
-                    failures.entry(format!("{name} {problem}")).or_insert(example);
-                }
+                let mut changes = stored.as_object().cloned().unwrap_or_default();
+                changes.retain(|field, value| old[field] != *value);
+                let example = format!("{}: {}", round.replay, json!(changes));
+                failures.entry(format!("{name} {}", wrong?)).or_insert(example);
                 None
             };
             for (_, body) in blanked(schema, &config).iter().filter(|_| number == 0) {
@@ -259,5 +277,37 @@ async fn every_accepted_configuration_of_a_bundled_plugin_compiles_or_has_a_wron
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
-    assert!(accepted > 2_000, "{accepted}");
+    assert!(
+        accepted > 2_000 && refused > 30,
+        "{accepted} accepted, {refused} refused"
+    );
+}
+
+/// There is no runtime, as in a command that checks a file.
+#[test]
+fn a_value_that_a_plugin_cannot_use_is_an_error_of_its_field() {
+    let registry = Registry::new(troop_plugins::schemas(&troop_plugins::bundled())).expect("a registry");
+    let wrong = json!({"header_name": "a b"});
+    let refusal = checked(&registry, json!({"name": "correlation-id", "config": wrong}));
+    let errors = refusal.expect_err("a refusal").errors().to_json();
+    assert_eq!(errors, json!({"config": {"header_name": "not a header name"}}));
+    let needed: Value = serde_json::from_str(NEEDED).expect("JSON");
+    let minimal = registry.plugins().map(
+        |plugin| json!({"name": plugin.name(), "config": needed.get(plugin.name()).unwrap_or(&json!({}))}),
+    );
+    for body in minimal.chain([
+        json!({"name": "correlation-id", "config": wrong, "enabled": false}),
+        json!({"name": "oidc", "config": merged(&needed["oidc"], "session_secret", "{vault://env/none}")}),
+        json!({"name": "grpc-web", "config": {"proto": "missing.proto"}}),
+        json!({"name": "aws-lambda", "config": {"function_name": "f"}}),
+        json!({"name": "ai-prompt-guard", "config": {"deny_patterns": ["[]"]}}),
+    ]) {
+        assert_eq!(checked(&registry, body.clone()).err(), None, "{body}");
+    }
+}
+
+fn merged(config: &Value, field: &str, value: &str) -> Value {
+    let mut config = config.clone();
+    config[field] = value.into();
+    config
 }

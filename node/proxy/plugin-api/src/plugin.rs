@@ -202,6 +202,12 @@ pub trait BackgroundTasks: Send + Sync {
         u64::MAX
     }
 
+    /// Whether the handler is made only to validate a write, and is dropped with its tasks. The result of
+    /// [`Plugin::configure`] must then not depend on the environment of this node, and nothing is to be logged.
+    fn is_for_validation(&self) -> bool {
+        false
+    }
+
     /// Writes records and sends messages to all nodes.
     fn records(&self) -> Arc<dyn Records> {
         Arc::new(NoRecords)

@@ -36,7 +36,7 @@ pub(super) fn read(
     let mut clients = clients::read(config, client_keys)?;
     let methods = methods(config, !clients.is_empty());
     let subject = config.subject()?;
-    if methods.bearer && config.audience_required.is_empty() {
+    if methods.bearer && config.audience_required.is_empty() && !tasks.is_for_validation() {
         tracing::warn!(
             issuer,
             "openid-connect accepts tokens for any service; set audience_required"

@@ -47,6 +47,9 @@ struct Options {
     empty_arrays_mode: String,
 }
 
+/// Requests to a `host` are signed for this region, unless another is configured.
+const DEFAULT_REGION: &str = "us-east-1";
+
 /// Where the function is, and who calls it.
 #[derive(Deserialize)]
 struct Access {
@@ -75,9 +78,11 @@ impl Function {
         let host = match (&access.host, &region) {
             (Some(host), _) => host.clone(),
             (None, Some(region)) => aws_host("lambda", region),
+            // The nodes that serve the instance may have a region in their environment.
+            (None, None) if setup.background_tasks.is_for_validation() => aws_host("lambda", DEFAULT_REGION),
             (None, None) => return Err(wrong("aws_region", "no region or host specified")),
         };
-        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+        let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
         let role = access.aws_assume_role_arn.clone().map(|arn| Role {
             arn,
             session_name: access.aws_role_session_name.clone(),

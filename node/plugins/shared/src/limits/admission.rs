@@ -1,7 +1,10 @@
 //! The policies: where requests are counted, and whether they are admitted while the counters are unavailable.
 
 use super::{
-    cluster_counters::ClusterCounters, counters::Counters, redis_counts::RedisCounts, redis_totals::ReadTimes,
+    cluster_counters::ClusterCounters,
+    counters::{Counters, ROW},
+    redis_counts::RedisCounts,
+    redis_totals::ReadTimes,
 };
 use crate::{
     config::read_part,
@@ -34,8 +37,10 @@ impl CounterSets {
         }
     }
 
-    pub fn counters(&self, policy: Policy) -> Arc<Counters> {
+    pub fn counters(&self, setup: &Setup<'_>, policy: Policy) -> Arc<Counters> {
         match policy {
+            // A whole table has 12 MiB.
+            _ if setup.background_tasks.is_for_validation() => Arc::new(Counters::shared(ROW, 0)),
             Policy::Cluster => self.cluster_counters.counters(),
             Policy::Local => Arc::clone(self.own.get_or_init(Arc::default)),
             Policy::Redis => Arc::clone(self.redis.get_or_init(Arc::default)),
@@ -49,7 +54,7 @@ impl CounterSets {
         prefix: String,
         sync_rate: Option<f64>,
     ) -> Result<RedisCounts, Misconfigured> {
-        let counters = self.counters(Policy::Redis);
+        let counters = self.counters(setup, Policy::Redis);
         RedisCounts::configure(
             setup,
             &self.redis_clients,
@@ -99,7 +104,7 @@ impl Admission {
     ) -> Result<Self, Misconfigured> {
         let options: Options = read_part(setup.config)?;
         let policy = options.policy.unwrap_or(Policy::Local);
-        let counters = counter_sets.counters(policy);
+        let counters = counter_sets.counters(setup, policy);
         let [route, service] = [setup.scope.route, setup.scope.service].map(Option::unwrap_or_default);
         let redis = (policy == Policy::Redis)
             .then(|| {

@@ -57,7 +57,7 @@ impl WindowCounters {
         };
         let namespace = options.namespace.unwrap_or_else(of_scope);
         let prefix = format!("{plugin}:{namespace}:");
-        let counters = counter_sets.counters(policy);
+        let counters = counter_sets.counters(setup, policy);
         let name = counters.begin_name(|name| {
             name.write(prefix.as_bytes());
             name.write(&[0xff]);
