@@ -7,8 +7,8 @@ use std::sync::Arc;
 use troop_schema::{Descriptor, Effect, values_at};
 use uuid::Uuid;
 
-/// Hosts times paths. A route with more is not found by its paths.
-const PREFIXES_MAX: usize = 1_024;
+/// The most pairs of a host and a path that are indexed for one route. A route with more has no `prefixes`.
+pub const PREFIXES_MAX: usize = 1_024;
 
 pub struct Route {
     pub service: Option<Uuid>,

@@ -12,7 +12,7 @@ mod references;
 mod snapshot;
 
 pub use affected::Affected;
-pub use entities::{Backend, Listener, Plugin, Route, Service, Target};
+pub use entities::{Backend, Listener, PREFIXES_MAX, Plugin, Route, Service, Target};
 pub use model::{ENTITIES, Model};
 pub use precedence::{Protocols, Scope, Traffic};
 pub use references::{Reference, Subject};

@@ -1,15 +1,21 @@
-//! Estimates the memory of a compiled record without compiling it. What counts is where a short record becomes large:
-//! regexes, and hosts times paths. The figures for plain records are low, so that what fits is not refused.
+//! Estimates the memory of a record in the compiled configuration and in the model, without compiling it. What counts is
+//! where a short record becomes large: regexes, and hosts times paths. The figures for plain records are low, so that
+//! what fits is not refused.
 
 use crate::records::CONFIG_ENTITIES;
 use serde::Deserialize;
 use serde_json::Value;
 use troop_expression::{Expression, Flavor, RouteRegex, regex_bytes};
+use troop_model::PREFIXES_MAX;
 use troop_schema::{Descriptors, Meaning};
 use troop_store::ConfigBudget;
 
 /// One path under one host in the router: 200 hosts with 200 paths take 8 MiB.
 const INDEX_ENTRY_BYTES: u64 = 200;
+/// The model takes 750 to 970 bytes for a service, a route or a plugin, and 490 for a target, besides their records.
+const MODEL_BYTES: u64 = 1_024;
+/// One path under one host in the model, which lists at most [`PREFIXES_MAX`] of them for a route.
+const MODEL_PREFIX_BYTES: u64 = 150;
 
 /// Of a route or a plugin.
 #[derive(Default, Deserialize)]
@@ -37,10 +43,12 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
     // In whole KiB, so that a usual edit is no growth.
     let text = record.len() as u64 / 1_024 * 1_024;
     text + match entity {
-        "routes" => 2_048 + route_bytes(&fields(), flavor),
-        "plugins" => 512 + plugin_bytes(&fields(), plugins),
-        "snis" | "targets" => 256,
-        _ => 1_024,
+        "routes" => MODEL_BYTES + text + 2_048 + route_bytes(&fields(), flavor),
+        "plugins" => MODEL_BYTES + text + 512 + plugin_bytes(&fields(), plugins),
+        "services" | "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
+        "snis" | "targets" => MODEL_BYTES / 2 + 256,
+        // The model keeps no record of the other entities.
+        _ => MODEL_BYTES / 2 + 1_024,
     }
 }
 
@@ -74,6 +82,7 @@ fn route_bytes(route: &Fields, flavor: Flavor) -> u64 {
         .map(|list| items(list).len().max(1) as u64)
         .fold(1, u64::saturating_mul);
     bytes += entries.min(u64::from(u32::MAX)) * INDEX_ENTRY_BYTES;
+    bytes += entries.min(PREFIXES_MAX as u64) * MODEL_PREFIX_BYTES;
     bytes + route.expression.as_str().map_or(0, Expression::estimated_bytes)
 }
 
@@ -104,6 +113,23 @@ fn items(value: &Value) -> &[Value] {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_record_that_the_model_keeps_counts_twice() {
+        let record = json!({"tags": ["a".repeat(100_000)]}).to_string();
+        let bytes = |entity| {
+            record_bytes(
+                entity,
+                record.as_bytes(),
+                Flavor::default(),
+                &Descriptors::default(),
+            )
+        };
+        assert_eq!(
+            ["plugins", "certificates"].map(|entity| bytes(entity) / 100_000),
+            [2, 1]
+        );
+    }
 
     #[test]
     fn a_regex_counts_wherever_it_is_compiled() {
