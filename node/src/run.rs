@@ -222,7 +222,7 @@ async fn run_parts(
         proxy: &proxy,
         backups: duties::start_backups(process, &member, backup_target),
         log_level: duties::follow_log_level(process, log_level_handle, &proxy.gateway),
-        kubernetes: duties::start_kubernetes(process, &member, plugins, proxy.served.clone())?,
+        kubernetes: duties::start_kubernetes(process, &member, plugins, &proxy)?,
         listeners,
     };
     let reloader = Reloader {

@@ -17,6 +17,7 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 use troop_catalog::CurrentCatalog;
 use troop_cluster::{cluster::Cluster, members::WaitScope, writer::WRITE_DEADLINE};
+use troop_gateway::GatewayStatus;
 use troop_health::KubernetesState;
 use troop_kubernetes::{
     api::Api,
@@ -50,7 +51,7 @@ impl Kubernetes {
         settings: &Settings,
         (cluster, store): (&Arc<Cluster>, &Arc<dyn Store>),
         catalog: &CurrentCatalog,
-        served: watch::Receiver<Revision>,
+        (gateway, served): (GatewayStatus, watch::Receiver<Revision>),
         (tasks, shutdown): (&TaskSet, &Shutdown),
     ) -> Result<Option<Arc<Self>>> {
         let spawn =
@@ -84,7 +85,7 @@ impl Kubernetes {
             api: api.clone(),
             store: Arc::clone(store),
             catalog: catalog.clone(),
-            host: Arc::new(ClusterHost(Arc::clone(cluster))),
+            host: Arc::new(ClusterHost(Arc::clone(cluster), gateway)),
             read_timeout: WRITE_DEADLINE,
         });
         spawn("Kubernetes controller", Box::pin(Arc::clone(&controller).run()));
@@ -175,12 +176,16 @@ impl Kubernetes {
     }
 }
 
-struct ClusterHost(Arc<Cluster>);
+struct ClusterHost(Arc<Cluster>, GatewayStatus);
 
 impl Host for ClusterHost {
     fn term_as_leader(&self) -> Option<u64> {
         let raft = self.0.raft_status();
         (raft.leader == Some(self.0.node_id()) && raft.stopped.is_none()).then_some(raft.term)
+    }
+
+    fn model(&self) -> Option<troop_model::Model> {
+        Some(self.1.snapshot()?.model)
     }
 
     fn members_without_setting(&self) -> BoxFuture<'_, Vec<String>> {

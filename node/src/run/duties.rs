@@ -1,6 +1,6 @@
 //! Work in the background that begins once the node serves.
 
-use super::{installed_plugins::InstalledPlugins, member::Member, process::Process};
+use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, proxy::Proxy};
 use crate::{
     admin::admin_node::effective,
     cluster::{backups::BackupNode, expiry, kubernetes::Kubernetes},
@@ -9,11 +9,9 @@ use crate::{
 };
 use anyhow::Result;
 use std::sync::Arc;
-use tokio::sync::watch;
 use troop_backup::{Backups, Target};
 use troop_cluster::{flavor_check, retention};
 use troop_gateway::Gateway;
-use troop_store::Revision;
 use troop_telemetry::LogLevelHandle;
 
 pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledPlugins) {
@@ -49,9 +47,10 @@ pub fn start_kubernetes(
     process: &Process<'_>,
     member: &Member,
     plugins: &InstalledPlugins,
-    served: watch::Receiver<Revision>,
+    proxy: &Proxy,
 ) -> Result<Option<Arc<Kubernetes>>> {
     let (node, catalog) = ((&member.cluster, &member.records), plugins.all.catalog());
+    let served = (proxy.gateway.status(), proxy.served.clone());
     Kubernetes::start(process.settings, node, catalog, served, process.background())
 }
 

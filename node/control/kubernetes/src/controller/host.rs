@@ -4,6 +4,7 @@ use crate::{api::Api, model::Options};
 use futures_util::future::BoxFuture;
 use std::{sync::Arc, time::Duration};
 use troop_catalog::CurrentCatalog;
+use troop_model::Model;
 use troop_store::{Revision, Store};
 use uuid::Uuid;
 
@@ -20,6 +21,9 @@ pub struct Parts {
 pub trait Host: Send + Sync + 'static {
     /// The Raft term, while this node is the leader.
     fn term_as_leader(&self) -> Option<u64>;
+
+    /// The model of the configuration that this node serves; `None` until the node has loaded one.
+    fn model(&self) -> Option<Model>;
 
     /// The names of the members that have the controller turned off.
     fn members_without_setting(&self) -> BoxFuture<'_, Vec<String>>;

@@ -9,25 +9,22 @@ use crate::{
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::Instant};
 use troop_lint::{FullPass, Subject, Warning};
-use troop_model::Snapshot;
 use troop_schema::Code;
 use troop_stdx::clock::now_ms;
-use troop_store::{ViewError, read};
 
 /// Between two passes. One costs nothing unless the configuration has changed.
 const PAUSE: Duration = Duration::from_secs(5);
 /// One route can hide thousands, and each problem is a request to the API server.
 const PROBLEMS_MAX: usize = 100;
 
-/// A pass of the lint, with the model that it has read and the warnings that it has found.
-type FinishedPass = (Snapshot, FullPass, Vec<Warning>);
+/// A pass of the lint, with the warnings that it has found.
+type FinishedPass = (FullPass, Vec<Warning>);
 
 #[derive(Default)]
 pub struct Linting {
-    /// The running pass has these two.
-    snapshot: Option<Snapshot>,
+    /// The task that runs a pass takes this, and returns it when it ends.
     pass: FullPass,
-    running: JoinSet<Result<FinishedPass, ViewError>>,
+    running: JoinSet<FinishedPass>,
     finished: Option<Instant>,
     pub lasting: BTreeSet<Problem>,
 }
@@ -36,29 +33,23 @@ impl Linting {
     /// Returns the problems that are new.
     pub fn advance(&mut self, parts: &Parts, wanted: &Wanted) -> Vec<Problem> {
         let is_due = self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE);
-        let is_current = |known: &Snapshot| {
-            known.generation == parts.store.generation()
-                && known.revision == read(&*parts.store, |view| view.revision())
-        };
-        if is_due && !self.snapshot.as_ref().is_some_and(is_current) {
+        if is_due && let Some(model) = parts.host.model() {
             let (store, catalog) = (Arc::clone(&parts.store), parts.catalog.load());
-            let (known, mut pass) = (self.snapshot.take(), std::mem::take(&mut self.pass));
+            let mut pass = std::mem::take(&mut self.pass);
             self.running.spawn_blocking(move || {
-                let (generation, descriptors) = (store.generation(), catalog.registry().descriptors());
-                let snapshot = read(&*store, |view| Snapshot::of(view, generation, known, descriptors))?;
-                let found = pass.run(&snapshot.model, &*store, &catalog, now_ms());
-                Ok((snapshot, pass, found))
+                let found = pass.run(&model, &*store, &catalog, now_ms());
+                (pass, found)
             });
         }
         let Some(ended) = self.running.try_join_next() else {
             return Vec::new();
         };
         self.finished = Some(Instant::now());
-        let Ok(Ok((snapshot, pass, warnings))) = ended else {
+        let Ok((pass, warnings)) = ended else {
             tracing::warn!("cannot check the configuration for warnings");
             return Vec::new();
         };
-        (self.snapshot, self.pass) = (Some(snapshot), pass);
+        self.pass = pass;
         let problems = warnings.iter().filter_map(|warning| problem(warning, wanted));
         let known = std::mem::replace(&mut self.lasting, problems.take(PROBLEMS_MAX).collect());
         self.lasting.difference(&known).cloned().collect()
