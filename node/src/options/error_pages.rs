@@ -3,18 +3,13 @@
 
 use anyhow::{Context, Result};
 use std::{fs::File, path::Path};
-use troop_gateway::{self as gateway, ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate};
-use troop_settings::{self as settings, Settings};
+use troop_gateway::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate};
+use troop_settings::Settings;
 
 /// Kong's pages, replaced by those that the settings name.
 pub fn read(settings: &Settings) -> Result<ErrorPages> {
     let mut pages = ErrorPages {
-        default_type: match settings.error_default_type {
-            settings::ErrorType::Plain => gateway::ErrorType::Plain,
-            settings::ErrorType::Json => gateway::ErrorType::Json,
-            settings::ErrorType::Xml => gateway::ErrorType::Xml,
-            settings::ErrorType::Html => gateway::ErrorType::Html,
-        },
+        default_type: settings.error_default_type,
         ..ErrorPages::default()
     };
     for (name, path, page) in [

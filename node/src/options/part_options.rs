@@ -32,7 +32,6 @@ pub fn gateway_options(
         settings::StreamListen::Udp(address) => Some(*address),
         settings::StreamListen::Tcp(_) => None,
     });
-    let headers = &settings.headers;
     let mut options = gateway::GatewayOptions {
         listeners: listeners.chain(streams).collect(),
         datagrams: datagrams.collect(),
@@ -44,16 +43,8 @@ pub fn gateway_options(
         },
         workers: workers(settings.workers),
         node,
-        headers: gateway::HeaderTokens {
-            server: headers.server,
-            via: headers.via,
-            proxy_latency: headers.proxy_latency,
-            upstream_latency: headers.upstream_latency,
-            response_latency: headers.response_latency,
-            upstream_status: headers.upstream_status,
-            request_id: headers.request_id,
-            upstream_request_id: settings.headers_upstream.request_id,
-        },
+        headers: settings.headers,
+        sends_request_id: settings.headers_upstream.request_id,
         allows_debug_header: settings.allow_debug_header,
         samples_requests: settings.request_sample,
         charset: charset(&settings.response_charset),
@@ -69,7 +60,7 @@ pub fn gateway_options(
         },
         dns: gateway::DnsOptions {
             name_servers: settings.dns_resolver.addresses.clone(),
-            order: settings.dns_order.records.iter().map(dns_record).collect(),
+            order: settings.dns_order.records.clone(),
             valid_ttl: settings.dns_valid_ttl,
             not_found_ttl: settings.dns_not_found_ttl,
         },
@@ -95,10 +86,7 @@ pub fn set_reloaded(options: &mut gateway::GatewayOptions, settings: &Settings) 
     options.trusted_ips.clone_from(&settings.trusted_ips.ranges);
     options.trusts_unix = settings.trusted_ips.unix;
     options.real_ip = gateway::RealIp {
-        source: match &settings.real_ip_header {
-            settings::RealIpHeader::Field(name) => gateway::RealIpSource::Field(name.clone()),
-            settings::RealIpHeader::ProxyProtocol => gateway::RealIpSource::ProxyProtocol,
-        },
+        source: settings.real_ip_header.clone(),
         recursive: settings.real_ip_recursive,
     };
     options.access_log = access_log(&settings.proxy_access_log, settings);
@@ -126,42 +114,19 @@ fn charset(charset: &settings::Charset) -> gateway::Charset {
 }
 
 fn compression(settings: &Settings) -> Option<gateway::CompressionOptions> {
-    use {gateway::ProxiedCondition as To, settings::ProxiedCondition as From};
-    let codings = settings.compression.0.iter().map(|coding| match coding {
-        settings::Coding::Gzip => (gateway::Coding::Gzip, settings.compression_gzip_level.0),
-        settings::Coding::Brotli => (gateway::Coding::Brotli, settings.compression_brotli_level.0),
-        settings::Coding::Zstd => (gateway::Coding::Zstd, settings.compression_zstd_level.0),
+    let codings = settings.compression.0.iter().map(|&coding| match coding {
+        settings::Coding::Gzip => (coding, settings.compression_gzip_level.0),
+        settings::Coding::Brotli => (coding, settings.compression_brotli_level.0),
+        settings::Coding::Zstd => (coding, settings.compression_zstd_level.0),
     });
-    let proxied = settings
-        .compression_proxied
-        .0
-        .iter()
-        .map(|condition| match condition {
-            From::Any => To::Any,
-            From::Auth => To::Auth,
-            From::Expired => To::Expired,
-            From::NoCache => To::NoCache,
-            From::NoStore => To::NoStore,
-            From::Private => To::Private,
-            From::NoLastModified => To::NoLastModified,
-            From::NoEtag => To::NoEtag,
-        });
     (!settings.compression.0.is_empty()).then(|| gateway::CompressionOptions {
         codings: codings.collect(),
         types: settings.compression_types.0.clone(),
         statuses: settings.compression_statuses.0.clone(),
         length_min_bytes: settings.compression_min_length.limit().unwrap_or_default(),
-        proxied: proxied.collect(),
+        proxied: settings.compression_proxied.0.clone(),
         for_http_10: settings.compression_http_10,
     })
-}
-
-fn dns_record(record: &settings::DnsRecord) -> gateway::DnsRecord {
-    match record {
-        settings::DnsRecord::Srv => gateway::DnsRecord::Srv,
-        settings::DnsRecord::A => gateway::DnsRecord::A,
-        settings::DnsRecord::Aaaa => gateway::DnsRecord::Aaaa,
-    }
 }
 
 fn access_log(log: &settings::AccessLog, settings: &Settings) -> gateway::AccessLog {
@@ -258,11 +223,7 @@ fn tracing(settings: &Settings, spans: Arc<dyn Spans>) -> Option<gateway::Tracin
 /// `configuration` is what scripts see of the settings, without secrets.
 pub fn lua_options(settings: &Settings, configuration: Map<String, Value>, node: Node) -> troop_lua::Options {
     troop_lua::Options {
-        untrusted_lua: match settings.untrusted_lua {
-            settings::UntrustedLua::Off => troop_lua::UntrustedLua::Off,
-            settings::UntrustedLua::Sandbox => troop_lua::UntrustedLua::Sandbox,
-            settings::UntrustedLua::On => troop_lua::UntrustedLua::On,
-        },
+        untrusted_lua: settings.untrusted_lua,
         sandbox_requires: settings.untrusted_lua_sandbox_requires.clone(),
         sandbox_environment: settings.untrusted_lua_sandbox_environment.clone(),
         package_path: settings.lua_package_path.clone(),

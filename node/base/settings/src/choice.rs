@@ -58,7 +58,9 @@ pub enum LogFormat {
 /// What scripts that are part of the configuration may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UntrustedLua {
+    /// A request that would run a script fails.
     Off,
+    /// Scripts get harmless functions only.
     Sandbox,
     On,
 }

@@ -14,10 +14,21 @@ pub enum Coding {
 }
 
 /// In the order that `on` means.
+impl Coding {
+    /// The name in `Accept-Encoding` and in the setting.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Coding::Zstd => "zstd",
+            Coding::Brotli => "br",
+            Coding::Gzip => "gzip",
+        }
+    }
+}
+
 const CODINGS: [(&str, Coding); 3] = [
-    ("zstd", Coding::Zstd),
-    ("br", Coding::Brotli),
-    ("gzip", Coding::Gzip),
+    (Coding::Zstd.name(), Coding::Zstd),
+    (Coding::Brotli.name(), Coding::Brotli),
+    (Coding::Gzip.name(), Coding::Gzip),
 ];
 
 /// From 1 to 9. At their higher levels, brotli and zstd would hold up a worker for seconds.
@@ -36,6 +47,7 @@ pub struct Statuses(pub Vec<u16>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxiedConditions(pub Vec<ProxiedCondition>);
 
+/// The parameters of nginx's `gzip_proxied`. Most mean that the proxy will not store the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProxiedCondition {
     Any,

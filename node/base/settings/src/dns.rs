@@ -16,6 +16,7 @@ pub struct DnsOrder {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DnsRecord {
+    /// The hosts and ports of a service.
     Srv,
     A,
     Aaaa,

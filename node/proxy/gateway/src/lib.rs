@@ -82,9 +82,9 @@ pub use crate::{
     },
     http::{
         body_files::BodyFileOptions,
-        compression::{Coding, CompressionOptions, ProxiedCondition},
-        error_pages::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate, ErrorTemplateError, ErrorType},
-        real_ip::{RealIp, RealIpSource},
+        compression::CompressionOptions,
+        error_pages::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate, ErrorTemplateError},
+        real_ip::RealIp,
     },
     limits::Limits,
     lookup::pending::PendingRecords,
@@ -96,8 +96,8 @@ pub use crate::{
         traffic::collector::TrafficCollector,
     },
     options::{
-        AccessLog, Charset, DnsOptions, DnsRecord, GatewayOptions, HeaderTokens, KeepaliveOptions, KeyFiles,
-        ListenOptions, ListenerBounds, TlsOptions, Tracing, UpstreamVerification, VerificationDefaults,
+        Charset, DnsOptions, GatewayOptions, KeepaliveOptions, KeyFiles, ListenOptions, ListenerBounds,
+        TlsOptions, Tracing, UpstreamVerification, VerificationDefaults,
     },
     proxy::explain::ExplainError,
     tls::{
@@ -106,3 +106,4 @@ pub use crate::{
     },
     trial::TrialError,
 };
+pub use troop_settings::{AccessLog, Coding, DnsRecord, ErrorType, Headers, ProxiedCondition, RealIpHeader};

@@ -24,6 +24,7 @@ use std::{
 use troop_endpoints::EndpointTable;
 use troop_expression::Flavor;
 use troop_plugin_api::Node;
+use troop_settings::{AccessLog, DnsRecord, Headers};
 use troop_stdx::{ClientAddr, ListenAddr, PemSource};
 use troop_telemetry::{LineFormat, SessionFormat, trace::Spans};
 use troop_vault::Secrets;
@@ -43,7 +44,9 @@ pub struct GatewayOptions {
     /// Value of the `Server` and `Via` response headers.
     pub token: String,
     /// Headers that the gateway adds.
-    pub headers: HeaderTokens,
+    pub headers: Headers,
+    /// Whether requests to upstreams get `X-Kong-Request-Id`.
+    pub sends_request_id: bool,
     /// Whether a request with `Kong-Debug` gets its route and service in the response.
     pub allows_debug_header: bool,
     /// Whether a sample of recent requests is kept.
@@ -247,27 +250,6 @@ pub struct KeyFiles {
     pub key: PemSource,
 }
 
-/// Headers that the gateway adds to responses, and the request id it adds to requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeaderTokens {
-    /// `Server` on responses of the gateway itself.
-    pub server: bool,
-    /// `Via` on proxied responses.
-    pub via: bool,
-    /// `X-Kong-Proxy-Latency`
-    pub proxy_latency: bool,
-    /// `X-Kong-Upstream-Latency`
-    pub upstream_latency: bool,
-    /// `X-Kong-Response-Latency`
-    pub response_latency: bool,
-    /// `X-Kong-Upstream-Status`
-    pub upstream_status: bool,
-    /// `X-Kong-Request-Id` on responses.
-    pub request_id: bool,
-    /// `X-Kong-Request-Id` on requests to upstreams.
-    pub upstream_request_id: bool,
-}
-
 /// The character set that texts are labelled with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Charset {
@@ -297,23 +279,6 @@ pub struct DnsOptions {
     pub valid_ttl: Option<Duration>,
     /// How long the gateway remembers that a name does not exist.
     pub not_found_ttl: Duration,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DnsRecord {
-    /// The hosts and ports of a service.
-    Srv,
-    /// An IPv4 address.
-    A,
-    /// An IPv6 address.
-    Aaaa,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AccessLog {
-    Off,
-    /// Appends to this file, which may be `/dev/stdout`.
-    File(PathBuf),
 }
 
 impl GatewayOptions {
@@ -373,21 +338,6 @@ impl Default for TlsOptions {
     }
 }
 
-impl Default for HeaderTokens {
-    fn default() -> Self {
-        HeaderTokens {
-            server: true,
-            via: true,
-            proxy_latency: true,
-            upstream_latency: true,
-            response_latency: true,
-            upstream_status: false,
-            request_id: true,
-            upstream_request_id: true,
-        }
-    }
-}
-
 impl Default for KeepaliveOptions {
     fn default() -> Self {
         KeepaliveOptions {
@@ -422,7 +372,16 @@ impl Default for GatewayOptions {
                 hostname: String::new(),
             },
             token: "kong/3.9.1".to_owned(),
-            headers: HeaderTokens::default(),
+            headers: Headers {
+                server: true,
+                via: true,
+                proxy_latency: true,
+                upstream_latency: true,
+                response_latency: true,
+                request_id: true,
+                ..Headers::default()
+            },
+            sends_request_id: true,
             allows_debug_header: false,
             samples_requests: true,
             charset: Charset::Utf8,

@@ -18,20 +18,9 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_plugin_api::{HostNames, Node};
+pub use troop_settings::UntrustedLua;
 use troop_store::Revision;
 use uuid::Uuid;
-
-/// Whether scripts that are part of the configuration run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum UntrustedLua {
-    /// With all functions.
-    On,
-    /// With harmless functions only.
-    #[default]
-    Sandbox,
-    /// Not at all: a request that would run one fails.
-    Off,
-}
 
 /// The settings of the node that scripts depend on.
 #[derive(Clone, Debug)]
@@ -90,7 +79,7 @@ impl Default for Limits {
 impl Default for Options {
     fn default() -> Self {
         Options {
-            untrusted_lua: UntrustedLua::default(),
+            untrusted_lua: UntrustedLua::Sandbox,
             sandbox_requires: Vec::new(),
             sandbox_environment: Vec::new(),
             package_path: String::new(),

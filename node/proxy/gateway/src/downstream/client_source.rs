@@ -5,7 +5,6 @@
 use crate::{
     admission::connections::ConnectionSlot,
     downstream::proxy_protocol::{self, ProxyHeaderError},
-    http::real_ip::RealIpSource,
     proxy::{
         client::{ClientSource, DRAIN_GRACE},
         worker::Worker,
@@ -17,6 +16,7 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 use troop_runtime::Socket;
+use troop_settings::RealIpHeader;
 use troop_stdx::ClientAddr;
 
 /// `None` if the connection is to be closed without a response. `is_raw`: it is for TCP proxying.
@@ -99,7 +99,7 @@ fn counted_address(worker: &Worker, source: &ClientSource, is_raw: bool) -> Opti
     if !options.is_trusted(own) {
         return own.ip();
     }
-    if is_raw || options.real_ip.source == RealIpSource::ProxyProtocol {
+    if is_raw || options.real_ip.source == RealIpHeader::ProxyProtocol {
         source.forwarded_address
     } else {
         None

@@ -2,12 +2,13 @@
 
 use crate::http::{
     client_request::ClientRequest,
-    compression::{Coding, CompressionOptions, ProxiedCondition},
+    compression::CompressionOptions,
     conditions::{is_unmodified, range},
     real_ip::RealIp,
 };
 use http::StatusCode;
 use std::net::IpAddr;
+use troop_settings::{Coding, ProxiedCondition};
 
 pub(super) fn check(request: &ClientRequest) {
     let headers = &request.headers;

@@ -6,6 +6,7 @@
 use crate::http::{client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader};
 use http::{StatusCode, Version};
 use std::time::SystemTime;
+use troop_settings::{Coding, ProxiedCondition};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompressionOptions {
@@ -22,26 +23,6 @@ pub struct CompressionOptions {
     pub for_http_10: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Coding {
-    Gzip,
-    Brotli,
-    Zstd,
-}
-
-/// The parameters of nginx's `gzip_proxied`. Most mean that the proxy will not store the response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProxiedCondition {
-    Any,
-    Auth,
-    Expired,
-    NoCache,
-    NoStore,
-    Private,
-    NoLastModified,
-    NoEtag,
-}
-
 /// They describe the bytes that the service sent.
 const HEADERS_ABOUT_BYTES: [&str; 5] = [
     "content-range",
@@ -50,16 +31,6 @@ const HEADERS_ABOUT_BYTES: [&str; 5] = [
     "digest",
     "content-md5",
 ];
-
-impl Coding {
-    fn name(self) -> &'static str {
-        match self {
-            Coding::Gzip => "gzip",
-            Coding::Brotli => "br",
-            Coding::Zstd => "zstd",
-        }
-    }
-}
 
 impl CompressionOptions {
     /// The coding and its level. Adds `Vary` if another client could get another answer.

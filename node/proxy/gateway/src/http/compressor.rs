@@ -10,7 +10,6 @@ use self::{
     gzip::Gzip,
     step::{OUTPUT_MIN_BYTES, Then, make_room},
 };
-use crate::http::compression::Coding;
 use brotli::CompressorWriter;
 use bytes::Bytes;
 use std::{
@@ -20,6 +19,7 @@ use std::{
     rc::Rc,
     task::{Context, Poll},
 };
+use troop_settings::Coding;
 use troop_stdx::budget::{Charge, Need};
 use zstd::stream::raw::{CParameter, Encoder as ZstdEncoder, InBuffer, Operation, OutBuffer};
 

@@ -4,10 +4,11 @@
 //! Errors of the transport are plain text unless client or request suggest another type. Kong: the first is
 //! the Lua side, the second nginx's own error pages; clients tell them apart by the format, so both are kept.
 
-use crate::http::error_pages::{ErrorPages, ErrorType};
+use crate::http::error_pages::ErrorPages;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use std::borrow::Cow;
+use troop_settings::ErrorType;
 use troop_traffic::Cause;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

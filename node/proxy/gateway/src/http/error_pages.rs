@@ -6,6 +6,7 @@
 
 use std::{borrow::Cow, str::FromStr};
 use thiserror::Error;
+use troop_settings::ErrorType;
 
 /// A template is sent with every error, and no error page should cost more than the page that was requested.
 pub const ERROR_TEMPLATE_MAX_BYTES: usize = 64 * 1024;
@@ -160,18 +161,6 @@ fn escape_markup(text: &str) -> Cow<'_, str> {
         .replace('>', "&gt;")
         .replace('"', "&quot;")
         .into()
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ErrorType {
-    /// `text/plain`
-    Plain,
-    /// `application/json`
-    Json,
-    /// `application/xml`
-    Xml,
-    /// `text/html`
-    Html,
 }
 
 #[cfg(test)]

@@ -10,18 +10,11 @@ use crate::http::header_table::HeaderTable;
 use http::HeaderName;
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RealIpSource {
-    /// In this header of each request.
-    Field(HeaderName),
-    /// In the PROXY header of the connection.
-    ProxyProtocol,
-}
+use troop_settings::RealIpHeader;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RealIp {
-    pub source: RealIpSource,
+    pub source: RealIpHeader,
     /// Skip trusted addresses from the right.
     pub recursive: bool,
 }
@@ -30,7 +23,7 @@ pub struct RealIp {
 impl Default for RealIp {
     fn default() -> Self {
         RealIp {
-            source: RealIpSource::Field(HeaderName::from_static("x-real-ip")),
+            source: RealIpHeader::Field(HeaderName::from_static("x-real-ip")),
             recursive: false,
         }
     }
@@ -46,8 +39,8 @@ impl RealIp {
         trusted: &[IpNet],
     ) -> Option<IpAddr> {
         match &self.source {
-            RealIpSource::ProxyProtocol => proxy_protocol_address,
-            RealIpSource::Field(name) => self.address_in_header(headers, name, trusted),
+            RealIpHeader::ProxyProtocol => proxy_protocol_address,
+            RealIpHeader::Field(name) => self.address_in_header(headers, name, trusted),
         }
     }
 
@@ -90,7 +83,7 @@ mod tests {
         let name = HeaderName::from_static("x-forwarded-for");
         let headers: HeaderTable = lines.iter().map(|line| ("X-Forwarded-For", line)).collect();
         let real_ip = RealIp {
-            source: RealIpSource::Field(name),
+            source: RealIpHeader::Field(name),
             recursive,
         };
         let trusted = ["10.0.0.0/8".parse().expect("a range")];
@@ -122,7 +115,7 @@ mod tests {
     fn the_proxy_protocol_address_is_used_where_it_is_configured() {
         let proxy_protocol_address = "9.9.9.9".parse().ok();
         let real_ip = RealIp {
-            source: RealIpSource::ProxyProtocol,
+            source: RealIpHeader::ProxyProtocol,
             recursive: false,
         };
         assert_eq!(

@@ -192,7 +192,7 @@ pub(super) fn forwarded_headers<'a>(
             _ => &worker.via_11,
         },
         request_id: id.as_bytes(),
-        sends_request_id: worker.options.headers.upstream_request_id,
+        sends_request_id: worker.options.sends_request_id,
         // A connection can have requests of HTTP/1.0 and 1.1, which `Via` tells apart.
         connection_lines: (version != Version::HTTP_10).then_some(&client.cache.forwarded_lines),
         edits,

@@ -252,7 +252,7 @@ impl RequestCopy {
         let (config, service, worker) = (&**self.config, &self.service, &self.worker);
         let headers = HeaderOverlay::new(&head.headers, &head.edits);
         let (scan, own_pool) = (HeaderScan::scan(headers), ClientPool::default());
-        let forwarded = head.forwarded(worker.options.headers.upstream_request_id);
+        let forwarded = head.forwarded(worker.options.sends_request_id);
         let request = UpstreamRequest {
             method: &head.method,
             target: &self.target,

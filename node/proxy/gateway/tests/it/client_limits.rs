@@ -13,7 +13,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket, TcpStream},
 };
-use troop_gateway::{GatewayOptions, HeaderTokens, Limits, ListenOptions, RealIp, RealIpSource};
+use troop_gateway::{GatewayOptions, Headers, Limits, ListenOptions, RealIp, RealIpHeader};
 use troop_test_kit::response::Response as RawResponse;
 
 async fn gateway_with(limits: Limits) -> (TestGateway, Origin) {
@@ -176,11 +176,11 @@ async fn a_client_that_reads_too_slowly_is_disconnected() {
 async fn the_request_id_header_follows_the_settings() {
     for (to_client, to_upstream) in [(true, false), (false, true)] {
         let with_headers = GatewayOptions {
-            headers: HeaderTokens {
+            headers: Headers {
                 request_id: to_client,
-                upstream_request_id: to_upstream,
-                ..HeaderTokens::default()
+                ..options().headers
             },
+            sends_request_id: to_upstream,
             ..options()
         };
         let harness = TestGateway::build(with_headers, Vec::new()).await;
@@ -201,7 +201,7 @@ fn proxy_protocol_options(trusted: &str) -> GatewayOptions {
         }],
         trusted_ips: vec![trusted.parse().expect("a range")],
         real_ip: RealIp {
-            source: RealIpSource::ProxyProtocol,
+            source: RealIpHeader::ProxyProtocol,
             recursive: false,
         },
         ..options()
@@ -271,7 +271,7 @@ async fn the_client_address_header_is_configurable() {
             "10.0.0.0/8".parse().expect("a range"),
         ],
         real_ip: RealIp {
-            source: RealIpSource::Field(http::HeaderName::from_static("x-forwarded-for")),
+            source: RealIpHeader::Field(http::HeaderName::from_static("x-forwarded-for")),
             recursive: true,
         },
         ..options()

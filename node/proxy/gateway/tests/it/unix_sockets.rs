@@ -9,7 +9,7 @@ use serde_json::json;
 use std::{num::NonZeroUsize, os::unix::fs::PermissionsExt, path::Path};
 use tempfile::TempDir;
 use tokio::net::UnixStream;
-use troop_gateway::{GatewayOptions, ListenOptions, RealIp, RealIpSource};
+use troop_gateway::{GatewayOptions, ListenOptions, RealIp, RealIpHeader};
 use troop_stdx::ListenAddr;
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: a.test\r\nX-Real-IP: 9.9.9.9\r\nX-Forwarded-Port: 1\r\n\r\n";
@@ -97,7 +97,7 @@ async fn a_proxy_header_works_over_a_unix_socket() {
         }],
         trusts_unix: true,
         real_ip: RealIp {
-            source: RealIpSource::ProxyProtocol,
+            source: RealIpHeader::ProxyProtocol,
             recursive: false,
         },
         ..options()

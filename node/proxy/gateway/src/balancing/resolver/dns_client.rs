@@ -7,7 +7,7 @@ pub(super) mod servers;
 
 use crate::{
     balancing::{resolver::echo::Echo, shortage},
-    options::{DnsOptions, DnsRecord},
+    options::DnsOptions,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use hickory_resolver::{
@@ -28,6 +28,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::time;
+use troop_settings::DnsRecord;
 
 /// Hosts of one `SRV` name that are looked up: each costs a lookup of its own.
 const SERVICE_HOSTS_MAX: usize = 256;

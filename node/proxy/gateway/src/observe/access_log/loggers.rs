@@ -8,10 +8,11 @@ use crate::{
         access_log::{LineBuffer, Reopen, start_writer},
         metrics::WorkerMetrics,
     },
-    options::{AccessLog, GatewayOptions},
+    options::GatewayOptions,
 };
 use std::{cell::Cell, io, path::PathBuf, sync::Arc};
 use thiserror::Error;
+use troop_settings::AccessLog;
 use troop_telemetry::{AccessLine, LineFormat, LogWriter, SessionFormat, SessionLine};
 
 pub(crate) struct LogFiles {
