@@ -2,18 +2,18 @@
 
 use crate::{
     admin::node_queries::{HEALTH, TRAFFIC},
-    cluster::{backups::AdminBackups, encryption::AdminEncryption},
+    cluster::encryption::AdminEncryption,
     sharing::{cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports},
 };
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
 use troop_admin::{
-    Backups, ClusterControl, ClusterStatus, ControlError, Health, MemberRole, NewToken, NodeHealthView,
-    NodeTraffic, Served, Serving, TokenInfo, TokenRequest, WaitScope,
+    ClusterControl, ClusterStatus, ControlError, Health, MemberRole, NewToken, NodeHealthView, NodeTraffic,
+    Served, Serving, TokenInfo, TokenRequest, WaitScope,
 };
 use troop_api_types::{
     cluster::{MemberStatus, Verdict},
@@ -21,6 +21,7 @@ use troop_api_types::{
     tail::{TailFilter, TailReport},
     traffic::{TrafficQuery, TrafficReport},
 };
+use troop_backup::Backups;
 use troop_cluster::{
     cluster::Cluster,
     flavor_check,
@@ -35,42 +36,17 @@ use troop_store::{ProposeError, Revision};
 use uuid::Uuid;
 
 pub struct AdminCluster {
-    pub(crate) cluster: Arc<Cluster>,
-    served: watch::Receiver<Revision>,
-    shutdown: Shutdown,
-    rollout_reports: OnceLock<RolloutReports>,
-    backups: OnceLock<Arc<AdminBackups>>,
-    pub(crate) encryption: OnceLock<Arc<AdminEncryption>>,
+    pub cluster: Arc<Cluster>,
+    /// The revision that this node's data plane serves.
+    pub served: watch::Receiver<Revision>,
+    pub shutdown: Shutdown,
+    /// These three are `None` during the import from Kong, which comes before the proxy starts.
+    pub rollout_reports: Option<RolloutReports>,
+    pub backups: Option<Arc<Backups>>,
+    pub encryption: Option<Arc<AdminEncryption>>,
 }
 
 impl AdminCluster {
-    /// `served` is the revision that this node's data plane serves; `stop` uses `shutdown`.
-    pub fn new(cluster: Arc<Cluster>, served: watch::Receiver<Revision>, shutdown: Shutdown) -> Arc<Self> {
-        Arc::new(AdminCluster {
-            cluster,
-            served,
-            shutdown,
-            rollout_reports: OnceLock::new(),
-            backups: OnceLock::new(),
-            encryption: OnceLock::new(),
-        })
-    }
-
-    pub fn set_rollout_reports(&self, reports: RolloutReports) {
-        // Set once by the program.
-        let _ = self.rollout_reports.set(reports);
-    }
-
-    pub fn set_backups(&self, backups: Arc<AdminBackups>) {
-        // Set once by the program.
-        let _ = self.backups.set(backups);
-    }
-
-    pub fn set_encryption(&self, encryption: Arc<AdminEncryption>) {
-        // Set once by the program.
-        let _ = self.encryption.set(encryption);
-    }
-
     fn health_of(&self, verdict: &Verdict) -> Health {
         Health::of(verdict, troop_health::warnings(verdict, self.cluster.node_id()))
     }
@@ -220,7 +196,7 @@ impl ClusterControl for AdminCluster {
     }
 
     fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {
-        let reports = self.rollout_reports.get();
+        let reports = self.rollout_reports.as_ref();
         async move { reports.map_or_else(Vec::new, |reports| reports.recent(Instant::now())) }.boxed()
     }
 
@@ -236,9 +212,8 @@ impl ClusterControl for AdminCluster {
         async move { self.health_of(&self.cluster.confirmed_verdict().await) }.boxed()
     }
 
-    fn backups(&self) -> Option<Arc<dyn Backups>> {
-        let backups = self.backups.get().cloned()?;
-        Some(backups)
+    fn backups(&self) -> Option<Arc<Backups>> {
+        self.backups.clone()
     }
 
     fn stop(&self) {

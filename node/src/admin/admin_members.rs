@@ -102,7 +102,6 @@ impl MemberControl for AdminCluster {
     }
 
     fn encryption(&self) -> Option<Arc<dyn EncryptionControl>> {
-        let encryption = self.encryption.get().cloned()?;
-        Some(encryption)
+        Some(self.encryption.clone()?)
     }
 }

@@ -1,12 +1,10 @@
-//! Connects backups with the cluster, the store and the Admin API.
+//! Connects backups with the cluster and the store.
 
-use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc};
-use troop_admin::{BackupInfo, BackupStatus, SnapshotFile};
 use troop_backup::{
-    Backups, Target,
     rows::Rows,
-    schedule::{LastBackup, Node, last_key},
+    schedule::{Node, last_key},
 };
 use troop_cluster::{backup_duty, cluster::Cluster, member_records, writer::Writer};
 use troop_raft_store::{Backup, RaftStore};
@@ -78,41 +76,5 @@ impl Rows for StoredRows {
 
     fn next_pairs(&mut self) -> io::Result<Option<(Table, Vec<Pair>)>> {
         Ok(self.0.next_pairs()?)
-    }
-}
-
-pub struct AdminBackups(pub Arc<Backups>);
-
-impl troop_admin::Backups for AdminBackups {
-    fn snapshot(&self) -> BoxFuture<'_, Result<SnapshotFile, String>> {
-        let file = self.0.snapshot().map_ok(|(name, pieces)| SnapshotFile {
-            name: name.to_string(),
-            pieces,
-        });
-        file.boxed()
-    }
-
-    fn status(&self) -> Result<BackupStatus, String> {
-        let last = self.0.last()?;
-        Ok(BackupStatus {
-            target: self.0.target().map(Target::to_string),
-            failure: self.0.failure(last.as_ref()),
-            last: last.map(info),
-        })
-    }
-
-    fn make(self: Arc<Self>) -> BoxFuture<'static, Result<BackupInfo, String>> {
-        Arc::clone(&self.0).make().map_ok(info).boxed()
-    }
-}
-
-fn info(backup: LastBackup) -> BackupInfo {
-    BackupInfo {
-        name: backup.name,
-        target: backup.target,
-        node: backup.node,
-        revision: backup.revision,
-        bytes: backup.bytes,
-        taken_at_ms: backup.taken_at_ms,
     }
 }

@@ -127,7 +127,14 @@ fn admin(
     catalog: &Arc<Catalog>,
     shutdown: &Shutdown,
 ) -> Arc<Admin> {
-    let admin_cluster = AdminCluster::new(Arc::clone(cluster), store.applied(), shutdown.clone());
+    let admin_cluster = Arc::new(AdminCluster {
+        cluster: Arc::clone(cluster),
+        served: store.applied(),
+        shutdown: shutdown.clone(),
+        rollout_reports: None,
+        backups: None,
+        encryption: None,
+    });
     Admin::new(AdminParts {
         store: store.clone(),
         catalog: Arc::clone(catalog).into(),

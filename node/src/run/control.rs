@@ -11,7 +11,7 @@ use crate::{
         api_tls::ApiTls,
         node_queries::NodeQueries,
     },
-    cluster::{backups::AdminBackups, encryption::AdminEncryption, guard_duty, kubernetes::Kubernetes},
+    cluster::{encryption::AdminEncryption, guard_duty, kubernetes::Kubernetes},
     host::address::ApiListeners,
     observe::{log_level::LogLevel, metrics::Metrics},
     options::part_options,
@@ -124,15 +124,14 @@ impl Control<'_> {
     }
 
     fn admin_cluster(&self) -> Arc<AdminCluster> {
-        let admin_cluster = AdminCluster::new(
-            Arc::clone(&self.member.cluster),
-            self.proxy.served.clone(),
-            self.process.shutdown.clone(),
-        );
-        admin_cluster.set_rollout_reports(self.proxy.rollout_reports.clone());
-        admin_cluster.set_backups(Arc::new(AdminBackups(Arc::clone(&self.backups))));
-        admin_cluster.set_encryption(Arc::new(AdminEncryption(Arc::clone(&self.member.encryption))));
-        admin_cluster
+        Arc::new(AdminCluster {
+            cluster: Arc::clone(&self.member.cluster),
+            served: self.proxy.served.clone(),
+            shutdown: self.process.shutdown.clone(),
+            rollout_reports: Some(self.proxy.rollout_reports.clone()),
+            backups: Some(Arc::clone(&self.backups)),
+            encryption: Some(Arc::new(AdminEncryption(Arc::clone(&self.member.encryption)))),
+        })
     }
 
     fn node_info(&self) -> Arc<AdminNode> {

@@ -1,7 +1,6 @@
 //! What the Admin API needs from the rest of the node, as traits and plain data. The program implements the traits;
 //! tests have their own implementations.
 
-pub(crate) mod backups;
 pub(crate) mod encryption;
 pub(crate) mod log_level;
 pub(crate) mod logins;

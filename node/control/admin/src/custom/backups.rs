@@ -7,13 +7,13 @@ use crate::{
     custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
-    node::backups::{BackupInfo, Backups},
     response,
 };
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
 use std::sync::Arc;
 use troop_api_types::backups::{Backup, BackupState};
+use troop_backup::{Backups, Target, schedule::LastBackup};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/snapshot", Needs::Admin, handler!(snapshot))
@@ -30,16 +30,16 @@ fn failed(reason: String) -> ApiError {
     ApiError::other(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
 
-fn backups(api: &ApiContext) -> Result<Arc<dyn Backups>, ApiError> {
+fn backups(api: &ApiContext) -> Result<Arc<Backups>, ApiError> {
     let backups = api.cluster.backups();
     backups.ok_or_else(|| failed("this node cannot make snapshots yet".to_owned()))
 }
 
 async fn snapshot(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     api.ready_to_read(request).await?;
-    let file = backups(api)?.snapshot().await.map_err(failed)?;
-    let disposition = format!("attachment; filename=\"{}\"", file.name);
-    let mut response = response::file(file.pieces);
+    let (name, pieces) = backups(api)?.snapshot().await.map_err(failed)?;
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let mut response = response::file(pieces);
     if let Ok(disposition) = HeaderValue::from_str(&disposition) {
         response
             .headers_mut()
@@ -49,24 +49,25 @@ async fn snapshot(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn status(api: &ApiContext, _: &ApiRequest) -> ApiResult {
-    let status = backups(api)?.status().map_err(failed)?;
+    let backups = backups(api)?;
+    let last = backups.last().map_err(failed)?;
     Ok(response::ok(&json!(BackupState {
-        target: status.target,
-        last: status.last.map(document),
-        failure: status.failure,
+        target: backups.target().map(Target::to_string),
+        failure: backups.failure(last.as_ref()),
+        last: last.map(document),
     })))
 }
 
 async fn make(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     let backups = backups(api)?;
-    if backups.status().map_err(failed)?.target.is_none() {
+    if backups.target().is_none() {
         return Err(ApiError::bad("backup_target is not set on this node"));
     }
     let made = backups.make().await.map_err(failed)?;
     Ok(response::json(StatusCode::CREATED, &json!(document(made))))
 }
 
-fn document(backup: BackupInfo) -> Backup {
+fn document(backup: LastBackup) -> Backup {
     Backup {
         name: backup.name,
         target: backup.target,

@@ -3,7 +3,6 @@
 //! implements them; tests have their own implementations. They return plain data. Documents and statuses are
 //! made in this crate.
 
-use crate::node::backups::Backups;
 use futures_util::future::{BoxFuture, ready};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -15,6 +14,7 @@ use troop_api_types::guards::RolloutReport;
 use troop_api_types::routing::TriedRequest;
 use troop_api_types::tail::{TailFilter, TailReport};
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
+use troop_backup::Backups;
 use troop_impact::{Change, ClusterSample, Routing};
 use troop_model::Snapshot;
 use troop_router::{ExplainRequest, ExplainResult};
@@ -156,7 +156,7 @@ pub trait ClusterControl: Send + Sync + 'static {
     }
 
     /// None while the node starts.
-    fn backups(&self) -> Option<Arc<dyn Backups>> {
+    fn backups(&self) -> Option<Arc<Backups>> {
         None
     }
 
