@@ -2,11 +2,11 @@
 
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use std::sync::Arc;
-use troop_admin::{ControlError, EncryptionChange, EncryptionControl};
-use troop_api_types::encryption::{EncryptionState, EncryptionStatus};
+use troop_admin::{ControlError, EncryptionControl};
+use troop_api_types::encryption::EncryptionStatus;
 use troop_cluster::{cluster::Cluster, writer::Writer};
 use troop_encryption::{
-    Change, EncryptedStore, Keys, Progress, Step,
+    Change, EncryptedStore, Keys, Step,
     rewriter::{BeginError, Node, NodeKeys, Rewriter},
 };
 use troop_runtime::{Shutdown, TaskSet};
@@ -95,12 +95,7 @@ impl EncryptionControl for AdminEncryption {
             let status = self.0.status();
             let status = status.map_err(|error| ControlError::Unavailable(error.to_string()))?;
             Ok(EncryptionStatus {
-                state: match status.progress {
-                    Progress::Off => EncryptionState::Off,
-                    Progress::Encrypting => EncryptionState::Encrypting,
-                    Progress::On => EncryptionState::On,
-                    Progress::Decrypting => EncryptionState::Decrypting,
-                },
+                state: status.progress,
                 key: status.operator_key,
                 data_key: status.data_key,
                 plain_history: status.plain_history.map(Revision::get),
@@ -114,12 +109,7 @@ impl EncryptionControl for AdminEncryption {
         .boxed()
     }
 
-    fn change(&self, change: EncryptionChange) -> BoxFuture<'_, Result<(), ControlError>> {
-        let change = match change {
-            EncryptionChange::On => Change::On,
-            EncryptionChange::Off => Change::Off,
-            EncryptionChange::NewDataKey => Change::NewDataKey,
-        };
+    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ControlError>> {
         let begun = self.0.begin(change).map_err(|error| match error {
             BeginError::Conflict(reason) => ControlError::Conflict(reason),
             BeginError::Unavailable(reason) => ControlError::Unavailable(reason),

@@ -16,6 +16,7 @@ use troop_store::{Ensure, Guard, Key, Op, ReadView, Revision, Space, ViewError, 
 pub enum Change {
     On,
     Off,
+    /// All values are encrypted anew.
     NewDataKey,
 }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
+use troop_api_types::encryption::EncryptionState;
 use troop_settings::Settings;
 use troop_store::{Guard, Key, ReadView, Revision, Row, StateError, ViewError};
 
@@ -65,18 +66,9 @@ pub struct Keys {
     last: ArcSwap<KeyRing>,
 }
 
-/// What a cluster does about encryption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
-    Off,
-    Encrypting,
-    On,
-    Decrypting,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    pub progress: Progress,
+    pub progress: EncryptionState,
     /// Fingerprint of the operator's key that is needed to read the configuration.
     pub operator_key: Option<String>,
     /// Number of the data key of new values.
@@ -168,10 +160,10 @@ impl Keys {
         let has_keys = !stored.keys.is_empty();
         Ok(Status {
             progress: match stored.current {
-                Some(_) if is_done => Progress::On,
-                Some(_) => Progress::Encrypting,
-                None if is_done => Progress::Off,
-                None => Progress::Decrypting,
+                Some(_) if is_done => EncryptionState::On,
+                Some(_) => EncryptionState::Encrypting,
+                None if is_done => EncryptionState::Off,
+                None => EncryptionState::Decrypting,
             },
             operator_key: has_keys.then(|| stored.operator.clone()),
             data_key: stored.current,

@@ -18,7 +18,7 @@ mod view;
 
 pub use change::{Change, ChangeError, Step};
 pub use conversion::Conversion;
-pub use key_ring::{KeyError, Keys, Progress, Status, is_decided, is_used, ring_key};
+pub use key_ring::{KeyError, Keys, Status, is_decided, is_used, ring_key};
 pub use known_forms::KnownForms;
 pub use operator_key::OperatorKey;
 pub use store::EncryptedStore;

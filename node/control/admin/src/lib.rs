@@ -46,7 +46,7 @@ pub use audit_log::AuditLog;
 pub use authenticated::{AccessControl, Authenticated, TentativeRead};
 pub use context::AdminParts;
 pub use error::ApiError;
-pub use node::encryption::{EncryptionChange, EncryptionControl};
+pub use node::encryption::EncryptionControl;
 pub use node::log_level::LogLevelChange;
 pub use node::logins::{Login, Logins};
 pub use node::members::{MemberControl, VoterChange};

@@ -3,8 +3,9 @@
 use futures_util::FutureExt;
 use serde_json::Value;
 use std::{cell::Cell, error::Error, sync::Arc, time::Duration};
+use troop_api_types::encryption::EncryptionState;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, PageQuery, PreparedWrite};
-use troop_encryption::{Change, Conversion, EncryptedStore, Keys, OperatorKey, Progress, Status, Step};
+use troop_encryption::{Change, Conversion, EncryptedStore, Keys, OperatorKey, Status, Step};
 use troop_schema::{Field, PluginSchema, Record, Registry, WriteContext};
 use troop_store::{
     EventBody, Key, MemoryStore, Op, Outcome, ReadView, RequestId, Revision, Store, Txn, read,
@@ -199,7 +200,7 @@ impl Node {
     }
 
     #[track_caller]
-    pub fn expect(&self, progress: Progress) {
+    pub fn expect(&self, progress: EncryptionState) {
         assert_eq!(self.status().progress, progress, "{:?}", self.status());
     }
 

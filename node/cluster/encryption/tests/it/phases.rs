@@ -2,7 +2,8 @@
 
 use crate::node::{Node, object};
 use serde_json::{Value, json};
-use troop_encryption::{Change, Progress, is_decided, is_used};
+use troop_api_types::encryption::EncryptionState;
+use troop_encryption::{Change, is_decided, is_used};
 use troop_schema::Record;
 use troop_store::{Op, read};
 
@@ -99,7 +100,7 @@ fn clients_notice_no_difference_in_any_phase() {
             assert_eq!(node.all(entity), all, "{entity}");
         }
         node.finish();
-        node.expect(Progress::Off);
+        node.expect(EncryptionState::Off);
     }
 }
 
@@ -108,7 +109,7 @@ fn a_new_cluster_can_be_left_in_plain_text() {
     let node = Node::new(&[KEY]);
     node.change(Change::On);
     node.change(Change::Off);
-    node.expect(Progress::Off);
+    node.expect(EncryptionState::Off);
     let (is_decided, is_used) = read(&*node.disk, |view| (is_decided(view), is_used(view)));
     assert!(is_decided.expect("readable") && !is_used.expect("readable"));
 }
@@ -122,7 +123,7 @@ fn encryption_that_ended_leaves_the_configuration_as_it_was() {
     let before = node.bytes();
     node.change(Change::On);
     node.finish();
-    node.expect(Progress::On);
+    node.expect(EncryptionState::On);
     let message = Op::Emit {
         channel: "event:x".into(),
         data: "encrypted".into(),
@@ -131,7 +132,7 @@ fn encryption_that_ended_leaves_the_configuration_as_it_was() {
     node.propose(node.txn(vec![message]));
     node.change(Change::Off);
     node.finish();
-    node.expect(Progress::Off);
+    node.expect(EncryptionState::Off);
     assert!(node.status().operator_key.is_some(), "the history needs it");
     node.purge();
     node.finish();

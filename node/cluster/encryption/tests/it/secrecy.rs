@@ -2,7 +2,8 @@
 
 use crate::node::Node;
 use serde_json::json;
-use troop_encryption::{Change, ChangeError, Progress};
+use troop_api_types::encryption::EncryptionState;
+use troop_encryption::{Change, ChangeError};
 use troop_store::{EventBody, Key, Op, Outcome, ReadView, Revision, StageId, Store, read, stage};
 
 const KEY: &str = "secrecy";
@@ -61,7 +62,7 @@ fn nothing_that_is_written_with_a_key_lies_on_the_disk() {
 
     let node = Node::new(&[KEY]);
     node.change(Change::On);
-    node.expect(Progress::On);
+    node.expect(EncryptionState::On);
     assert_eq!(node.status().plain_history, None);
     configure(&node);
     check_hidden(&node);
@@ -88,11 +89,11 @@ fn what_was_there_before_leaves_with_the_history() {
     let mut node = Node::new(&[KEY]);
     configure(&node);
     node.change(Change::On);
-    node.expect(Progress::Encrypting);
+    node.expect(EncryptionState::Encrypting);
     let next = read(&*node.disk, |view| node.keys.change(view, Change::NewDataKey));
     assert!(matches!(next, Err(ChangeError::Unfinished)));
     node.finish();
-    node.expect(Progress::On);
+    node.expect(EncryptionState::On);
     assert!(node.status().plain_history.is_some());
     assert!(node.has_text("key-secret"), "the history has it");
     node.purge();
@@ -115,7 +116,7 @@ fn another_leader_continues_where_one_ended() {
     assert!(node.has_text(&"x".repeat(64)), "it takes several steps");
     let mut next = Node::over(node.disk.clone(), &[KEY]);
     next.finish();
-    next.expect(Progress::On);
+    next.expect(EncryptionState::On);
     assert!(!next.has_text(&"x".repeat(64)));
     assert!(next.find("consumers", &name(7)).expect("readable").is_some());
 }

@@ -6,12 +6,13 @@ use crate::{
     custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
-    node::encryption::{EncryptionChange, EncryptionControl},
+    node::encryption::EncryptionControl,
     response,
 };
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use troop_encryption::Change;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/encryption", Needs::AllEntities, handler!(status))
@@ -38,18 +39,18 @@ async fn status(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 /// `{"state": "on"}` or `{"state": "off"}`.
 async fn change(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let change = match request.payload.fields().get("state").and_then(Value::as_str) {
-        Some("on") => EncryptionChange::On,
-        Some("off") => EncryptionChange::Off,
+        Some("on") => Change::On,
+        Some("off") => Change::Off,
         _ => return Err(ApiError::bad("invalid option (state: expected on or off)")),
     };
     begin(api, change).await
 }
 
 async fn new_data_key(api: &ApiContext, _: &ApiRequest) -> ApiResult {
-    begin(api, EncryptionChange::NewDataKey).await
+    begin(api, Change::NewDataKey).await
 }
 
-async fn begin(api: &ApiContext, change: EncryptionChange) -> ApiResult {
+async fn begin(api: &ApiContext, change: Change) -> ApiResult {
     let control = control(api)?;
     control.change(change).await?;
     Ok(response::json(

@@ -3,18 +3,11 @@
 use crate::node::traits::ControlError;
 use futures_util::future::BoxFuture;
 use troop_api_types::encryption::EncryptionStatus;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EncryptionChange {
-    On,
-    Off,
-    /// All values are encrypted anew.
-    NewDataKey,
-}
+use troop_encryption::Change;
 
 pub trait EncryptionControl: Send + Sync + 'static {
     fn status(&self) -> BoxFuture<'_, Result<EncryptionStatus, ControlError>>;
 
     /// Begins a change. Returns at once.
-    fn change(&self, change: EncryptionChange) -> BoxFuture<'_, Result<(), ControlError>>;
+    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ControlError>>;
 }

@@ -6,11 +6,12 @@ use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
-use troop_admin::{ControlError, EncryptionChange, EncryptionControl, MemberControl, NodeId, VoterChange};
+use troop_admin::{ControlError, EncryptionControl, MemberControl, NodeId, VoterChange};
 use troop_api_types::{
     certificates::{AuthorityInfo, Certificates, NodeCertificate},
     encryption::{EncryptionState, EncryptionStatus},
 };
+use troop_encryption::Change;
 
 /// It changes at once, and is on or off.
 #[derive(Default)]
@@ -33,14 +34,14 @@ impl EncryptionControl for TestEncryption {
         Box::pin(async move { Ok(status) })
     }
 
-    fn change(&self, change: EncryptionChange) -> BoxFuture<'_, Result<(), ControlError>> {
+    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ControlError>> {
         let was_on = self.0.load(Ordering::Relaxed);
         let done = match change {
-            EncryptionChange::NewDataKey if !was_on => Err(ControlError::Conflict(
+            Change::NewDataKey if !was_on => Err(ControlError::Conflict(
                 "the configuration is not encrypted".into(),
             )),
             change => {
-                self.0.store(change != EncryptionChange::Off, Ordering::Relaxed);
+                self.0.store(change != Change::Off, Ordering::Relaxed);
                 Ok(())
             }
         };
