@@ -16,6 +16,7 @@
 mod activity;
 mod disk_reads;
 mod disk_space;
+mod forward_io;
 mod hostname;
 mod inherited;
 mod listener;
