@@ -122,15 +122,7 @@ fn run(loaded: &Loaded, prepared: Prepared) -> Result<ExitReason> {
 
 /// Prints why the process could not start: the error and its causes, without repetitions.
 pub fn report_error(code: u8, error: &(dyn std::error::Error + 'static)) -> ExitCode {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let message = error.to_string();
-        if !text.contains(&message) {
-            text = format!("{text}: {message}");
-        }
-        cause = error.source();
-    }
+    let text = troop_stdx::with_causes(error);
     troop_telemetry::write_stderr(format!("troop: {}\n", troop_stdx::escaped_lines(&text)).as_bytes());
     ExitCode::from(code)
 }

@@ -6,6 +6,7 @@
 //! | `backoff.rs` | [`Backoff`]: exponential backoff with jitter |
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
 //! | `budget.rs` | [`budget`]: bytes that threads draw on, with a share for each owner |
+//! | `causes.rs` | [`with_causes`]: the text of an error with its causes |
 //! | `clock.rs` | [`clock`]: the time since 1970 |
 //! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
@@ -17,6 +18,7 @@
 mod addr;
 mod backoff;
 pub mod budget;
+mod causes;
 pub mod clock;
 pub mod descriptors;
 mod escape;
@@ -27,6 +29,7 @@ mod units;
 
 pub use crate::addr::{ClientAddr, ListenAddr};
 pub use crate::backoff::Backoff;
+pub use crate::causes::with_causes;
 pub use crate::escape::{escaped, escaped_lines};
 pub use crate::large_change::LargeChange;
 pub use crate::pem::PemSource;

@@ -135,7 +135,8 @@ impl ApiError {
         if status.is_server_error() {
             tracing::warn!(
                 status = status.as_u16(),
-                reason = causes(&self),
+                // Kong's "An unexpected error occurred" is for the response, not for the log.
+                reason = troop_stdx::with_causes(&self),
                 "Admin API request failed"
             );
         }
@@ -198,17 +199,6 @@ impl ApiError {
             _ => json!({ "message": message }),
         }
     }
-}
-
-/// The message with its causes: Kong's "An unexpected error occurred" is for the response, not for the log.
-fn causes(error: &ApiError) -> String {
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }
 
 fn entity_status(error: &CatalogError) -> StatusCode {

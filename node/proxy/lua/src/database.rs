@@ -26,6 +26,7 @@ use troop_catalog::{Catalog, CatalogError, CurrentCatalog, Selector};
 use troop_runtime::DiskReads;
 use troop_schema::FieldErrors;
 use troop_stdx::clock::now_ms;
+use troop_stdx::with_causes;
 use troop_store::{ReadView, Revision, Store, read};
 
 /// Reads at the same time. Each takes a thread for microseconds, or longer if the disk is slow.
@@ -104,15 +105,6 @@ impl DatabaseError {
             other => json!({ "code": 8, "name": "database error", "message": with_causes(other) }),
         }
     }
-}
-
-fn with_causes(error: &DatabaseError) -> String {
-    let (mut text, mut cause) = (error.to_string(), std::error::Error::source(error));
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }
 
 /// How a script names a record.

@@ -2,7 +2,7 @@
 
 use super::{address::PostgresAddress, tls::Tls};
 use crate::error::CommandError;
-use std::{error::Error, time::Duration};
+use std::time::Duration;
 use tokio::{
     runtime::{Builder, Runtime},
     time::timeout,
@@ -92,12 +92,7 @@ fn too_slow(database: String, limit: Duration) -> CommandError {
 fn error_of(database: &str, error: &tokio_postgres::Error) -> CommandError {
     let database = database.to_owned();
     let Some(refusal) = error.as_db_error() else {
-        let mut reason = error.to_string();
-        let mut cause = error.source();
-        while let Some(error) = cause {
-            reason = format!("{reason}: {error}");
-            cause = error.source();
-        }
+        let reason = troop_stdx::with_causes(error);
         return CommandError::NoDatabase { database, reason };
     };
     let reason = refusal.message().to_owned();
