@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `query.rs` | [`query`]: reading and writing of queries and web forms |
 //! | `arguments.rs` | [`Arguments`]: editing them |
+//! | `target.rs` | [`target`]: the characters that a path or query must escape |
 //! | `cookie.rs` | [`cookie`]: the `Cookie` header |
 //! | `multipart.rs` | [`multipart`]: reading and editing of multipart forms |
 //! | `lua_pattern.rs` | [`lua_pattern`]: patterns of Lua as regular expressions |
@@ -15,5 +16,6 @@ pub mod local_names;
 pub mod lua_pattern;
 pub mod multipart;
 pub mod query;
+pub mod target;
 
 pub use crate::arguments::Arguments;

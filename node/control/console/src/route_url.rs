@@ -1,22 +1,8 @@
 //! The address of a request that a route matches, for people who want to try it.
 
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::utf8_percent_encode;
 use serde_json::Value;
-
-/// Routes have these as they are, addresses do not. An escape that a route has stays one.
-const ESCAPED: &AsciiSet = &CONTROLS
-    .add(b' ')
-    .add(b'"')
-    .add(b'#')
-    .add(b'<')
-    .add(b'>')
-    .add(b'?')
-    .add(b'\\')
-    .add(b'^')
-    .add(b'`')
-    .add(b'{')
-    .add(b'|')
-    .add(b'}');
+use troop_web::target::NOT_IN_PATH;
 
 /// A path that the route matches. None if it has only regular expressions, or an expression in their place.
 pub(crate) fn path(route: &Value) -> Option<String> {
@@ -33,7 +19,7 @@ pub(crate) fn path(route: &Value) -> Option<String> {
                 .iter()
                 .find_map(|kind| path[*kind].as_str()),
         });
-        return Some(utf8_percent_encode(plain?, ESCAPED).to_string());
+        return Some(utf8_percent_encode(plain?, NOT_IN_PATH).to_string());
     }
     let paths = route["paths"].as_array().filter(|paths| !paths.is_empty());
     let Some(paths) = paths else {
@@ -43,7 +29,7 @@ pub(crate) fn path(route: &Value) -> Option<String> {
         .iter()
         .filter_map(Value::as_str)
         .filter(|path| path.starts_with('/'));
-    Some(utf8_percent_encode(plain.next()?, ESCAPED).to_string())
+    Some(utf8_percent_encode(plain.next()?, NOT_IN_PATH).to_string())
 }
 
 #[cfg(test)]

@@ -1,30 +1,15 @@
 //! A request as the router and the service see it, for plugins that decide whether it may pass. A decision about
 //! the client's own spelling could be about another request than the one that is served.
 
-use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use percent_encoding::percent_encode;
 use troop_plugin_api::Exchange;
 use troop_schema::typedef;
-
-/// Characters that must be encoded in a path. `%` is not one of them, so that encoded characters are not
-/// encoded twice.
-pub const NOT_IN_PATHS: &AsciiSet = &CONTROLS
-    .add(b' ')
-    .add(b'"')
-    .add(b'#')
-    .add(b'<')
-    .add(b'>')
-    .add(b'?')
-    .add(b'\\')
-    .add(b'^')
-    .add(b'`')
-    .add(b'{')
-    .add(b'|')
-    .add(b'}');
+use troop_web::target::NOT_IN_PATH;
 
 /// The path by which the route was found: `/public/../admin` is `/admin`.
 pub fn path(exchange: &Exchange<'_>) -> String {
     let normalized = typedef::normalize(exchange.request.raw_path());
-    percent_encode(&normalized, NOT_IN_PATHS).to_string()
+    percent_encode(&normalized, NOT_IN_PATH).to_string()
 }
 
 /// Calls `visit` for each header, with the edits of earlier plugins. Those of the client that it lists in `Connection`

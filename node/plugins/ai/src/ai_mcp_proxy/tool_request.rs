@@ -10,9 +10,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Map, Value};
 use troop_plugin_api::Scheme;
-use troop_plugins_shared::forwarded_request::NOT_IN_PATHS;
 use troop_schema::Record;
 use troop_web::query::encoded;
+use troop_web::target::NOT_IN_PATH;
 
 /// Starts of the names of headers that are about the MCP request itself or its way to the gateway.
 const NOT_FORWARDED: [&str; 11] = [
@@ -184,7 +184,7 @@ fn target(tool: &Tool, route: &Record, arguments: &Value) -> Result<String, Stri
             _ => {}
         }
     }
-    let path = utf8_percent_encode(&path, NOT_IN_PATHS).to_string();
+    let path = utf8_percent_encode(&path, NOT_IN_PATH).to_string();
     Ok(if pairs.is_empty() {
         path
     } else {

@@ -21,10 +21,10 @@ use troop_plugin_api::{
 };
 use troop_plugins_shared::{
     config::{named_header, wrong},
-    forwarded_request::NOT_IN_PATHS,
     stop::{self, Stop},
 };
 use troop_schema::names_a_secret;
+use troop_web::target::NOT_IN_PATH;
 use troop_web::{Arguments, query::NOT_IN_QUERIES};
 
 pub(crate) struct Transformer {
@@ -250,7 +250,7 @@ fn path(template: &Template, values: &mut RequestValues<'_, '_>) -> Result<Strin
     if !path.starts_with(b"/") {
         return Err(PluginError::new("the upstream path must begin with a slash"));
     }
-    Ok(percent_encode(&path, NOT_IN_PATHS).to_string())
+    Ok(percent_encode(&path, NOT_IN_PATH).to_string())
 }
 
 impl Handler for Transformer {

@@ -7,10 +7,10 @@ use serde::Deserialize;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, Reply};
 use troop_plugins_shared::{
     destination,
-    forwarded_request::NOT_IN_PATHS,
     stop::{Stop, finish},
 };
 use troop_schema::typedef::parse_address;
+use troop_web::target::NOT_IN_PATH;
 
 #[derive(Deserialize)]
 pub(super) struct Config {
@@ -102,7 +102,7 @@ pub(super) fn path(text: &[u8], escapes_percent: bool) -> Option<String> {
     if !text.starts_with(b"/") || segments.any(|segment| segment == b"..") {
         return None;
     }
-    let encoded = percent_encode(text, NOT_IN_PATHS).to_string();
+    let encoded = percent_encode(text, NOT_IN_PATH).to_string();
     if !escapes_percent {
         return Some(encoded);
     }

@@ -2,24 +2,11 @@
 //!
 //! What a client sent stays within the part of the path or the query parameter that it is put into.
 
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use serde::Deserialize;
 use troop_router::{Capture, PathHandling, upstream_path};
+use troop_web::target::{NOT_IN_PATH, NOT_IN_TARGET};
 
-/// What neither a path nor a query may have.
-const NOT_IN_TARGET: &AsciiSet = &CONTROLS
-    .add(b' ')
-    .add(b'"')
-    .add(b'#')
-    .add(b'<')
-    .add(b'>')
-    .add(b'\\')
-    .add(b'^')
-    .add(b'`')
-    .add(b'{')
-    .add(b'|')
-    .add(b'}');
-const NOT_IN_PATH: &AsciiSet = &NOT_IN_TARGET.add(b'?');
 const NOT_IN_PARAMETER: &AsciiSet = &NOT_IN_TARGET.add(b'&').add(b'+').add(b';').add(b'=');
 
 /// Its texts are escaped.
