@@ -33,6 +33,7 @@ mod resource_metadata;
 pub(crate) mod session;
 pub(crate) mod session_storage;
 pub(crate) mod signature;
+mod stored_secret;
 pub(crate) mod subject;
 #[cfg(test)]
 pub(crate) mod test_client_key;

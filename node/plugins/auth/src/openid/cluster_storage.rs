@@ -1,10 +1,11 @@
 //! Values that the nodes share while they serve browsers: stored sessions, and tokens that one node has renewed.
 //! They are records with a limited life. Their contents are encrypted before they get here.
 
+use super::stored_secret;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Lookup, RecordError, Records};
-use troop_schema::{Entity, Field, Record, Shape, typedef};
+use troop_schema::{Entity, Field, Record};
 use uuid::Uuid;
 
 #[derive(Clone)]
@@ -15,29 +16,9 @@ pub(crate) struct ClusterStorage {
 
 /// The entity with the values of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
-    let shape = Shape::new(vec![
-        ("id", typedef::id()),
-        (
-            "key",
-            Field::string()
-                .required()
-                .unique()
-                .describe("A hash that names the value."),
-        ),
-        (
-            "value",
-            Field::string()
-                .required()
-                .len_min(0)
-                .secret()
-                .describe("The encrypted value."),
-        ),
-        ("created_at", typedef::created_at()),
-    ]);
-    Entity::of_shape(name, shape)
-        .with_ttl()
-        .without_endpoints()
-        .made_at_run_time()
+    let key = Field::string().describe("A hash that names the value.");
+    let value = Field::string().len_min(0).describe("The encrypted value.");
+    stored_secret::entity(name, ("key", key), ("value", value)).with_ttl()
 }
 
 impl ClusterStorage {

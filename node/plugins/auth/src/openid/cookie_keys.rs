@@ -3,6 +3,7 @@
 //! Data is bound to a purpose, so that one cookie cannot stand for another.
 
 use super::cluster_storage::as_record;
+use super::stored_secret;
 use arc_swap::ArcSwap;
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey},
@@ -22,7 +23,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use troop_plugin_api::{BackgroundTasks, RecordError, Records};
-use troop_schema::{Entity, Field, Shape, typedef};
+use troop_schema::{Entity, Field};
 use troop_stdx::clock::now_s;
 
 /// How long a key encrypts.
@@ -66,28 +67,9 @@ impl Default for CookieKeys {
 
 /// The entity with the keys of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
-    let shape = Shape::new(vec![
-        ("id", typedef::id()),
-        (
-            "period",
-            Field::string()
-                .required()
-                .unique()
-                .describe("Number of the week in which the key encrypts, since 1970."),
-        ),
-        (
-            "secret",
-            Field::string()
-                .required()
-                .secret()
-                .describe("256 random bits in Base64."),
-        ),
-        ("created_at", typedef::created_at()),
-    ]);
-    Entity::of_shape(name, shape)
-        .with_ttl()
-        .without_endpoints()
-        .made_at_run_time()
+    let period = Field::string().describe("Number of the week in which the key encrypts, since 1970.");
+    let secret = Field::string().describe("256 random bits in Base64.");
+    stored_secret::entity(name, ("period", period), ("secret", secret)).with_ttl()
 }
 
 impl CookieKeys {

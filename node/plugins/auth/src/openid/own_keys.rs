@@ -2,6 +2,7 @@
 //! They are one record, so all nodes have the same. Providers get the public halves from the Admin API.
 
 use super::cluster_storage::as_record;
+use super::stored_secret;
 use arc_swap::ArcSwapOption;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use tokio::task::spawn_blocking;
 use troop_jose::{CURVES, Key, KeySet, KeyType, SigningKey, jwk};
 use troop_plugin_api::Records;
 use troop_plugins_shared::base64_engines::BASE64_URL;
-use troop_schema::{Entity, Field, Record, Shape, typedef};
+use troop_schema::{Entity, Field, Record};
 use uuid::Uuid;
 
 /// Name of the record.
@@ -39,27 +40,9 @@ pub(crate) struct OwnKey {
 
 /// The entity with the keys of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
-    let shape = Shape::new(vec![
-        ("id", typedef::id()),
-        (
-            "name",
-            Field::string()
-                .required()
-                .unique()
-                .describe("`current` for the keys in use."),
-        ),
-        (
-            "keys",
-            Field::string()
-                .required()
-                .secret()
-                .describe("The key pairs as JSON."),
-        ),
-        ("created_at", typedef::created_at()),
-    ]);
-    Entity::of_shape(name, shape)
-        .without_endpoints()
-        .made_at_run_time()
+    let key = Field::string().describe("`current` for the keys in use.");
+    let keys = Field::string().describe("The key pairs as JSON.");
+    stored_secret::entity(name, ("name", key), ("keys", keys))
 }
 
 impl OwnKeys {
