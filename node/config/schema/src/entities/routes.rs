@@ -47,13 +47,13 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
     ];
     let table = table.subschemas("protocols", text::unknown_type);
     subschemas.into_iter().fold(table, |table, (protocols, shape)| {
-        let shape = matching::satisfied_by_match(shape);
+        let shape = satisfied_by("match", shape);
         let shape = if flavor == Flavor::Expressions {
             without_limits(shape)
         } else {
             shape
         };
-        let shape = satisfied_by_listeners(shape);
+        let shape = satisfied_by("listeners", shape);
         protocols
             .iter()
             .fold(table, |table, protocol| table.subschema(protocol, shape.clone()))
@@ -71,12 +71,12 @@ fn without_limits(mut shape: Shape) -> Shape {
     shape
 }
 
-/// A route of listeners needs no other condition.
-fn satisfied_by_listeners(mut shape: Shape) -> Shape {
+/// Adds a field to the conditions of which a route needs at least one.
+fn satisfied_by(field: &'static str, mut shape: Shape) -> Shape {
     for check in &mut shape.checks {
         if let Check::ConditionalAtLeastOneOf(branches) = check {
             for branch in branches {
-                branch.then_at_least_one_of.push("listeners");
+                branch.then_at_least_one_of.push(field);
             }
         }
     }

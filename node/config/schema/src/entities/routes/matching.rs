@@ -48,18 +48,6 @@ pub(super) fn check() -> Check {
     })
 }
 
-/// Adds `match` to the fields of which one must be set.
-pub(super) fn satisfied_by_match(mut shape: Shape) -> Shape {
-    for check in &mut shape.checks {
-        if let Check::ConditionalAtLeastOneOf(branches) = check {
-            for branch in branches {
-                branch.then_at_least_one_of.push("match");
-            }
-        }
-    }
-    shape
-}
-
 fn rule() -> Field {
     let priority = Field::integer().between(-PRIORITY_MAX, PRIORITY_MAX).default(0);
     Field::record(vec![
