@@ -1,7 +1,7 @@
 //! Finds the few routes that are worth comparing with one, by the beginnings of their paths and by their hosts.
 
 use std::collections::BTreeSet;
-use troop_model::{Model, Route, Scope};
+use troop_model::{Model, Route};
 use uuid::Uuid;
 
 /// Thousands of routes may differ only in a header; comparing all pairs would take minutes.
@@ -71,11 +71,7 @@ pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = Vec::from_iter(found);
     found.sort_by_cached_key(|id| {
         let has_rules = model.route(*id).is_some_and(|route| route.has_rules);
-        let first = model.plugins_from(Scope::of(Some(*id), None)).next();
-        (
-            !has_rules,
-            first.is_none_or(|plugin| plugin.scope.route != Some(*id)),
-        )
+        (!has_rules, model.plugins_on_route(*id).next().is_none())
     });
     found.truncate(AFFECTED_MAX);
     found

@@ -14,7 +14,7 @@ use std::{
     collections::{BTreeSet, HashMap},
     rc::Rc,
 };
-use troop_model::{Model, Plugin, Route, Scope, Subject, Traffic};
+use troop_model::{Model, Plugin, Route, Subject, Traffic};
 use troop_schema::{Code, Effect, Meaning, Registry};
 use uuid::Uuid;
 
@@ -104,11 +104,7 @@ impl<'a> Check<'a> {
                 }
                 found.extend(hidden);
             }
-            let plugins = model.plugins_from(Scope::of(Some(id), None));
-            for plugin in plugins
-                .take_while(|plugin| plugin.scope.route == Some(id))
-                .filter(|plugin| plugin.enabled)
-            {
+            for plugin in model.plugins_on_route(id).filter(|plugin| plugin.enabled) {
                 found.extend(self.one(("plugins", plugin.id)));
             }
         } else if entity == "plugins"
@@ -158,33 +154,22 @@ impl<'a> Check<'a> {
         } else if entity == "targets" {
             found.extend(about_target(model, id));
         }
-        for name in model
-            .references(subject, &record)
-            .into_iter()
-            .filter(|name| name.may_dangle)
-        {
+        let mut warn = |code, field: &str, message: &str| {
+            found.push(Warning::new(code, subject, &label, field, message))
+        };
+        let references = model.references(subject, &record);
+        for name in references.iter().filter(|name| name.may_dangle) {
             if !(self.exists)(name.entity, &name.name) {
                 let message = format!("names '{}', which is not among the {}", name.name, name.entity);
-                found.push(Warning::new(
-                    Code::MissingEntity,
-                    subject,
-                    &label,
-                    &name.field,
-                    &message,
-                ));
+                warn(Code::MissingEntity, &name.field, &message);
             } else if name.entity == "listeners" && is_wrong_listener(model, &record, &name.name) {
                 let message = "names a listener that serves none of the route's `protocols`";
-                found.push(Warning::new(
-                    Code::NoEffect,
-                    subject,
-                    &label,
-                    &name.field,
-                    message,
-                ));
+                warn(Code::NoEffect, &name.field, message);
             }
         }
-        let warning = |(code, field, message): &Finding| Warning::new(*code, subject, &label, field, message);
-        found.extend(about.iter().map(warning));
+        for (code, field, message) in about {
+            warn(code, field, &message);
+        }
         found
     }
 

@@ -294,17 +294,17 @@ impl Model {
             .take_while(move |plugin| plugin.scope == scope)
     }
 
-    /// The instances that are limited to the route of a request, to its service or to both, for any consumer or group.
-    pub fn plugins_below(&self, request: Scope) -> impl Iterator<Item = &Plugin> {
-        let scopes = Scope::of(request.route, request.service)
-            .preferred(&[])
-            .into_iter();
-        scopes
-            .filter(|scope| *scope != Scope::default())
-            .flat_map(|scope| {
-                self.plugins_from(scope)
-                    .take_while(move |own| Scope::of(own.scope.route, own.scope.service) == scope)
-            })
+    /// The instances with the route and the service of this scope. Those for all clients come first, then those for
+    /// single consumers and groups.
+    pub fn plugins_of_any_client(&self, scope: Scope) -> impl Iterator<Item = &Plugin> {
+        self.plugins_from(scope)
+            .take_while(move |own| Scope::of(own.scope.route, own.scope.service) == scope)
+    }
+
+    /// The instances that are limited to this route, also disabled ones.
+    pub fn plugins_on_route(&self, route: Uuid) -> impl Iterator<Item = &Plugin> {
+        self.plugins_from(Scope::of(Some(route), None))
+            .take_while(move |own| own.scope.route == Some(route))
     }
 
     /// The instances from this scope on, in the order of route, service, consumer and group.

@@ -122,7 +122,9 @@ impl<'a> ProtectedPlugins<'a> {
             let [from, to] = [old, new].map(|(service, _)| Scope::of(Some(id), *service));
             // Requests without a consumer, and those of each consumer and group that has an instance there.
             let mut clients = BTreeSet::from([(None, None)]);
-            let instances = [from, to].into_iter().flat_map(|own| before.plugins_below(own));
+            let scopes = [from, to].into_iter().flat_map(|own| own.preferred(&[]));
+            let limited = scopes.filter(|own| *own != Scope::default());
+            let instances = limited.flat_map(|own| before.plugins_of_any_client(own));
             clients.extend(instances.map(|plugin| (plugin.scope.consumer, plugin.scope.group)));
             clients.into_iter().find_map(|(consumer, group)| {
                 let request = |scope, traffic| (Scope { consumer, ..scope }, group.as_slice(), traffic);

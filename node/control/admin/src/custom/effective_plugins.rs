@@ -105,9 +105,7 @@ impl<'m> Requests<'m> {
     fn instances(&self, view: &dyn ReadView) -> Result<(Vec<&'m Plugin>, bool), ApiError> {
         let (mut found, mut conditional, mut more) = (BTreeMap::new(), 0, false);
         for scope in self.scopes.iter().flat_map(|request| request.preferred(&[])) {
-            // The instances for all clients come first.
-            let plugins = self.model.plugins_from(scope);
-            for plugin in plugins.take_while(|own| Scope::of(own.scope.route, own.scope.service) == scope) {
+            for plugin in self.model.plugins_of_any_client(scope) {
                 if found.contains_key(&plugin.id)
                     || view.get(&Key::record("plugins", plugin.id.as_bytes()))?.is_none()
                 {

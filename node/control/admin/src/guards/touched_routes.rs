@@ -42,19 +42,6 @@ const MATCHED_VALUES: [&str; 7] = [
     "priority",
     "regex_priority",
 ];
-/// Nodes compile a configuration when one of these changes.
-const COMPILED: [&str; 10] = [
-    "routes",
-    "services",
-    "plugins",
-    "upstreams",
-    "targets",
-    "certificates",
-    "snis",
-    "ca_certificates",
-    "listeners",
-    "vaults",
-];
 
 #[derive(Debug, Default)]
 pub(super) struct TouchedRoutes {
@@ -256,7 +243,7 @@ impl TouchedRoutes {
     ) {
         let plugins = registry.descriptors();
         let ways = Ways::of_change(plugins, entity, versions);
-        self.is_compiled |= COMPILED.contains(&entity);
+        self.is_compiled |= ENTITIES.contains(&entity);
         for (model, version) in records.models.iter_mut().zip(versions) {
             let json = version
                 .as_ref()
