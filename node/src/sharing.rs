@@ -1,10 +1,8 @@
 //! What nodes share outside the log: counters, budgets, traffic, samples and endpoints. Each file connects the
 //! part that has the data to the channel of [`troop_topics`]; endpoints have a stream of their own.
 
-pub mod budget_sync;
 pub mod cluster_tail;
 pub mod cluster_traffic;
-pub mod counter_sync;
 pub mod endpoints;
 pub mod request_samples;
 pub mod rollout_reports;

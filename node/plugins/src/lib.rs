@@ -23,9 +23,9 @@ use troop_plugins_traffic as traffic;
 use troop_plugins_transform as transform;
 use troop_schema::PluginSchema;
 
-pub use ai::{Ledger, LedgerFile, LedgerSync, ai_mcp_proxy::AiMcpProxy};
+pub use ai::{Ledger, LedgerFile, ai_mcp_proxy::AiMcpProxy, budget_sync};
 pub use auth::TokenIssuer;
-pub use shared::limits::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
+pub use shared::limits::{cluster_counters::ClusterCounters, counter_sync};
 
 /// The schemas with which writes are validated. Those of bundled plugins also refuse a configuration that the plugin
 /// cannot be configured with.

@@ -4,14 +4,14 @@ use super::{identity::Identity, process::Process};
 use crate::{
     options::{kong_configuration, part_options},
     plugins,
-    sharing::{budget_sync, counter_sync},
 };
 use anyhow::{Context, Result};
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
+use troop_cluster::durable::write_private;
 use troop_gateway::Plugins;
 use troop_plugin_api::Node;
 use troop_plugin_server::Supervisor;
-use troop_plugins::{ClusterCounters, Ledger};
+use troop_plugins::{ClusterCounters, Ledger, LedgerFile, budget_sync};
 use troop_schema::{Descriptors, Registry};
 use uuid::Uuid;
 
@@ -30,7 +30,9 @@ pub struct InstalledPlugins {
 impl InstalledPlugins {
     pub fn load(process: &Process<'_>, identity: &Identity) -> Result<Self> {
         let settings = process.settings;
-        let counters = counter_sync::new_counters(&identity.bootstrapped);
+        let own = &identity.bootstrapped.identity;
+        // Counter names are hashed with the cluster id: all nodes know it, and clients do not.
+        let counters = Arc::new(ClusterCounters::new(own.node_id(), own.cluster_id().as_u128()));
         let node_uuid = identity.node_uuid();
         let node = Node {
             id: node_uuid.to_string(),
@@ -41,12 +43,11 @@ impl InstalledPlugins {
             troop_lua::define_dictionary(name, max_bytes.unwrap_or(usize::MAX));
         }
         let mut configuration = kong_configuration::all(process.loaded);
-        let cluster = identity.bootstrapped.identity.cluster_id();
-        configuration.insert("cluster_id".to_owned(), cluster.to_string().into());
+        configuration.insert("cluster_id".to_owned(), own.cluster_id().to_string().into());
         let lua = troop_lua::Runtime::new(part_options::lua_options(settings, configuration, node.clone()));
         let ledger = Arc::<Ledger>::default();
         // Before the first request.
-        let file = budget_sync::open(&settings.data_dir, &ledger)?;
+        let file = open_ledger_file(&settings.data_dir, &ledger)?;
         let saving = budget_sync::keep_saved(Arc::clone(&ledger), file, process.shutdown.clone());
         process.tasks.spawn("budget file", saving);
         let allowed = plugins::allowed(settings, &counters, &ledger, &lua)?;
@@ -68,4 +69,15 @@ impl InstalledPlugins {
             node_uuid,
         })
     }
+}
+
+/// Reads what this node knew before it stopped.
+fn open_ledger_file(data_dir: &Path, ledger: &Arc<Ledger>) -> Result<LedgerFile> {
+    let path = data_dir.join("budgets");
+    LedgerFile::open(path.clone(), Arc::clone(ledger), write_private).with_context(|| {
+        format!(
+            "the spending of budgets cannot be read from {}; move it away to start with what the other nodes know",
+            path.display()
+        )
+    })
 }

@@ -3,6 +3,7 @@
 //! number of times and by way of any node, and the newest version of each always wins.
 
 pub(crate) mod account;
+pub mod budget_sync;
 pub(crate) mod ledger;
 pub(crate) mod ledger_file;
 pub(crate) mod ledger_sync;

@@ -34,4 +34,4 @@ pub(crate) mod schema;
 pub(crate) mod stream;
 pub(crate) mod tokens;
 
-pub use budgets::{ledger::Ledger, ledger_file::LedgerFile, ledger_sync::LedgerSync};
+pub use budgets::{budget_sync, ledger::Ledger, ledger_file::LedgerFile};

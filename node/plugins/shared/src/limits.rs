@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod call_schedule;
 pub mod cluster_counters;
+pub mod counter_sync;
 pub mod counters;
 mod dirty_rows;
 mod eviction;

@@ -1,7 +1,7 @@
 //! What calls cost in a budget.
 
 use super::*;
-use crate::{Ledger, LedgerSync, ai_budget::AiBudget};
+use crate::{Ledger, ai_budget::AiBudget, budgets::ledger_sync::LedgerSync};
 use std::sync::Arc;
 
 const STREAM: &str = r#"{"stream":true,"max_tokens":32000,"messages":[{"role":"user","content":"q"}]}"#;

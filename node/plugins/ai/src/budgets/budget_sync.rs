@@ -2,40 +2,24 @@
 //! a budget is configured. Disk and network have a task each, so neither holds up the other. Both do a last round after
 //! the last request.
 
-use anyhow::{Context, Result};
+use super::{ledger::Ledger, ledger_file::LedgerFile, ledger_sync::LedgerSync};
 use bytes::Bytes;
 use std::{
-    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{task::spawn_blocking, time::sleep};
-use troop_cluster::durable::write_private;
-use troop_plugins::{Ledger, LedgerFile, LedgerSync};
 use troop_runtime::Shutdown;
 use troop_topics::{Exchange, Failure, Handlers, Topic};
 
 /// Shares of accounts, in both directions.
 const SPENDING: Topic<Bytes> = Topic::new("spending");
 
-const FILE: &str = "budgets";
-
 /// What a node admits in two of these is unknown to the others, and what it counts in one may be lost if it is killed.
 const ROUND: Duration = Duration::from_millis(100);
 
 /// After an error the whole file is written, which a full disk should not get ten times a second.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// Reads what this node knew before it stopped.
-pub fn open(data_dir: &Path, ledger: &Arc<Ledger>) -> Result<LedgerFile> {
-    let path = data_dir.join(FILE);
-    LedgerFile::open(path.clone(), Arc::clone(ledger), write_private).with_context(|| {
-        format!(
-            "the spending of budgets cannot be read from {}; move it away to start with what the other nodes know",
-            path.display()
-        )
-    })
-}
 
 /// Runs until the node stops.
 pub async fn keep_saved(ledger: Arc<Ledger>, mut file: LedgerFile, shutdown: Shutdown) {

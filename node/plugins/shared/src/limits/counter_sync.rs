@@ -1,12 +1,11 @@
 //! Exchanges rate limit counters with the members, every tenth of a second once a counter is in use.
 
+use super::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
 use bytes::Bytes;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use troop_cluster::bootstrap::Bootstrapped;
-use troop_plugins::{ClusterCounters, CounterSender};
 use troop_stdx::clock::now_s;
 use troop_topics::{Exchange, Failure, Handlers, Topic};
 
@@ -77,13 +76,4 @@ impl Exchange for Counters {
     fn is_synchronized(&self) -> bool {
         !self.counters.is_cut_off()
     }
-}
-
-/// Counter names are hashed with the cluster id: all nodes know it, and clients do not.
-pub fn new_counters(bootstrapped: &Bootstrapped) -> Arc<ClusterCounters> {
-    let identity = &bootstrapped.identity;
-    Arc::new(ClusterCounters::new(
-        identity.node_id(),
-        identity.cluster_id().as_u128(),
-    ))
 }
