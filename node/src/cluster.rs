@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod config_budget;
 pub mod encryption;
+pub mod endpoints;
 pub mod expiry;
 pub mod guard_duty;
 pub mod kubernetes;

@@ -13,7 +13,6 @@ mod observe;
 mod options;
 mod plugins;
 mod run;
-mod sharing;
 mod stop;
 
 use commands::{plugin_check, recover, snapshot_files};

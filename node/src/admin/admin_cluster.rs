@@ -3,7 +3,6 @@
 use crate::{
     admin::node_queries::{HEALTH, TRAFFIC},
     cluster::encryption::AdminEncryption,
-    sharing::{cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports},
 };
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use std::{
@@ -29,6 +28,9 @@ use troop_cluster::{
     members::{self, MemberChangeError},
     token::{Role, TokenId, TokenRow},
     tokens::TokensError,
+};
+use troop_gateway::sharing::{
+    cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports,
 };
 use troop_impact::ClusterSample;
 use troop_runtime::Shutdown;
@@ -176,7 +178,7 @@ impl ClusterControl for AdminCluster {
     }
 
     fn tail(&self, watch: Uuid, filter: TailFilter) -> BoxFuture<'_, TailReport> {
-        cluster_tail::fetch(&self.cluster, watch, filter).boxed()
+        cluster_tail::fetch(self.cluster.channel(), self.cluster.overview().1, watch, filter).boxed()
     }
 
     fn running_nodes(&self) -> Option<Vec<u64>> {
@@ -184,7 +186,7 @@ impl ClusterControl for AdminCluster {
     }
 
     fn count_traffic(&self, query: TrafficQuery) -> BoxFuture<'_, TrafficReport> {
-        cluster_traffic::count(&self.cluster, query).boxed()
+        cluster_traffic::count(self.cluster.channel(), self.cluster.overview().1, query).boxed()
     }
 
     fn remove_node(&self, id: u64) -> BoxFuture<'_, Result<(), ControlError>> {
@@ -192,7 +194,7 @@ impl ClusterControl for AdminCluster {
     }
 
     fn request_sample(&self) -> BoxFuture<'_, ClusterSample> {
-        request_samples::collect(&self.cluster).boxed()
+        request_samples::collect(self.cluster.channel()).boxed()
     }
 
     fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {

@@ -47,7 +47,7 @@ impl Metrics {
         self.backups.report(&mut text);
         self.certificates.report(&mut text);
         self.write_config_metrics(&mut text);
-        crate::sharing::endpoints::write_metrics(&self.cluster, &mut text);
+        crate::cluster::endpoints::write_metrics(&self.cluster, &mut text);
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.write_metrics(&mut text);
         }

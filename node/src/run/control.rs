@@ -16,13 +16,13 @@ use crate::{
     observe::{log_level::LogLevel, metrics::Metrics},
     options::part_options,
     plugins,
-    sharing::{cluster_tail, cluster_traffic, request_samples},
 };
 use anyhow::Result;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use troop_admin::{Service, StatusApi};
 use troop_backup::Backups;
+use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_plugins::{budget_sync, counter_sync};
 use troop_telemetry::trace::Spans;
 use troop_topics::{Exchange, Handlers, keep_exchanging};

@@ -6,12 +6,11 @@ use super::{
     process::{ExitReason, Process},
 };
 use crate::{
-    cluster::{encryption, node_versions::ClusterVersions},
+    cluster::{encryption, endpoints, node_versions::ClusterVersions},
     host::address,
     initial_config::{declarative_config::DeclarativeConfig, kong_database},
     options::part_options,
     plugins,
-    sharing::endpoints,
     stop::Background,
 };
 use anyhow::{Context, Result};

@@ -7,13 +7,12 @@ use crate::{
     observe::listeners,
     options::{part_options, request_logs::RequestLogs, upstream_verification},
     plugins::lua_plugins::LuaPlugins,
-    sharing::rollout_reports::RolloutReports,
 };
 use anyhow::Result;
 use std::sync::Arc;
 use tokio::sync::watch;
 use troop_export::Exporter;
-use troop_gateway::{CertificateExpiry, ErrorPages, Gateway};
+use troop_gateway::{CertificateExpiry, ErrorPages, Gateway, sharing::rollout_reports::RolloutReports};
 use troop_store::Revision;
 use troop_telemetry::trace::Spans;
 

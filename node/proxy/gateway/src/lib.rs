@@ -17,6 +17,7 @@
 //! | `upstream` | retries, connection pools, HTTP/1.1 and HTTP/2 towards the service |
 //! | `admission` | room for connections and requests, and the share of each service |
 //! | `observe` | access log, span export, metrics, traffic by route |
+//! | `sharing` | traffic, samples and reports that nodes exchange |
 //! | `config` | the compiled configuration of one revision, and how events turn one into the next |
 //! | `policy` | filters, timeouts, retries and weights of routes |
 //! | `lookup` | consumers and credentials: cache and store reader |
@@ -49,6 +50,7 @@ mod overload;
 mod policy;
 mod proxy;
 mod records;
+pub mod sharing;
 mod slow_bodies;
 mod stream;
 mod subrequests;

@@ -3,16 +3,13 @@
 
 use bytes::Bytes;
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::task::spawn_blocking;
-use troop_cluster::cluster::Cluster;
 use troop_impact::{ClusterSample, EdgeSamples, NodeSample, RecentRequests, SAMPLE_MAX_BYTES};
 use troop_stdx::clock::now_ms;
-use troop_topics::{Exchange, Handlers, Reach, Topic};
-use troop_writer::joined;
+use troop_topics::{Channel, Exchange, Handlers, Network, Reach, Topic};
 
 /// The sample of a node, and those that edges have left there.
 const REQUEST_SAMPLE: Topic = Topic::new("request_sample");
@@ -25,7 +22,7 @@ const EDGE_SAMPLE_MAX_BYTES: usize = SAMPLE_MAX_BYTES / 4;
 const EDGE_SAMPLE_MIN_BYTES: usize = 2 << 10;
 
 pub struct Samples {
-    cluster: Arc<Cluster>,
+    network: Arc<dyn Network + Send>,
     /// `None` if sampling is off.
     recent: Option<Arc<RecentRequests>>,
 }
@@ -33,9 +30,9 @@ pub struct Samples {
 pub fn connect(
     handlers: &mut Handlers,
     recent: Option<Arc<RecentRequests>>,
-    cluster: Arc<Cluster>,
+    network: Arc<dyn Network + Send>,
 ) -> Samples {
-    let (me, own, of_edges) = (cluster.node_id(), recent.clone(), Arc::<EdgeSamples>::default());
+    let (me, own, of_edges) = (network.me(), recent.clone(), Arc::<EdgeSamples>::default());
     let kept = Arc::clone(&of_edges);
     handlers.on(EDGE_REQUEST_SAMPLE, move |frame| {
         kept.put(&frame, Instant::now()).then_some(())
@@ -45,7 +42,7 @@ pub fn connect(
         of_edges.append_to(&mut message, Instant::now());
         Some(Bytes::from(message))
     });
-    Samples { cluster, recent }
+    Samples { network, recent }
 }
 
 impl Exchange for Samples {
@@ -61,21 +58,22 @@ impl Exchange for Samples {
     }
 
     async fn call(&mut self, _: u64, _: Instant) -> Option<Bytes> {
-        let (cluster, recent) = (Arc::clone(&self.cluster), self.recent.clone());
+        let (network, recent) = (Arc::clone(&self.network), self.recent.clone());
         let framing = spawn_blocking(move || {
-            let edges = cluster.node_names().len().saturating_sub(cluster.others().len());
+            let nodes = network.names().map_or(0, |names| names.len());
+            let edges = nodes.saturating_sub(network.members().len());
             let max_bytes =
                 (SAMPLE_MAX_BYTES / edges.max(1)).clamp(EDGE_SAMPLE_MIN_BYTES, EDGE_SAMPLE_MAX_BYTES);
-            NodeSample::frame(cluster.node_id(), recent.as_deref(), now_ms(), max_bytes)
+            NodeSample::frame(network.me(), recent.as_deref(), now_ms(), max_bytes)
         });
-        Some(Bytes::from(joined(framing.await)))
+        framing.await.ok().map(Bytes::from)
     }
 }
 
 /// The sample of all members and edges.
-pub async fn collect(cluster: &Cluster) -> ClusterSample {
-    let replies = cluster.channel().ask_all(REQUEST_SAMPLE, ()).await;
-    let mut names: BTreeMap<u64, String> = cluster.node_names();
+pub async fn collect(channel: Channel<'_>) -> ClusterSample {
+    let replies = channel.ask_all(REQUEST_SAMPLE, ()).await;
+    let mut names = channel.network.names().unwrap_or_default();
     for reply in &replies {
         names
             .entry(reply.node)
@@ -87,5 +85,7 @@ pub async fn collect(cluster: &Cluster) -> ClusterSample {
             replies.iter().filter_map(|reply| reply.payload.as_deref()),
         )
     });
-    joined(decoding.await)
+    decoding
+        .await
+        .expect("invariant: decoding a sample does not panic")
 }

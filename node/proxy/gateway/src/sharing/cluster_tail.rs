@@ -2,6 +2,7 @@
 //! watches from a member every second and leave their lines there. Nothing is sent again: the counts show each loss.
 //! While that member has no watch, its edges do not call.
 
+use crate::observe::tail::{Tail, TailWatch};
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -12,9 +13,7 @@ use troop_api_types::{
     tail::{TailFilter, TailReport, TailedNode},
     traffic::MissingNode,
 };
-use troop_cluster::cluster::Cluster;
-use troop_gateway::{Tail, TailWatch};
-use troop_topics::{Exchange, Failure, Handlers, Json, NodeReply, Reach, Topic};
+use troop_topics::{Channel, Exchange, Failure, Handlers, Json, NodeReply, Reach, Topic};
 use uuid::Uuid;
 
 type Lines = Json<Vec<TailedNode>>;
@@ -24,14 +23,19 @@ type Watches = Json<Vec<TailWatch>>;
 const TAIL: Topic<Json<TailWatch>, Lines> = Topic::new("tail");
 const EDGE_TAIL: Topic<Delivery, Watches> = Topic::new("edge_tail").reaching(Reach::OneMember);
 
-pub async fn fetch(cluster: &Cluster, id: Uuid, filter: TailFilter) -> TailReport {
+pub async fn fetch(
+    channel: Channel<'_>,
+    nodes: Vec<MemberStatus>,
+    id: Uuid,
+    filter: TailFilter,
+) -> TailReport {
     let watch = TailWatch {
         id,
-        asker: cluster.node_id(),
+        asker: channel.network.me(),
         filter,
     };
-    let replies = cluster.channel().ask_all(TAIL, Json::of(&watch)).await;
-    report(&replies, cluster.overview().1)
+    let replies = channel.ask_all(TAIL, Json::of(&watch)).await;
+    report(&replies, nodes)
 }
 
 fn report(replies: &[NodeReply<Lines>], nodes: Vec<MemberStatus>) -> TailReport {

@@ -1,6 +1,7 @@
 //! Traffic by service, route and target in the whole cluster: edges hand their counts to the node that they follow, and
 //! a query adds up those of all members.
 
+use crate::observe::traffic::collector::TrafficCollector;
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -11,10 +12,8 @@ use troop_api_types::{
     cluster::{MemberRole, MemberStatus},
     traffic::{CountedNode, MissingNode, TrafficQuery, TrafficReport},
 };
-use troop_cluster::cluster::Cluster;
-use troop_gateway::TrafficCollector;
 use troop_stdx::clock::now_s;
-use troop_topics::{Exchange, Failure, Handlers, Json, NodeReply, Payload, Reach, Topic};
+use troop_topics::{Channel, Exchange, Failure, Handlers, Json, NodeReply, Payload, Reach, Topic};
 use troop_traffic::{Delivery, NodeAnswer, Question, report};
 
 /// The requests of the last hour, on a node and the edges below it. Adding them up takes time.
@@ -25,14 +24,10 @@ const EDGE_TRAFFIC: Topic<Json<Delivery>, ()> = Topic::new("edge_traffic")
     .reaching(Reach::Source)
     .with_extra_time(Duration::from_millis(3_500));
 
-pub async fn count(cluster: &Cluster, query: TrafficQuery) -> TrafficReport {
+pub async fn count(channel: Channel<'_>, nodes: Vec<MemberStatus>, query: TrafficQuery) -> TrafficReport {
     let question = Question::new(query, now_s());
-    let replies = cluster
-        .channel()
-        .ask_all(TRAFFIC_COUNTS, Json::of(&question))
-        .await;
-    let (_, nodes) = cluster.overview();
-    let own_edge = cluster.is_edge().then(|| cluster.node_id());
+    let replies = channel.ask_all(TRAFFIC_COUNTS, Json::of(&question)).await;
+    let own_edge = channel.network.is_edge().then(|| channel.network.me());
     let adding = spawn_blocking(move || add_up(&question, &replies, own_edge, nodes));
     adding.await.expect("invariant: adding numbers does not panic")
 }
