@@ -41,9 +41,7 @@ struct EncryptionNode {
 
 impl Node for EncryptionNode {
     fn is_leader(&self) -> Option<bool> {
-        let raft = self.cluster.raft_status();
-        let is_leader = raft.leader == Some(self.cluster.node_id()) && raft.quorum;
-        raft.stopped.is_none().then_some(is_leader)
+        super::leadership::leads(&self.cluster)
     }
 
     fn require_support(&self) -> Result<Guard, String> {

@@ -11,7 +11,7 @@ use crate::{
         api_tls::ApiTls,
         node_queries::NodeQueries,
     },
-    cluster::{encryption::AdminEncryption, guard_duty, kubernetes::Kubernetes},
+    cluster::{encryption::AdminEncryption, kubernetes::Kubernetes, leadership::leads},
     host::address::ApiListeners,
     observe::{log_level::LogLevel, metrics::Metrics},
     options::part_options,
@@ -75,7 +75,8 @@ impl Control<'_> {
             Arc::clone(&admin_cluster),
             node_info,
         );
-        let checking = guard_duty::run(Arc::clone(cluster), Arc::clone(&admin));
+        let own = Arc::clone(cluster);
+        let checking = Arc::clone(&admin).keep_checking_guards(move || leads(&own));
         self.process.spawn("guarded changes", checking);
         let mut servers = ApiServers::new();
         let status = Arc::clone(&status_api) as Arc<dyn Service>;

@@ -3,25 +3,30 @@
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, proxy::Proxy};
 use crate::{
     admin::admin_node::effective,
-    cluster::{backups::BackupNode, expiry, kubernetes::Kubernetes},
+    cluster::{backups::BackupNode, kubernetes::Kubernetes, leadership::leads},
     observe::log_level::LogLevel,
     options::part_options,
 };
 use anyhow::Result;
 use std::sync::Arc;
 use troop_backup::{Backups, Target};
-use troop_cluster::{flavor_check, retention};
+use troop_cluster::{flavor_check, retention, writer::WRITE_DEADLINE};
 use troop_gateway::Gateway;
 use troop_telemetry::LogLevelHandle;
+use troop_writer::expiry::remove_expired;
 
 pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledPlugins) {
     let settings = process.settings;
     let cluster = || Arc::clone(&member.cluster);
     let catalog = plugins.all.catalog().clone();
-    process.spawn(
-        "expiry",
-        expiry::remove_expired(cluster(), member.records.clone(), catalog.clone()),
-    );
+    // An edge never leads.
+    if !member.cluster.is_edge() {
+        let (own, store, catalog) = (cluster(), member.records.clone(), catalog.clone());
+        process.spawn("expiry", async move {
+            let node = (|| leads(&own), || own.agreed_time_ms());
+            remove_expired(store, catalog, node, WRITE_DEADLINE).await;
+        });
+    }
     process.spawn(
         "history retention",
         retention::run(cluster(), catalog, part_options::retention(settings)),

@@ -1,16 +1,73 @@
-//! Finds what has expired: records, abandoned chunks of staged change sets, and stored responses for retries.
+//! Deletes expired records, abandoned chunks of staged change sets, and stored responses for retries. Expired
+//! records are hidden from readers already; this deletes them, with a delete event.
+//!
+//! Only the leader does it, so that nodes do not compete, and only for what has expired by the clocks of a majority.
+//! A failed attempt is repeated.
 
-use crate::idempotency::stale_rows;
-use troop_catalog::{Catalog, CatalogError, PreparedWrite};
+use crate::{idempotency::stale_rows, request_ids::RequestIds};
+use std::{sync::Arc, time::Duration};
+use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite};
 use troop_schema::Record;
-use troop_store::{Op, ReadView, stage};
+use troop_stdx::clock;
+use troop_store::{Op, Outcome, ReadView, Store, read, stage};
 
 /// Rows of one kind deleted by one entry. A full batch of 256 expired records has at least as many: each record has
 /// a row for its expiry too.
-pub const ROWS_AT_ONCE: usize = 512;
+const ROWS_AT_ONCE: usize = 512;
+
+/// A record may stay this long after it expired; it is hidden meanwhile.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while one entry does not delete them all. So they are deleted as fast as they can be written.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Who made these changes, in the history.
+const ACTOR: &str = "troop";
+
+/// Runs until `leads` returns `None`, which means that Raft has stopped. `leads` says whether this node is the leader
+/// of a quorum, and `agreed_time_ms` is the time that the clocks of a majority have reached.
+pub async fn remove_expired<T: Future<Output = u64>>(
+    store: Arc<dyn Store>,
+    catalog: CurrentCatalog,
+    (leads, agreed_time_ms): (impl Fn() -> Option<bool>, impl Fn() -> T),
+    within: Duration,
+) {
+    let (request_ids, mut deleted) = (RequestIds::random(), 0);
+    loop {
+        tokio::time::sleep(pause_after(std::mem::take(&mut deleted))).await;
+        match leads() {
+            None => return,
+            Some(false) => continue,
+            Some(true) => {}
+        }
+        // Uploaded plugins may have entities that expire.
+        let (catalog, mut now_ms) = (catalog.load(), clock::now_ms());
+        let mut removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        if matches!(removal, Ok(Some(_))) {
+            now_ms = agreed_time_ms().await;
+            removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        }
+        let write = match removal {
+            Ok(Some(write)) => write,
+            Ok(None) => continue,
+            Err(error) => {
+                troop_telemetry::background::retrying("expired entities cannot be read", &error);
+                tracing::warn!(%error, "cannot read expired records");
+                continue;
+            }
+        };
+        let rows = write.ops.len();
+        let txn = write.into_txn(request_ids.next(), now_ms, ACTOR);
+        match store.propose(txn, within).await {
+            Ok(Outcome::Applied(_)) => deleted = rows,
+            // Prepared again on newer state.
+            Ok(Outcome::Refused { .. }) => {}
+            Err(error) => tracing::debug!(%error, "cannot delete expired records; retrying"),
+        }
+    }
+}
 
 /// The next write that deletes expired rows, some hundred at a time.
-pub fn next_removal(
+fn next_removal(
     catalog: &Catalog,
     view: &dyn ReadView,
     now_ms: u64,
@@ -25,4 +82,24 @@ pub fn next_removal(
     let mut write = expired.unwrap_or_else(|| PreparedWrite::of_record(Record::new()));
     write.ops.extend(rows.into_iter().map(|key| Op::Delete { key }));
     Ok(Some(write))
+}
+
+/// `deleted`: rows of the last entry.
+fn pause_after(deleted: usize) -> Duration {
+    if deleted < ROWS_AT_ONCE {
+        EXPIRY_INTERVAL
+    } else {
+        BUSY_INTERVAL
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_as_many_rows_as_fit_into_an_entry_the_next_ones_are_deleted_soon() {
+        assert_eq!([0, 3].map(pause_after), [EXPIRY_INTERVAL; 2]);
+        assert_eq!([ROWS_AT_ONCE, 5_000].map(pause_after), [BUSY_INTERVAL; 2]);
+    }
 }

@@ -84,8 +84,18 @@ impl Admin {
         Arc::clone(&self.schemas().api.whole_store)
     }
 
+    /// Runs on every node, so that a new leader goes on with a guarded change where the last one stopped. `leads` says
+    /// whether this node is the leader of a quorum, and ends the loop with `None`.
+    pub async fn keep_checking_guards(self: Arc<Self>, leads: impl Fn() -> Option<bool>) {
+        /// Nodes publish their counts of requests once a second.
+        const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
+        while let Some(is_leader) = leads() {
+            self.check_guards(is_leader).await;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
     /// Keeps the time of guarded changes. The leader also compares their traffic, and ends those that are decided.
-    /// Every node calls it once a second.
     pub async fn check_guards(&self, is_leader: bool) {
         self.judge.check(&self.schemas().api, is_leader).await;
     }
