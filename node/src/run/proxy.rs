@@ -3,7 +3,7 @@
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, rollouts};
 use crate::{
     admin::api_tls::ApiTls,
-    host::open_files,
+    host::{allocator, open_files},
     observe::listeners,
     options::{part_options, request_logs::RequestLogs, upstream_verification},
     plugins::lua_plugins::LuaPlugins,
@@ -52,7 +52,7 @@ impl Proxy {
         options.session_log_format = request_logs.session_line;
         options.limits.memory_max_bytes = crate::host::memory_limit::bytes(settings);
         open_files::divide(&mut options.limits, options.workers);
-        crate::host::freed_memory::watch(options.limits.memory_max_bytes);
+        troop_runtime::freed_memory::watch(options.limits.memory_max_bytes, || _ = allocator::purge());
         let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
         plugins.lua.set_names(gateway.host_names());
         let status = gateway.status();

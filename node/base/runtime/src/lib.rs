@@ -9,6 +9,7 @@
 //! * [`start_reserve`] keeps space for a start on a full disk.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
+//! * [`freed_memory`] returns memory to the system early.
 //! * [`Activity`] shows a watchdog what a thread does.
 //! * [`is_http_2`] detects HTTP/2 on a connection without TLS.
 //! * [`hostname()`] is the name of this machine.
@@ -17,6 +18,7 @@ mod activity;
 mod disk_reads;
 mod disk_space;
 mod forward_io;
+pub mod freed_memory;
 mod hostname;
 mod inherited;
 mod listener;

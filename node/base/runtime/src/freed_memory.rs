@@ -4,8 +4,8 @@
 //! jemalloc keeps freed pages for ten seconds in the arena of their thread. Without this, each worker would keep its own
 //! peak of bodies, which can be their whole budget.
 
+use crate::memory::used_memory_bytes;
 use std::{thread, time::Duration};
-use tikv_jemalloc_ctl::{Access, AsName, Error};
 use troop_stdx::LargeChange;
 
 /// A gigabyte a second, about what a fast network delivers. Far below the limit, the thread seldom wakes.
@@ -17,18 +17,18 @@ const CHANGE_PAUSE: Duration = Duration::from_millis(20);
 /// Purges after the last step of a large change, while its response is written.
 const PURGES_AFTER_CHANGE: u32 = 50;
 
-/// The thread holds nothing, and ends with the process.
-pub fn watch(memory_max_bytes: u64) {
+/// `purge` makes the allocator return its free pages. The thread holds nothing, and ends with the process.
+pub fn watch(memory_max_bytes: u64, purge: fn()) {
     let watch = move || {
         loop {
-            let used = troop_runtime::used_memory_bytes().unwrap_or(0);
+            let used = used_memory_bytes().unwrap_or(0);
             let room = (memory_max_bytes / 2).saturating_sub(used);
             if room == 0 {
                 purge();
             }
             let pause_ms = (room / GROWTH_BYTES_PER_MS).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS);
             if LargeChange::wait(Duration::from_millis(pause_ms)) {
-                purge_during_change();
+                purge_during_change(purge);
             }
         }
     };
@@ -37,35 +37,12 @@ pub fn watch(memory_max_bytes: u64) {
     }
 }
 
-fn purge_during_change() {
+fn purge_during_change(purge: fn()) {
     let mut purges_after = 0;
     while purges_after < PURGES_AFTER_CHANGE {
         purge();
         thread::sleep(CHANGE_PAUSE);
         let goes_on = LargeChange::wait(Duration::ZERO);
         purges_after = if goes_on { 0 } else { purges_after + 1 };
-    }
-}
-
-/// Returns the number of arenas in use. The others refuse.
-fn purge() -> usize {
-    let arenas = Access::<u32>::read("arenas.narenas\0".name()).unwrap_or(0);
-    (0..arenas).filter(|arena| purge_arena(*arena).is_ok()).count()
-}
-
-/// `arena.N.purge` has no safe binding. A decay time of 0 has the same effect.
-fn purge_arena(arena: u32) -> Result<(), Error> {
-    let key = format!("arena.{arena}.dirty_decay_ms\0");
-    let name = key.as_str().name();
-    let usual = Access::<isize>::read(name)?;
-    Access::<isize>::write(name, 0)?;
-    Access::<isize>::write(name, usual)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_allocator_knows_the_settings_that_purge_it() {
-        assert!(super::purge() > 0);
     }
 }
