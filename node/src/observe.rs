@@ -2,5 +2,4 @@
 
 pub mod incidents;
 pub mod listeners;
-pub mod log_level;
 pub mod metrics;

@@ -1,16 +1,13 @@
 //! Gives the Admin API access to this node: identity, settings, plugins, metrics, log level, upstream health.
 
-use crate::{
-    observe::{log_level::LogLevel, metrics::Metrics},
-    options::kong_configuration,
-};
+use crate::{observe::metrics::Metrics, options::kong_configuration};
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use troop_admin::{
     AddressHealth, CompiledPlugin, Connections, ControlError, HealthOverrideError, HostHealth, Identity,
-    NodeInfo, PluginInfo, Traffic, UpstreamHealth, Weights,
+    LogLevel, NodeInfo, PluginInfo, Traffic, UpstreamHealth, Weights,
 };
 use troop_api_types::routing::TriedRequest;
 use troop_gateway::{AddressStatus, TargetStatus, TrialError, UpstreamStatus};

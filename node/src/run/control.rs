@@ -13,14 +13,14 @@ use crate::{
     },
     cluster::{encryption::AdminEncryption, kubernetes::Kubernetes, leadership::leads},
     host::address::ApiListeners,
-    observe::{log_level::LogLevel, metrics::Metrics},
+    observe::metrics::Metrics,
     options::part_options,
     plugins,
 };
 use anyhow::Result;
 use serde_json::{Map, Value};
 use std::sync::Arc;
-use troop_admin::{Service, StatusApi};
+use troop_admin::{LogLevel, Service, StatusApi};
 use troop_backup::Backups;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_plugins::{budget_sync, counter_sync};

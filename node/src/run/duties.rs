@@ -4,11 +4,11 @@ use super::{installed_plugins::InstalledPlugins, member::Member, process::Proces
 use crate::{
     admin::admin_node::effective,
     cluster::{backups::BackupNode, kubernetes::Kubernetes, leadership::leads},
-    observe::log_level::LogLevel,
     options::part_options,
 };
 use anyhow::Result;
 use std::sync::Arc;
+use troop_admin::LogLevel;
 use troop_backup::{Backups, Target};
 use troop_cluster::{flavor_check, retention, writer::WRITE_DEADLINE};
 use troop_gateway::Gateway;
@@ -66,7 +66,11 @@ pub fn follow_log_level(process: &Process<'_>, handle: LogLevelHandle, gateway: 
         "log level reset",
         Arc::clone(&log_level).reset_when_due(shutdown.clone()),
     );
-    let listening = Arc::clone(&log_level).listen(gateway.broadcasts(), shutdown.clone());
+    let listening = Arc::clone(&log_level).listen(
+        gateway.broadcasts(),
+        |own| (&own.channel, &own.data),
+        shutdown.clone(),
+    );
     tasks.spawn("log level broadcasts", listening);
     log_level
 }

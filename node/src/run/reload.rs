@@ -5,12 +5,12 @@
 use crate::{
     admin::admin_node::effective,
     host::address,
-    observe::log_level::LogLevel,
     options::{part_options, request_logs},
 };
 use anyhow::{Context, Result, anyhow};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
+use troop_admin::LogLevel;
 use troop_cli::{StartArgs, environment};
 use troop_gateway::{GatewayOptions, NewLogs, WorkerControl};
 use troop_runtime::Reloads;

@@ -1,6 +1,7 @@
 //! The log level while the node runs. A changed level goes back to that of the settings after a time, because
 //! a log at `debug` fills disks. If it is changed again meanwhile, the later end counts.
 
+use crate::node::log_level::LogLevelChange;
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -12,8 +13,6 @@ use tokio::{
     },
     time::{Instant, sleep_until},
 };
-use troop_admin::LogLevelChange;
-use troop_gateway::Broadcast;
 use troop_runtime::Shutdown;
 use troop_telemetry::LogLevelHandle;
 
@@ -85,17 +84,21 @@ impl LogLevel {
         }
     }
 
-    /// Applies changes that are broadcast to all nodes. Runs until the node drains.
-    pub async fn listen(self: Arc<Self>, mut broadcasts: broadcast::Receiver<Broadcast>, shutdown: Shutdown) {
+    /// Applies changes that are broadcast to all nodes. Runs until the node drains. `parts` returns the channel and the
+    /// data of a broadcast.
+    pub async fn listen<B: Clone>(
+        self: Arc<Self>,
+        mut broadcasts: broadcast::Receiver<B>,
+        parts: fn(&B) -> (&str, &[u8]),
+        shutdown: Shutdown,
+    ) {
         loop {
             let message = tokio::select! {
                 message = broadcasts.recv() => message,
                 () = shutdown.draining() => return,
             };
-            match message {
-                Ok(message) if &*message.channel == LogLevelChange::CHANNEL => {
-                    self.handle_broadcast(&message.data)
-                }
+            match message.as_ref().map(parts) {
+                Ok((LogLevelChange::CHANNEL, data)) => self.handle_broadcast(data),
                 Ok(_) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             }
