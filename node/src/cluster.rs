@@ -5,6 +5,5 @@ pub mod config_budget;
 pub mod encryption;
 pub mod endpoints;
 pub mod kubernetes;
-pub mod kubernetes_members;
 pub mod leadership;
 pub mod node_versions;

@@ -1,12 +1,6 @@
 //! Answers queries of other nodes.
 
-use crate::{
-    admin::admin_node::AdminNode,
-    cluster::{
-        kubernetes::Kubernetes,
-        kubernetes_members::{Access, KUBERNETES_ACCESS},
-    },
-};
+use crate::admin::admin_node::AdminNode;
 use bytes::Bytes;
 use std::sync::Arc;
 use troop_admin::{NodeInfo, Traffic, UpstreamHealth};
@@ -21,6 +15,10 @@ use troop_encryption::rewriter::Rewriter;
 use troop_expression::Flavor;
 use troop_gateway::{CertificateExpiry, TrafficCollector};
 use troop_health::ProgramState;
+use troop_kubernetes::{
+    members::{Access, KUBERNETES_ACCESS},
+    supervision::Kubernetes,
+};
 use troop_runtime::Shutdown;
 use troop_topics::{Handlers, Json, Topic};
 use uuid::Uuid;

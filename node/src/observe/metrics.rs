@@ -4,13 +4,13 @@
 //! Label values never come from clients, so the number of series is bounded. Only those for the `prometheus` plugin
 //! have labels with entity names.
 
-use crate::cluster::kubernetes::Kubernetes;
 use std::sync::Arc;
 use troop_api_types::cluster::{Check, MemberStatus, ReasonCode, Verdict};
 use troop_backup::Backups;
 use troop_cluster::cluster::Cluster;
 use troop_export::Exporter;
 use troop_gateway::{CertificateExpiry, CounterSnapshot, GatewayStatus, ResponseTimes, kong_metrics};
+use troop_kubernetes::supervision::Kubernetes;
 use troop_plugin_api::Node;
 use troop_raft_store::RaftStore;
 use troop_runtime::TaskSet;

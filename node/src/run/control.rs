@@ -11,7 +11,7 @@ use crate::{
         api_tls::ApiTls,
         node_queries::NodeQueries,
     },
-    cluster::{encryption::AdminEncryption, kubernetes::Kubernetes, leadership::leads},
+    cluster::{encryption::AdminEncryption, leadership::leads},
     host::address::ApiListeners,
     observe::metrics::Metrics,
     options::part_options,
@@ -23,6 +23,7 @@ use std::sync::Arc;
 use troop_admin::{LogLevel, Service, StatusApi};
 use troop_backup::Backups;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
+use troop_kubernetes::supervision::Kubernetes;
 use troop_plugins::{budget_sync, counter_sync};
 use troop_telemetry::trace::Spans;
 use troop_topics::{Exchange, Handlers, keep_exchanging};

@@ -3,7 +3,7 @@
 use super::{installed_plugins::InstalledPlugins, member::Member, process::Process, proxy::Proxy};
 use crate::{
     admin::admin_node::effective,
-    cluster::{backups::BackupNode, kubernetes::Kubernetes, leadership::leads},
+    cluster::{backups::BackupNode, kubernetes, leadership::leads},
     options::part_options,
 };
 use anyhow::Result;
@@ -12,6 +12,7 @@ use troop_admin::LogLevel;
 use troop_backup::{Backups, Target};
 use troop_cluster::{flavor_check, retention, writer::WRITE_DEADLINE};
 use troop_gateway::Gateway;
+use troop_kubernetes::supervision::Kubernetes;
 use troop_telemetry::LogLevelHandle;
 use troop_writer::expiry::remove_expired;
 
@@ -56,7 +57,7 @@ pub fn start_kubernetes(
 ) -> Result<Option<Arc<Kubernetes>>> {
     let (node, catalog) = ((&member.cluster, &member.records), plugins.all.catalog());
     let served = (proxy.gateway.status(), proxy.served.clone());
-    Kubernetes::start(process.settings, node, catalog, served, process.background())
+    kubernetes::start(process.settings, node, catalog, served, process.background())
 }
 
 pub fn follow_log_level(process: &Process<'_>, handle: LogLevelHandle, gateway: &Gateway) -> Arc<LogLevel> {

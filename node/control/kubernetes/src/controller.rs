@@ -29,7 +29,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const POSITION_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct Controller {
-    parts: Arc<Parts>,
+    pub(crate) parts: Arc<Parts>,
     report: SharedReport,
 }
 

@@ -17,9 +17,11 @@ pub mod ingress_kinds;
 pub mod ingress_rule;
 pub mod kong;
 mod masking;
+pub mod members;
 pub mod model;
 mod nginx;
 pub mod reference_grant;
+pub mod supervision;
 #[cfg(test)]
 pub mod testing;
 pub mod translators;

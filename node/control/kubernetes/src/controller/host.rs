@@ -4,6 +4,7 @@ use crate::{api::Api, model::Options};
 use futures_util::future::BoxFuture;
 use std::{sync::Arc, time::Duration};
 use troop_catalog::CurrentCatalog;
+use troop_cluster::cluster::Cluster;
 use troop_model::Model;
 use troop_store::{Revision, Store};
 use uuid::Uuid;
@@ -13,6 +14,7 @@ pub struct Parts {
     pub api: Api,
     pub store: Arc<dyn Store>,
     pub catalog: CurrentCatalog,
+    pub cluster: Arc<Cluster>,
     pub host: Arc<dyn Host>,
     /// How long to wait for the cluster to confirm that this node's state is current.
     pub read_timeout: Duration,
