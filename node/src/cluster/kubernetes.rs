@@ -6,16 +6,15 @@ use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 use tokio::sync::watch;
 use troop_catalog::CurrentCatalog;
-use troop_cluster::{cluster::Cluster, members::WaitScope, writer::WRITE_DEADLINE};
+use troop_cluster::{cluster::Cluster, writer::WRITE_DEADLINE};
 use troop_gateway::GatewayStatus;
 use troop_kubernetes::{
     api::Api,
-    controller::{ClosedListener, Controller, Host, Parts, Served},
-    members::{follow_access, release_entities, without_setting},
+    controller::{Controller, Parts},
+    members::{follow_access, release_entities},
     model::{Key, Options},
     supervision::Kubernetes,
     webhook::{self, Certificate},
@@ -67,7 +66,7 @@ pub fn start(
         store: Arc::clone(store),
         catalog: catalog.clone(),
         cluster: Arc::clone(cluster),
-        host: Arc::new(ClusterHost(Arc::clone(cluster), gateway)),
+        model: Box::new(move || Some(gateway.snapshot()?.model)),
         read_timeout: WRITE_DEADLINE,
     });
     spawn("Kubernetes controller", Box::pin(Arc::clone(&controller).run()));
@@ -83,46 +82,6 @@ pub fn start(
         Box::pin(follow_access(Arc::clone(cluster))),
     );
     Ok(Some(kubernetes))
-}
-
-struct ClusterHost(Arc<Cluster>, GatewayStatus);
-
-impl Host for ClusterHost {
-    fn term_as_leader(&self) -> Option<u64> {
-        let raft = self.0.raft_status();
-        (raft.leader == Some(self.0.node_id()) && raft.stopped.is_none()).then_some(raft.term)
-    }
-
-    fn model(&self) -> Option<troop_model::Model> {
-        Some(self.1.snapshot()?.model)
-    }
-
-    fn members_without_setting(&self) -> BoxFuture<'_, Vec<String>> {
-        Box::pin(async {
-            let (without, names) = (without_setting(&self.0).await, self.0.node_names());
-            let name = |node: u64| names.get(&node).cloned().unwrap_or_else(|| node.to_string());
-            without.into_iter().map(name).collect()
-        })
-    }
-
-    fn served(&self, revision: Revision, within: Duration) -> BoxFuture<'_, Served> {
-        Box::pin(async move {
-            let found = self.0.served_by(revision, WaitScope::All, within).await;
-            let names = self.0.node_names();
-            let closed = found.closed_listeners.into_iter().map(|(node, listener)| {
-                let node = names.get(&node).cloned().unwrap_or_else(|| node.to_string());
-                ClosedListener {
-                    id: listener.id,
-                    name: listener.name,
-                    reason: format!("node {node}: {}", listener.reason),
-                }
-            });
-            Served {
-                is_complete: found.complete,
-                closed_listeners: closed.collect(),
-            }
-        })
-    }
 }
 
 /// `[::]` accepts IPv4 too, and only that on a machine without IPv6.

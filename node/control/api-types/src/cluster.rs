@@ -7,7 +7,7 @@ use uuid::Uuid;
 pub type NodeId = u64;
 
 /// A listener that a node does not serve.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClosedListener {
     /// Nil in the last entry of a list that was cut: it stands for all other listeners.

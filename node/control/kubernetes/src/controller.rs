@@ -1,8 +1,8 @@
 //! The controller of one node. It runs while the node is the Raft leader, and keeps nothing between two terms: a new
 //! leader lists everything, translates it, and writes what differs from the store.
 
-mod host;
 mod linting;
+mod parts;
 mod report;
 mod serving;
 mod session;
@@ -10,10 +10,10 @@ mod sources;
 mod stored;
 mod writing;
 
-pub use host::{ClosedListener, Host, Parts, Served};
+pub use parts::Parts;
 pub use report::Report;
 
-use crate::api::Position;
+use crate::{api::Position, members::without_setting};
 use futures_util::FutureExt;
 use report::SharedReport;
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
@@ -92,7 +92,8 @@ impl Controller {
         if read(&*self.parts.store, has_controller).map_err(|error| error.to_string())? {
             return Ok(());
         }
-        match self.parts.host.members_without_setting().await.join(", ") {
+        let without = without_setting(&self.parts.cluster).await.into_iter();
+        match Vec::from_iter(without.map(|node| self.parts.node_name(node))).join(", ") {
             names if names.is_empty() => Ok(()),
             names => Err(format!("these members do not have kubernetes = on yet: {names}")),
         }
@@ -101,7 +102,7 @@ impl Controller {
     async fn next_term(&self) -> u64 {
         let mut waited = Duration::ZERO;
         loop {
-            if let Some(term) = self.parts.host.term_as_leader() {
+            if let Some(term) = self.parts.term_as_leader() {
                 return term;
             }
             sleep(LEADERSHIP_INTERVAL).await;
@@ -114,7 +115,7 @@ impl Controller {
     }
 
     async fn end_of(&self, term: u64) {
-        while self.parts.host.term_as_leader() == Some(term) {
+        while self.parts.term_as_leader() == Some(term) {
             sleep(LEADERSHIP_INTERVAL).await;
         }
     }

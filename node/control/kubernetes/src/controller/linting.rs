@@ -1,7 +1,7 @@
 //! Turns the warnings about the stored configuration into problems of the resources whose entities they are about.
 //! The lint runs beside the controller's task, so that no write waits for it.
 
-use super::host::Parts;
+use super::parts::Parts;
 use crate::{
     entities::{EntityKey, Wanted},
     model::Problem,
@@ -33,7 +33,7 @@ impl Linting {
     /// Returns the problems that are new.
     pub fn advance(&mut self, parts: &Parts, wanted: &Wanted) -> Vec<Problem> {
         let is_due = self.running.is_empty() && self.finished.is_none_or(|at| at.elapsed() >= PAUSE);
-        if is_due && let Some(model) = parts.host.model() {
+        if is_due && let Some(model) = (parts.model)() {
             let (store, catalog) = (Arc::clone(&parts.store), parts.catalog.load());
             let mut pass = std::mem::take(&mut self.pass);
             self.running.spawn_blocking(move || {

@@ -1,7 +1,7 @@
 //! Which resources all nodes serve. The nodes are asked when a status waits for that, and again from time to time:
 //! a port may become free, and nodes join.
 
-use super::host::{ClosedListener, Host, Served};
+use super::parts::Parts;
 use crate::{
     entities::{EntityKey, Wanted},
     feedback::Programmed,
@@ -13,6 +13,8 @@ use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
+use troop_api_types::cluster::ClosedListener;
+use troop_cluster::members::WaitScope;
 use troop_store::Revision;
 
 /// After this time without all nodes, statuses say `Pending`.
@@ -20,6 +22,11 @@ const WAIT: Duration = Duration::from_secs(3);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// Under load, one question is about many changes.
 const PAUSE: Duration = Duration::from_millis(20);
+
+struct Served {
+    is_complete: bool,
+    closed_listeners: Vec<ClosedListener>,
+}
 
 pub struct Serving {
     latest: watch::Sender<Option<Revision>>,
@@ -37,11 +44,11 @@ pub struct Serving {
 }
 
 impl Serving {
-    pub fn start(host: Arc<dyn Host>) -> Self {
+    pub fn start(parts: Arc<Parts>) -> Self {
         let (latest, revisions) = watch::channel(None);
         let (sender, answers) = mpsc::channel(1);
         let mut asking = JoinSet::new();
-        asking.spawn(keep_asking(host, revisions, sender));
+        asking.spawn(keep_asking(parts, revisions, sender));
         Serving {
             latest,
             answers,
@@ -130,14 +137,25 @@ pub fn owners_of<'a>(closed: &ClosedListener, wanted: &'a Wanted) -> Vec<&'a Obj
 }
 
 async fn keep_asking(
-    host: Arc<dyn Host>,
+    parts: Arc<Parts>,
     mut revisions: watch::Receiver<Option<Revision>>,
     answers: mpsc::Sender<(Revision, Served)>,
 ) {
     loop {
         let latest = *revisions.borrow_and_update();
         if let Some(revision) = latest {
-            let served = host.served(revision, WAIT).await;
+            let found = parts.cluster.served_by(revision, WaitScope::All, WAIT).await;
+            let closed = found
+                .closed_listeners
+                .into_iter()
+                .map(|(node, listener)| ClosedListener {
+                    reason: format!("node {}: {}", parts.node_name(node), listener.reason),
+                    ..listener
+                });
+            let served = Served {
+                is_complete: found.complete,
+                closed_listeners: closed.collect(),
+            };
             if answers.send((revision, served)).await.is_err() {
                 return;
             }

@@ -2,8 +2,8 @@
 //! tells Kubernetes. No timer stands between a change and its write; what arrives during a write becomes the next one.
 
 use super::{
-    host::Parts,
     linting::Linting,
+    parts::Parts,
     report::SharedReport,
     serving::{Serving, owners_of},
     sources::{Sources, UPDATES_MAX},
@@ -80,7 +80,7 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
     };
     let mut subscription = Subscription::new(Arc::clone(&parts.store), revision);
     let mut session = Session {
-        serving: Serving::start(Arc::clone(&parts.host)),
+        serving: Serving::start(Arc::clone(&parts)),
         services: Services::new(&parts.options),
         parts,
         report,

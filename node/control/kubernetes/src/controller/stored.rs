@@ -1,6 +1,6 @@
 //! What the stored entities tell about resources whose current version cannot be served.
 
-use super::host::Parts;
+use super::parts::Parts;
 use crate::{
     api::Source,
     engine::Engine,

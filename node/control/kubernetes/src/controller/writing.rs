@@ -1,6 +1,6 @@
 //! Writes the wanted entities to the store, and notices what others write there.
 
-use super::host::Parts;
+use super::parts::Parts;
 use crate::{
     engine::Engine,
     entities::{EntityKey, Plan, Wanted, restore_claims, stored_keys},
@@ -175,11 +175,10 @@ impl Writing {
         let Parts {
             store,
             api,
-            host,
             read_timeout,
             ..
         } = &*self.parts;
-        if host.term_as_leader() != Some(self.term) {
+        if self.parts.term_as_leader() != Some(self.term) {
             return Err(ChangeError::Unavailable(
                 "this node is no longer the leader".to_owned(),
             ));
