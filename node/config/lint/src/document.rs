@@ -11,7 +11,7 @@ use troop_declarative::{Diagnostic, Path, ValidDocument};
 use troop_model::{Model, Subject};
 use uuid::Uuid;
 
-/// Ids by collection, and name or id.
+/// The id of each entity, by its collection and by each text that may refer to it: its name and its id.
 type Names = HashMap<(&'static str, String), Uuid>;
 
 /// For [`troop_declarative::Loader::lint`]. The gravest come first, then they are in the order of the document.
@@ -23,7 +23,7 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
         let mut record = Value::Object(record);
         add_names(&mut names, (entity, id), &record);
         if entity == "routes" && record["name"].is_null() {
-            // Its id is nowhere in the file.
+            // The id of the route is not in the file, so warnings name the route by its place.
             record["name"] = json!(format!("at {path}"));
         }
         if CHECKED.contains(&entity) {
@@ -71,7 +71,7 @@ fn add_others(
     for entity in NAMED.into_iter().chain(["routes", "plugins"]) {
         for (id, record, stays) in document.stored(entity) {
             let mut record = Value::Object(record);
-            // They have no name, and may be skipped.
+            // CA certificates have no name, and a tool may leave them out of a document without deleting them.
             let stays = stays || entity == "ca_certificates";
             let own = names_of(&record).find_map(|name| names.get(&(entity, name.to_owned())).copied());
             if let Some(own) = own {

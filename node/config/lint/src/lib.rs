@@ -1,4 +1,5 @@
-//! Warnings about a configuration that is valid but probably not what its author meant. What is uncertain gets none.
+//! Warnings about a configuration that is valid but probably not what its author meant. If in doubt, there is no
+//! warning.
 //!
 //! `values` checks one entity, `relations` what follows from several in a model.
 //! `document` makes that model from files, and `stored` gets that of the store. The codes are [`troop_schema::Code`].

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use troop_model::{Model, Route};
 use uuid::Uuid;
 
-/// Thousands of routes may differ only in a header; comparing all pairs would take minutes.
+/// The most routes that one route is compared with. Thousands may differ only in a header, and all pairs take minutes.
 const RIVALS_MAX: usize = 32;
-/// Each is parsed while a write waits for its response.
+/// The most routes that are checked for being hidden by a written route. The response to the write waits for that.
 const AFFECTED_MAX: usize = 64;
-/// Thousands of sites may have the path `/`.
+/// The most routes with one path that are looked at. Thousands of sites may have the path `/`.
 const HOSTS_MAX: usize = 256;
 
 /// The routes that might hide this one, those with the shortest paths first.
@@ -36,7 +36,7 @@ pub(crate) fn rivals(model: &Model, id: Uuid, route: &Route) -> Vec<Uuid> {
     found
 }
 
-/// The routes of its service that might take some of the hosts that it does not name.
+/// For a route with a wildcard or no host: the routes of the same service that might take some of its hosts.
 pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = Vec::new();
     for (path, _) in route.prefixes.iter().filter(|(_, host)| is_open(host)) {
@@ -52,7 +52,7 @@ pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
     found
 }
 
-/// The routes that this one might hide. Of too many, those with rules and plugins are kept.
+/// The routes that this route might hide. If there are too many, the routes with rules and plugins are kept.
 pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = BTreeSet::new();
     for (path, host) in &route.prefixes {
@@ -77,7 +77,7 @@ pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     found
 }
 
-/// Whether there are routes, and surely none of them matches the path.
+/// Whether the model has routes, and it is certain that no route matches the path.
 pub(crate) fn lacks_route(model: &Model, path: &str) -> bool {
     model.routes_from("", "").next().is_some()
         && starts(model, path).next().is_none()

@@ -13,10 +13,11 @@ use troop_router::RoutePart;
 use troop_schema::Code;
 use uuid::Uuid;
 
-/// Stand for any method. A route that takes only OPTIONS is there to let preflight requests pass.
+/// The methods that are tried for a route without `methods`. OPTIONS is left out, because a route that takes only
+/// OPTIONS is there to let preflight requests pass.
 const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD"];
 
-/// `routes`: the route itself, and the rivals that admit it.
+/// `routes` has the route itself, and the other routes whose conditions its requests meet.
 pub(crate) fn partly_hidden(
     model: &Model,
     id: Uuid,
@@ -82,8 +83,8 @@ fn first_for<'a>(
     found.into_iter().max_by(|a, b| a.1.order(b.1))
 }
 
-/// The protections for which the winner has none with the same effect in their place. A plugin that both routes have
-/// replaces no other. Those of its backends are not known.
+/// Names the protecting plugins of `own` that `winner` replaces with no plugin of the same effect. A plugin that both
+/// routes have replaces no other. If `winner` has backends, its plugins are not known, and the result is `None`.
 fn skipped(model: &Model, own: (Uuid, &Route), winner: (Uuid, &Route)) -> Option<String> {
     let kept = chain(model, winner.0, winner.1, winner.1.service);
     let had = chain(model, own.0, own.1, own.1.service);

@@ -35,7 +35,7 @@ pub(crate) fn may_name_caller(plugin: &Plugin) -> bool {
 
 pub(crate) struct PluginCheck<'m> {
     model: &'m Model,
-    /// Each takes a look at all instances, so it is made at most once.
+    /// Each of these two results needs a pass over all instances, so it is computed at most once.
     has_anonymous: OnceCell<bool>,
     names_any_caller: OnceCell<bool>,
 }
@@ -93,7 +93,7 @@ impl<'m> PluginCheck<'m> {
         })
     }
 
-    /// Among the instances of its scope and the wider ones.
+    /// The plugin chain that results from the instances in the scope of this instance and in wider scopes.
     fn chain_around(&self, plugin: &Plugin) -> Chain<'m> {
         let route = plugin.scope.route.and_then(|id| self.model.route(id));
         let service = plugin.scope.service.or_else(|| route?.service);
@@ -102,7 +102,7 @@ impl<'m> PluginCheck<'m> {
             .plugins_of(Scope::of(plugin.scope.route, service), &[], traffic)
     }
 
-    /// Whether it is one of a pair, in either role.
+    /// Whether the instance and another one in its chain satisfy `is_pair`, in either order.
     fn meets(
         &self,
         plugin: &Plugin,
@@ -115,7 +115,7 @@ impl<'m> PluginCheck<'m> {
         })
     }
 
-    /// Whether it has to run before itself.
+    /// Whether the orderings in its chain require the instance to run before itself.
     fn is_in_circle(&self, plugin: &Plugin) -> bool {
         if plugin.before.is_empty() && plugin.after.is_empty() {
             return false;

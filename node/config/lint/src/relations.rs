@@ -28,9 +28,9 @@ pub(crate) const CHECKED: [&str; 6] = [
     "listeners",
 ];
 
-/// A parsed route takes some KiB.
+/// The most parsed routes that are kept. Each takes some KiB.
 const PARSED_MAX: usize = 1_024;
-/// Routes of the same service, which may lose a host to a written one. Its response waits for them.
+/// The most routes of the same service that are checked for losing a host to a written route, whose response waits.
 const SIBLINGS_MAX: usize = 32;
 
 const NO_PREFLIGHT: &str =
@@ -53,11 +53,11 @@ pub(crate) struct Check<'a> {
     streams: OnceCell<HashMap<Box<str>, Vec<Uuid>>>,
 }
 
-/// Who takes the requests of a path or rule.
+/// The routes that take the requests of another route's path or rule.
 #[derive(Default)]
 struct Loss {
     winners: BTreeSet<Uuid>,
-    /// Ids or age decide about some of them.
+    /// For some of the requests, the routes have the same rank, so ids or age decide.
     is_tie: bool,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Check<'a> {
         subjects.flat_map(|subject| self.one(subject)).collect()
     }
 
-    /// About an entity that was written, and about what it does to others.
+    /// Returns the warnings about an entity that was written, and about what that entity does to others.
     pub(crate) fn around(&mut self, subject: Subject) -> Vec<Warning> {
         let (model, (entity, id)) = (self.model, subject);
         let mut found = self.one(subject);
@@ -193,7 +193,7 @@ impl<'a> Check<'a> {
         found
     }
 
-    /// About the requests of a route that other routes take.
+    /// Returns the warnings about requests of this route that other routes take.
     fn shadows(&mut self, id: Uuid) -> Vec<Warning> {
         let rivals = self.model.route(id).map(|route| rivals(self.model, id, route));
         let mut found = self.hidden(id, &rivals.unwrap_or_default());
@@ -292,7 +292,7 @@ impl<'a> Check<'a> {
     }
 }
 
-/// `None` if the path or rule keeps a host or a method.
+/// Returns `None` if the path or rule with the index `at` still gets the requests for some host or method.
 fn loss(own: &Parsed, at: usize, rivals: &[(Uuid, Rc<Parsed>)]) -> Option<Loss> {
     let mut methods: Vec<Option<&Value>> = own.methods(at).iter().map(Some).collect();
     methods.resize(methods.len().max(1), None);

@@ -11,7 +11,7 @@ const FIELDS: &str = "hosts paths methods headers snis sources destinations list
 
 pub(crate) struct Parsed {
     fields: Value,
-    /// By path or rule, then by host.
+    /// One list for each path or rule of the route, with one part for each host.
     pub(crate) parts: Vec<Vec<RoutePart>>,
 }
 
@@ -47,7 +47,7 @@ impl Parsed {
 
     fn of_fields(fields: Value, flavor: Flavor) -> Option<Parsed> {
         let owned = |name: &str| texts(&fields[name]).map(str::to_owned).collect::<Vec<_>>();
-        // The order only asks whether there are any.
+        // The priority of a route depends only on whether it has sources and destinations, and not on their values.
         let endpoints = |name: &str| {
             vec![
                 Endpoint {
@@ -77,7 +77,7 @@ impl Parsed {
     }
 }
 
-/// Equal for stream routes with the same conditions.
+/// Returns a text that is equal for stream routes with the same conditions.
 pub(crate) fn stream_key(route: &Value) -> Box<str> {
     let fields = FIELDS
         .split(' ')
@@ -87,13 +87,13 @@ pub(crate) fn stream_key(route: &Value) -> Box<str> {
 }
 
 impl Parsed {
-    /// The methods of a path or rule; none for any.
+    /// The methods of a path or rule. The list is empty if any method matches.
     pub(crate) fn methods(&self, at: usize) -> &[Value] {
         let rule = self.fields["match"]["rules"].get(at);
         list(&rule.unwrap_or(&self.fields)["methods"])
     }
 
-    /// Whether every request of `other` meets its conditions, apart from host, path and method.
+    /// Whether every request of `other` meets the conditions of this route, apart from host, path and method.
     pub(crate) fn admits(&self, other: &Parsed) -> bool {
         let (own, theirs) = (&self.fields, &other.fields);
         let mut headers = own["headers"].as_object().into_iter().flatten();
@@ -106,7 +106,7 @@ impl Parsed {
                 .all(|name| list(&own[name]).is_empty() || includes(&own[name], &theirs[name]))
     }
 
-    /// As [`RoutePart::takes`], for a part of a route that it admits, and one method or all.
+    /// As [`RoutePart::takes`], for a part of a route `other` that this route admits. No `method` means all methods.
     pub(crate) fn takes(&self, other: &Parsed, part: &RoutePart, method: Option<&Value>) -> Option<Ordering> {
         if self.fields["expression"].is_string() {
             let priority = |route: &Parsed| route.fields["priority"].as_u64().unwrap_or(0);

@@ -12,9 +12,9 @@ use troop_model::{Model, Subject};
 use troop_store::{Event, EventBody, Revision, Store, ViewError, read};
 use uuid::Uuid;
 
-/// Of one change, whose response waits for them.
+/// The most entities that are checked for one change, because its response waits for the warnings.
 const CHECKED_MAX: usize = 100;
-/// A larger change is a whole document, which was checked as such.
+/// A change with more events is not checked: it is a whole document, which was checked when it was loaded.
 const EVENTS_MAX: usize = 2_000;
 
 /// What a revision has written, as far as it is checked.
@@ -86,7 +86,8 @@ impl Written {
         self.gone.is_empty() && matches!(self.entities[..], [("services" | "targets" | "listeners", _)])
     }
 
-    /// About the entities, and what they do to others. `model` has the revision.
+    /// Returns the warnings about the written entities and about what they do to others. `model` must include the
+    /// write.
     pub fn warnings(&self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
         checked(
             model,
@@ -117,13 +118,14 @@ impl Written {
 #[derive(Default)]
 pub struct FullPass {
     model: Model,
-    /// Whether the consumers exist that were asked for.
+    /// For each consumer that the last check looked up, whether it existed.
     consumers: BTreeMap<String, bool>,
     warnings: Vec<Warning>,
 }
 
 impl FullPass {
-    /// The gravest first. They are found again only if something has changed that they depend on.
+    /// Returns all warnings, the gravest first. The check is repeated only if the model or one of its consumers has
+    /// changed.
     pub fn run(&mut self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
         let exists = |name: &str| has_consumer(store, catalog, name, now_ms);
         if !self.model.is_same(model) || self.consumers.iter().any(|(name, was)| exists(name) != *was) {
@@ -161,7 +163,7 @@ fn checked(
     warnings
 }
 
-/// After an error, the consumer is not known to be missing.
+/// Returns true if the store cannot be read, because the consumer is then not known to be missing.
 fn has_consumer(store: &dyn Store, catalog: &Catalog, name: &str, now_ms: u64) -> bool {
     let selector = catalog.selector("consumers", name);
     let found =

@@ -12,10 +12,10 @@ pub struct Warning {
     pub code: Code,
     pub(crate) label: String,
     pub subject: Subject,
-    /// With dots, also before indexes. Empty for the whole entity.
+    /// The path of the field, such as `paths.0`. It is empty if the warning is about the whole entity.
     pub(crate) field: String,
     pub message: String,
-    /// The routes that take its requests.
+    /// The routes that take requests from the subject.
     pub causes: Vec<Uuid>,
 }
 
@@ -39,7 +39,7 @@ impl Warning {
         }
     }
 
-    /// Whether only those can know it who see the whole configuration.
+    /// Whether the warning says that something is missing, which is certain only for a whole configuration.
     pub fn is_about_absence(&self) -> bool {
         matches!(
             self.code,
@@ -51,7 +51,7 @@ impl Warning {
         )
     }
 
-    /// All entities that it tells of, its subject first.
+    /// All entities that the warning names, its subject first.
     pub fn entities(&self) -> impl Iterator<Item = Subject> {
         [self.subject]
             .into_iter()
@@ -74,7 +74,8 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What an entity is called. No `name` is a secret; that of a plugin does not tell its instances apart.
+/// What warnings call an entity. The field `name` is never a secret. A plugin instance also gets its id, because all
+/// instances of a plugin have one name.
 pub(crate) fn label((entity, id): Subject, record: &Value) -> String {
     match record["name"].as_str() {
         Some(name) if entity == "plugins" => format!("{id} ({name})"),
@@ -92,7 +93,7 @@ pub(crate) const NAMED: [&str; 5] = [
     "ca_certificates",
 ];
 
-/// What such a reference may call an entity.
+/// The texts by which a reference to one of [`NAMED`] may name this entity.
 pub(crate) fn names_of(record: &Value) -> impl Iterator<Item = &str> {
     ["id", "name", "username"]
         .into_iter()

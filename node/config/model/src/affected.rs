@@ -12,18 +12,19 @@ use uuid::Uuid;
 
 #[derive(Clone, Debug, Default)]
 pub struct Affected {
-    /// Every request, through a global plugin or an entity that is not in the model, such as a credential.
+    /// Every request is affected, through a global plugin or an entity that is not in the model, such as a credential.
     pub is_all: bool,
-    /// Connections before they have a route.
+    /// TLS handshakes and other connections that have no route yet are affected.
     pub handshakes: bool,
-    /// All requests of these services.
+    /// The services whose requests are all affected.
     pub services: BTreeSet<Uuid>,
-    /// All requests of these routes.
+    /// The routes whose requests are all affected.
     pub routes: BTreeSet<Uuid>,
 }
 
 impl Model {
-    /// It does not list the routes of the services that it names, so the cost does not grow with their number.
+    /// Returns what depends on the entities. The routes of an affected service are not listed, so the cost is the same
+    /// for a service with many routes.
     pub fn affected_by(&self, entities: impl IntoIterator<Item = Subject>) -> Affected {
         let (mut affected, mut seen) = (Affected::default(), BTreeSet::new());
         let mut open = Vec::from_iter(entities);

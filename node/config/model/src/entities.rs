@@ -15,7 +15,7 @@ pub struct Route {
     pub backends: Box<[Backend]>,
     pub protocols: Protocols,
     pub has_listeners: bool,
-    /// Whether it has `match`.
+    /// Whether the route has the field `match`.
     pub has_rules: bool,
     /// Whether the route may match a request whose path begins with none of the route's `prefixes`.
     pub is_irregular: bool,
@@ -24,7 +24,7 @@ pub struct Route {
 }
 
 pub struct Backend {
-    /// A name or an id.
+    /// The name or the id of the backend's service.
     pub service: Option<String>,
     pub weight: u64,
     pub status: u16,
@@ -44,10 +44,10 @@ pub struct Plugin {
     pub enabled: bool,
     pub protocols: Protocols,
     pub descriptor: Descriptor,
-    /// That of its descriptor, unless the configuration says otherwise.
+    /// The effect that the descriptor names, unless the configuration of this instance changes it.
     pub effect: Effect,
     pub has_anonymous: bool,
-    /// The plugins that its `access` runs before, and after.
+    /// The names of the plugins that this instance runs before, and after, in the phase `access`.
     pub before: Vec<String>,
     pub after: Vec<String>,
 }
@@ -106,7 +106,7 @@ impl Typed {
                     protocols: protocols(),
                     descriptor: plugin,
                     effect: match plugin.effect {
-                        // It then responds only to requests that ask for it.
+                        // With a trigger, the plugin responds only to the requests that have the trigger.
                         Effect::Terminates if is_set("trigger") => Effect::Transforms,
                         effect => effect,
                     },

@@ -28,7 +28,7 @@ pub const ENTITIES: [&str; 10] = [
     "vaults",
 ];
 
-/// The records of these are not kept, because nobody asks for them and they are large or secret.
+/// The model keeps no record of these entities, because no reader needs them and they are large or secret.
 const WITHOUT_RECORD: [&str; 3] = ["certificates", "ca_certificates", "vaults"];
 
 #[derive(Clone, Default)]
@@ -37,15 +37,15 @@ pub struct Model(Arc<Tables>);
 #[derive(Clone, Default)]
 struct Tables {
     descriptors: Descriptors,
-    /// In the order of [`ENTITIES`].
+    /// One map for each collection, in the order of [`ENTITIES`].
     entries: [OrdMap<Uuid, Arc<Entry>>; ENTITIES.len()],
     names: OrdSet<(Link, Uuid)>,
-    /// What is referred to, and who refers to it.
+    /// Pairs of a name or id, and an entity that refers to it.
     referrers: OrdSet<(Link, Subject)>,
     plugins: OrdSet<(Scope, Uuid)>,
-    /// An upstream, and one of its targets.
+    /// Pairs of an upstream and one of its targets.
     targets: OrdSet<(Uuid, Uuid)>,
-    /// By [`Route::prefixes`].
+    /// The path, the host and the id of the route, for each of [`Route::prefixes`].
     paths: OrdSet<(Arc<str>, Arc<str>, Uuid)>,
 }
 
@@ -53,7 +53,7 @@ struct Entry {
     typed: Typed,
     name: Option<Arc<str>>,
     links: Box<[Link]>,
-    /// The record. A tree of values would take eight times the memory.
+    /// The record as JSON text. A tree of values would take eight times the memory.
     json: Box<[u8]>,
     modified: u64,
 }
@@ -128,7 +128,7 @@ impl Model {
         changed
     }
 
-    /// Whether neither was changed since one was copied from the other.
+    /// Whether one of the two models is an unchanged copy of the other.
     pub fn is_same(&self, other: &Model) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -158,12 +158,12 @@ impl Model {
         Some(&self.entry(subject)?.json)
     }
 
-    /// The revision of its last change.
+    /// The revision of the entity's last change; `None` if the entity does not exist.
     pub fn modified(&self, subject: Subject) -> Option<u64> {
         Some(self.entry(subject)?.modified)
     }
 
-    /// The name by which other entities can refer to it.
+    /// The name by which other entities can refer to this entity.
     pub fn name(&self, subject: Subject) -> Option<&str> {
         self.entry(subject)?.name.as_deref()
     }
@@ -232,7 +232,7 @@ impl Model {
         (service.enabled && fits).then_some(id)
     }
 
-    /// The routes that have this service, also among their backends. One may come twice.
+    /// The routes that have this service, also among their backends. A route may be listed twice.
     pub fn routes_of(&self, service: Uuid) -> impl Iterator<Item = Uuid> {
         let is_it = move |name: &str| self.find("services", name) == Some(service);
         let forwards = move |route: &Route| {
@@ -255,7 +255,8 @@ impl Model {
             .is_none_or(|service| service.enabled)
     }
 
-    /// Paths, hosts and routes in this order, from this path and host on. See [`Route::prefixes`].
+    /// The [`Route::prefixes`] of all routes with their ids, sorted by path and host, and beginning at this path and
+    /// host.
     pub fn routes_from<'m>(
         &'m self,
         path: &str,

@@ -19,7 +19,8 @@ enum Client {
     Any,
 }
 
-/// With or without the route and the service.
+/// The kinds of scopes, most specific first. The flags say whether a scope has the route and whether it has the
+/// service.
 const ORDER: [(bool, bool, Client); 12] = [
     (true, true, Client::Consumer),
     (true, true, Client::Group),
@@ -45,13 +46,13 @@ impl Scope {
         }
     }
 
-    /// Whether it is limited to no consumer and no group.
+    /// Whether the scope covers all clients, and not only one consumer or group.
     pub fn is_for_all(self) -> bool {
         self.consumer.is_none() && self.group.is_none()
     }
 
-    /// The scopes that match a request with this route, service and consumer, most specific first. Of its `groups`,
-    /// earlier ones come first.
+    /// The scopes that match a request with this route, service and consumer, most specific first. `groups` are the
+    /// groups of the consumer, and an earlier group takes precedence over a later one.
     pub fn preferred(self, groups: &[Uuid]) -> Vec<Scope> {
         let pick = |wanted, value: Option<Uuid>| if wanted { value.map(Some) } else { Some(None) };
         let mut scopes = Vec::new();
@@ -106,7 +107,7 @@ pub struct Protocols {
 }
 
 impl Protocols {
-    /// Without a list, they are those of HTTP.
+    /// An entity without a list of protocols is for HTTP.
     pub fn of(list: Option<&[String]>) -> Self {
         let has = |traffic| {
             list.into_iter()
@@ -129,7 +130,7 @@ impl Protocols {
         }
     }
 
-    /// That of a route with these protocols.
+    /// The kind of traffic of a route with these protocols.
     pub fn traffic(self) -> Traffic {
         match (self.websocket, self.http) {
             (true, _) => Traffic::WebSocket,

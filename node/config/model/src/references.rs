@@ -13,12 +13,12 @@ pub(crate) const ANY_UPSTREAM: &str = "*";
 
 #[derive(Clone, Debug)]
 pub struct Reference {
-    /// With dots, also before indexes.
+    /// The path of the field that has the reference, such as `backends.0.service`.
     pub field: String,
     pub entity: &'static str,
     /// A name or an id, as it is written.
     pub name: String,
-    /// Whether the referenced entity must exist, although the store does not enforce that as for a foreign key.
+    /// Whether it is a mistake if the referenced entity does not exist. The store prevents that only for foreign keys.
     pub may_dangle: bool,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn references(entity: &str, record: &Value, plugin: Descriptor) -> Ve
     found
 }
 
-/// Takes the members of a [`Reference`].
+/// Adds a [`Reference`] with this field, entity, name and `may_dangle`.
 type Add<'a> = &'a mut dyn FnMut(&str, &'static str, &Value, bool);
 
 fn of_route(route: &Value, add: Add<'_>) {
