@@ -155,3 +155,28 @@ fn an_empty_encryption_key_stops_the_start() {
         assert!(!node.data_dir().join("identity").exists());
     }
 }
+
+#[test]
+fn of_concurrent_writes_each_is_warned_only_about_its_own_secret() {
+    let node = Node::single(&[]);
+    let admin = node.admin();
+    let write = |number: usize| {
+        let route = json!({"name": format!("route-{number}"), "paths": [format!("/{number}/")]});
+        admin.post("/routes", &route).expecting(201);
+        let is_missing = number.is_multiple_of(2);
+        let secret = if is_missing { FORGOTTEN } else { "0123456789abcdef" };
+        let plugin = json!({"name": "session", "config": {"secret": secret}});
+        let created = admin
+            .post(&format!("/routes/route-{number}/plugins"), &plugin)
+            .expecting(201);
+        let id = created.json()["id"].as_str().expect("an id").to_owned();
+        let values = created.headers.iter().map(|(_, value)| value);
+        let warnings = Vec::from_iter(values.filter(|value| value.contains("FORGOTTEN")));
+        assert_eq!(warnings.len(), usize::from(is_missing), "{warnings:?}");
+        assert!(
+            warnings.iter().all(|warning| warning.contains(&id)),
+            "{warnings:?}"
+        );
+    };
+    std::thread::scope(|scope| (0..32).for_each(|number| drop(scope.spawn(move || write(number)))));
+}

@@ -5,7 +5,8 @@
 
 use crate::{config::vaults::Unresolved, records::PluginRecord};
 use imbl::OrdMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+use troop_model::Subject;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError, Session};
 use uuid::Uuid;
 
@@ -17,7 +18,7 @@ const WARNING_MAX_CHARS: usize = 600;
 
 /// What is wrong with each, by entity and id. The texts have no secrets.
 #[derive(Clone, Default)]
-pub(crate) struct UnusableRecords(OrdMap<(&'static str, Uuid), Arc<str>>);
+pub(crate) struct UnusableRecords(OrdMap<Subject, Arc<str>>);
 
 impl UnusableRecords {
     /// Logs a problem that is new; `None` ends it.
@@ -32,14 +33,19 @@ impl UnusableRecords {
         }
     }
 
-    /// Those that were compiled since `before`, whether their problem is new or not.
-    pub fn set_since(&self, before: &UnusableRecords) -> Vec<String> {
-        if self.0.ptr_eq(&before.0) {
-            return Vec::new();
+    /// The entities that were compiled since `before`, whether their problem is new or not, in groups.
+    pub fn set_since<G: Ord>(&self, before: &Self, group: impl Fn(&Subject) -> G) -> BTreeMap<G, Self> {
+        let mut groups: BTreeMap<G, Self> = BTreeMap::new();
+        for (key, problem) in self.0.iter().take_while(|_| !self.0.ptr_eq(&before.0)) {
+            if !before.0.get(key).is_some_and(|own| Arc::ptr_eq(own, problem)) {
+                groups
+                    .entry(group(key))
+                    .or_default()
+                    .0
+                    .insert(*key, Arc::clone(problem));
+            }
         }
-        let is_same = |key, problem| before.0.get(key).is_some_and(|own| Arc::ptr_eq(own, problem));
-        let set = self.0.iter().filter(|(key, problem)| !is_same(*key, *problem));
-        UnusableRecords(set.map(|(key, problem)| (*key, Arc::clone(problem))).collect()).warnings()
+        groups
     }
 
     pub fn first_not_in(&self, other: &UnusableRecords) -> Option<&str> {

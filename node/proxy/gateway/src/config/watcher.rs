@@ -30,6 +30,7 @@ use crate::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, VecDeque},
     error::Error,
     ops::RangeInclusive,
@@ -74,8 +75,8 @@ const BROADCASTS_MAX: usize = 64;
 /// Secrets that were written together arrive within this time, and are compiled together.
 const ROTATION_DELAY: Duration = Duration::from_millis(50);
 
-/// Changes whose problems are kept. Their writers ask as soon as they are served.
-const PROBLEM_CHANGES_MAX: usize = 64;
+/// Changes whose problems are kept: two full batches. Their writers ask as soon as they are served.
+const PROBLEM_CHANGES_MAX: usize = 256;
 
 /// Between looks at a node that serves a change and gets no entries. It adds to the time for which workers are stuck.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
@@ -341,13 +342,14 @@ impl ConfigWatcher {
         self.plugin_registry.load().vault_settings().secrets.clone()
     }
 
-    /// What the change with this revision left unusable, together with changes that were compiled with it.
+    /// What the change with this revision left unusable. An entity that nobody wrote counts for all changes that were
+    /// compiled together.
     pub fn problems_of(&self, revision: Revision) -> Vec<String> {
         let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let found = problems
             .iter()
-            .find(|(revisions, _)| revisions.contains(&revision));
-        found.map(|(_, problems)| problems.clone()).unwrap_or_default()
+            .filter(|(revisions, _)| revisions.contains(&revision));
+        found.flat_map(|(_, problems)| problems.clone()).collect()
     }
 
     /// Waits for `next`, and meanwhile publishes new values of secrets. One task does both, so neither undoes the other.
@@ -379,14 +381,21 @@ impl ConfigWatcher {
         }
     }
 
-    fn keep_problems(&self, page: &EventPage, before: &CompiledConfig) {
-        let new = self.committed.load().unusable.set_since(&before.unusable);
-        let Some(first) = page.events.first().filter(|_| !new.is_empty()) else {
-            return;
-        };
-        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
-        problems.truncate(PROBLEM_CHANGES_MAX - 1);
-        problems.push_front((first.revision..=page.upto, new));
+    fn keep_problems(&self, page: &EventPage, written: &Written, before: &CompiledConfig) {
+        let writers = LazyCell::new(|| {
+            let pairs = written
+                .iter()
+                .flat_map(|(revision, all)| all.iter().map(|one| (*one, *revision)));
+            BTreeMap::from_iter(pairs)
+        });
+        let writer = |entity: &Subject| writers.get(entity).copied();
+        let first = page.events.first().map_or(page.upto, |event| event.revision);
+        for (revision, new) in self.committed.load().unusable.set_since(&before.unusable, writer) {
+            let revisions = revision.map_or(first..=page.upto, |own| own..=own);
+            let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+            problems.truncate(PROBLEM_CHANGES_MAX - 1);
+            problems.push_front((revisions, new.warnings()));
+        }
     }
 
     async fn back_off(&self, error: &(dyn Error + Sync), backoff: &mut Backoff) {
@@ -437,7 +446,7 @@ impl ConfigWatcher {
         if let Some(builder) = builder {
             let before = self.committed.load_full();
             self.publish(builder, page.upto, &written);
-            self.keep_problems(&page, &before);
+            self.keep_problems(&page, &written, &before);
             self.metrics.build.observe(started.elapsed());
         } else if has_rollout_changed {
             self.serve();
