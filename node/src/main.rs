@@ -19,11 +19,6 @@ use commands::{plugin_check, recover, snapshot_files};
 use std::process::ExitCode;
 use troop_cli::{Begin, KnownPlugins, begin};
 
-/// A gateway allocates many small short-lived objects: 6 % of a request with two plugins, and twice that with
-/// other allocators. It also replaces `malloc`, because glibc would keep what RocksDB frees after a large change.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 fn main() -> ExitCode {
     let _logs = troop_telemetry::FlushLogsOnDrop;
     let tables = |flavor, known: KnownPlugins<'_>| match known {

@@ -147,4 +147,5 @@ mod upstream_verification;
 mod vaults;
 mod verdict;
 mod voters;
+mod write_cost;
 mod wrong_clocks;

@@ -1,8 +1,29 @@
-//! Makes jemalloc return its free pages to the system.
+//! The allocator of the program, and how to make it return its free pages to the system. A debug build also counts
+//! allocations, so that a test can hold a write to a ceiling.
 
 use tikv_jemalloc_ctl::{Access, AsName, Error};
 
-/// Returns the number of arenas in use. The others refuse.
+/// A gateway allocates many small short-lived objects: 6 % of a request with two plugins, and twice that with
+/// other allocators. It also replaces `malloc`, because glibc would keep what RocksDB frees after a large change.
+#[cfg_attr(not(debug_assertions), global_allocator)]
+#[cfg_attr(
+    debug_assertions,
+    expect(dead_code, reason = "it is reached through `malloc`")
+)]
+static JEMALLOC: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+#[cfg_attr(debug_assertions, global_allocator)]
+static COUNTING: &stats_alloc::StatsAlloc<std::alloc::System> = &stats_alloc::INSTRUMENTED_SYSTEM;
+
+/// A comment for the end of the metrics with the number of allocations so far. It is empty in an optimised build.
+pub fn metrics_comment() -> String {
+    match COUNTING.stats() {
+        counts if counts.allocations == 0 => String::new(),
+        counts => format!("# allocations {}\n", counts.allocations + counts.reallocations),
+    }
+}
+
+/// Returns free pages to the system. The result is the number of arenas in use; the others refuse.
 pub fn purge() -> usize {
     let arenas = Access::<u32>::read("arenas.narenas\0".name()).unwrap_or(0);
     (0..arenas).filter(|arena| purge_arena(*arena).is_ok()).count()

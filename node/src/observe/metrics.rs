@@ -70,7 +70,7 @@ impl Metrics {
             plugin.report(&self.node, &mut text);
         }
         troop_lua::report_metrics(&mut text);
-        text.finish()
+        text.finish() + &crate::host::allocator::metrics_comment()
     }
 
     fn write_raft(&self, text: &mut Exposition) {
