@@ -8,7 +8,7 @@ use crate::{
     options::MEMBERSHIP_TIMEOUT,
     state_machine,
     store::RaftStore,
-    types::{LogId, Peer},
+    types::{LogId, Membership, Peer},
 };
 use openraft::{
     ChangeMembers,
@@ -100,18 +100,18 @@ impl RaftStore {
         self.change(ChangeMembers::Batch(changes), keep).await
     }
 
-    /// Ends a change of the voters that was interrupted between its two log entries, such as by the loss of the
-    /// leader. Until then each decision needs a majority of the former voters, too.
-    pub async fn end_interrupted_change(&self) -> Result<(), MembershipError> {
-        if !self.is_changing_voters() {
-            return Ok(());
-        }
+    /// Returns the voters after an entry that changes none, so no change that was proposed earlier can follow. The entry
+    /// ends a change that was interrupted between its two log entries, such as by the loss of the leader.
+    pub async fn settle_voters(&self) -> Result<BTreeSet<u64>, MembershipError> {
         // It adds nobody: openraft then keeps only the new voters.
         let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change(nobody, true).await
+        let membership = self.change_to(nobody, true).await?;
+        let voters = membership.map(|membership| membership.voter_ids().collect());
+        voters.ok_or_else(|| MembershipError::Unconfirmed("the reply names no members".into()))
     }
 
-    fn is_changing_voters(&self) -> bool {
+    /// Whether each decision needs a majority of the former voters and one of the new voters.
+    pub fn is_changing_voters(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -133,6 +133,14 @@ impl RaftStore {
     }
 
     async fn change(&self, change: ChangeMembers<u64, Peer>, retain: bool) -> Result<(), MembershipError> {
+        self.change_to(change, retain).await.map(drop)
+    }
+
+    async fn change_to(
+        &self,
+        change: ChangeMembers<u64, Peer>,
+        retain: bool,
+    ) -> Result<Option<Membership>, MembershipError> {
         let changing = async {
             let first = self.raft().change_membership(change.clone(), retain).await;
             let Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
@@ -150,7 +158,7 @@ impl RaftStore {
             return Err(MembershipError::Unconfirmed(waited));
         };
         match changed {
-            Ok(_) => Ok(()),
+            Ok(response) => Ok(response.membership),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
                 Err(MembershipError::NotLeader { leader: to.leader_id })
             }

@@ -91,10 +91,14 @@ mod state_log;
 pub mod stopped_edges;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 pub mod tls;
 pub mod token;
 pub mod tokens;
 pub mod trust;
+mod voter_intent;
+mod voter_steps;
 pub mod voters;
 mod watch;
 pub mod writer;

@@ -1,4 +1,4 @@
-//! Periodic work. The leader promotes learners that caught up, completes removals, removes dead nodes, raises the
+//! Periodic work. The leader promotes learners that caught up, completes interrupted changes, removes dead nodes, raises the
 //! feature level, continues the replacement of the authority, and transfers leadership when its disk is nearly full.
 //! A node without a leader checks whether it was removed.
 
@@ -109,7 +109,7 @@ async fn maintain(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
 impl Maintenance {
     async fn lead(&mut self, last_log_index: u64) {
         self.no_leader_since = None;
-        self.complete_removals().await;
+        self.complete_changes().await;
         self.promote(last_log_index).await;
         self.dead_nodes.check(&self.cluster).await;
         if self
@@ -120,12 +120,6 @@ impl Maintenance {
         }
         self.slow_work_done = Some(Instant::now());
         self.check_disk().await;
-        // While somebody changes the voters, the change is not interrupted.
-        if let Ok(_turn) = self.cluster.changing_voters.try_lock()
-            && let Err(error) = self.cluster.store.end_interrupted_change().await
-        {
-            tracing::debug!(%error, "cannot end an interrupted change of the voters; retrying");
-        }
         if let Err(error) = self.cluster.raise_feature_level().await {
             tracing::debug!(%error, "cannot raise the feature level; retrying");
         }
@@ -190,6 +184,15 @@ impl Maintenance {
         let chosen = ready.iter().take(promotable(voters, ready.len()));
         let chosen: BTreeSet<u64> = chosen.map(|member| member.id).collect();
         if chosen.is_empty() {
+            return;
+        }
+        // A node that is about to leave is a learner for a moment, and must not get its vote back.
+        let Ok(_turn) = self.cluster.changing_voters.try_lock() else {
+            return;
+        };
+        let votes =
+            |members: &[MemberInfo]| Vec::from_iter(members.iter().map(|member| (member.id, member.voter)));
+        if self.cluster.has_unsettled_change() || votes(&self.cluster.store.members()) != votes(&members) {
             return;
         }
         match self.cluster.store.promote(chosen.clone()).await {
@@ -290,16 +293,30 @@ impl Maintenance {
         lost_namesake(&namesakes)
     }
 
-    /// A leader may have stopped between the tombstone and the membership change.
-    async fn complete_removals(&self) {
-        for MemberInfo { id, .. } in self.cluster.store.members() {
+    /// A leader may have stopped between two steps of a change. A change that is in progress is not interrupted.
+    async fn complete_changes(&self) {
+        let Ok(_turn) = self.cluster.changing_voters.try_lock() else {
+            return;
+        };
+        if let Err(error) = self.cluster.settle_change().await {
+            return tracing::debug!(%error, "cannot end an interrupted change of the voters; retrying");
+        }
+        let mut voters = BTreeSet::new();
+        for MemberInfo { id, voter, .. } in self.cluster.store.members() {
             let is_removed = read(&*self.cluster.store, |view| member_records::is_removed(view, id));
             if !is_removed.unwrap_or(false) {
                 continue;
             }
-            if let Err(error) = self.cluster.remove_member(id).await {
+            if voter {
+                voters.insert(id);
+            } else if let Err(error) = self.cluster.remove_member(id).await {
                 tracing::debug!(node_id = id, %error, "cannot complete a removal; retrying");
             }
+        }
+        if !voters.is_empty()
+            && let Err(error) = self.cluster.remove_voters_with_tombstone(voters).await
+        {
+            tracing::debug!(%error, "cannot complete the removal of a voter; retrying");
         }
     }
 

@@ -121,6 +121,11 @@ pub fn tombstone_key(id: u64) -> Key {
     Key::system(REMOVED, &id.to_be_bytes())
 }
 
+/// It is in the table of the tombstones, which every release leaves out of snapshot files. No id has its length.
+pub(crate) fn voter_intent_key() -> Key {
+    Key::system(REMOVED, b"voter change")
+}
+
 /// The record of a removed node: the time, and after it the exclusion and the address, which earlier releases ignore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {

@@ -4,6 +4,7 @@ use crate::{
     cluster::{CALL_TIMEOUT, Cluster, Departure, within},
     member_records::{self, MemberRecordsError, Tombstone},
     probes::{self, REPEAT_FOR},
+    voter_intent::{Intent, VoterChange},
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use std::{collections::BTreeSet, time::Duration};
@@ -18,7 +19,7 @@ use troop_store::{Guard, Op, ProposeError, Revision, Store, read};
 
 /// A dead member must not block the status. One that is far away gets its round trips on top.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest a removal may take: a transfer of leadership, an election, two membership entries.
+/// Longest a removal may take: a transfer of leadership, an election, five log entries.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -337,8 +338,10 @@ impl Cluster {
         exclusion: Option<Exclusion>,
     ) -> Result<(), MemberChangeError> {
         let votes = |member: &MemberInfo| member.id == id && member.voter;
-        let _turn = if self.store.members().iter().any(votes) {
-            Some(self.changing_voters.lock().await)
+        let turn = if self.store.members().iter().any(votes) {
+            let turn = self.changing_voters.lock().await;
+            self.take_over_changes().await?;
+            Some(turn)
         } else {
             None
         };
@@ -376,6 +379,25 @@ impl Cluster {
                 .await
                 .map_err(|e| MemberChangeError::Unconfirmed(e.to_string()))?;
             return Err(MemberChangeError::NotLeader(self.store.status().leader));
+        }
+        if members.iter().any(votes) {
+            if turn.is_none() {
+                return Err(MemberChangeError::Unavailable(format!(
+                    "node {id} has just been promoted"
+                )));
+            }
+            let change = VoterChange {
+                demote: BTreeSet::from([id]),
+                remove: true,
+                ..VoterChange::default()
+            };
+            let is_for_absence = exclusion.is_some();
+            return self
+                .carry_out(&Intent {
+                    change,
+                    is_for_absence,
+                })
+                .await;
         }
         self.write_tombstone(id, row, exclusion).await?;
         self.remove_member(id).await?;
@@ -417,7 +439,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Writes the tombstone. From then on all members refuse the node.
+    /// Writes the tombstone of a node without a vote. From then on all members refuse the node.
     async fn write_tombstone(
         &self,
         id: u64,

@@ -18,7 +18,6 @@ use tonic::{
     transport::{Server, server::Router},
 };
 use troop_raft_store::{ClusterCheck, PeerService};
-use troop_store::Store;
 
 /// Idle connections are pinged this often.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -51,7 +50,7 @@ pub fn serve(
 }
 
 fn services(cluster: &Arc<Cluster>) -> Router {
-    let store: Arc<dyn Store> = cluster.store.clone();
+    let store = Arc::clone(&cluster.store);
     let cluster_check: Arc<dyn ClusterCheck> =
         Arc::new(RequireMember::new(store, Arc::clone(&cluster.identity)));
     Server::builder()

@@ -9,8 +9,8 @@ use crate::{
 use std::sync::Arc;
 use tonic::{Code, Extensions, Request, Status, metadata::MetadataValue};
 use troop_health::Exclusion;
-use troop_raft_store::{AuthenticatedPeer, ClusterCheck};
-use troop_store::{Store, read};
+use troop_raft_store::{AuthenticatedPeer, ClusterCheck, RaftStore};
+use troop_store::read;
 
 /// Reply to a removed node. The node compares the text, so it must not change.
 pub const REMOVED: &str = "this node was removed from the cluster";
@@ -70,12 +70,12 @@ fn caller(connection: &Extensions) -> Result<(PeerIdentity, &CallerCertificate),
 /// It does not require a record of the node: a member that was away has old records, and must accept the new
 /// leader to get newer ones.
 pub struct RequireMember {
-    store: Arc<dyn Store>,
+    store: Arc<RaftStore>,
     me: Arc<CurrentIdentity>,
 }
 
 impl RequireMember {
-    pub fn new(store: Arc<dyn Store>, me: Arc<CurrentIdentity>) -> Self {
+    pub fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>) -> Self {
         RequireMember { store, me }
     }
 }
@@ -96,7 +96,14 @@ impl ClusterCheck for RequireMember {
         let removed = read(&*self.store, |view| {
             member_records::tombstone(view, identity.node_id)
         });
-        match removed {
+        // Release 0.2.0 writes the tombstone of a voter first. The cluster may need that vote to complete the removal.
+        let votes = || {
+            let members = self.store.members();
+            members
+                .iter()
+                .any(|member| member.id == identity.node_id && member.voter)
+        };
+        match removed.map(|tombstone| tombstone.filter(|_| !votes())) {
             Ok(None) => Ok(AuthenticatedPeer {
                 node_id: identity.node_id,
                 is_edge: identity.is_edge,

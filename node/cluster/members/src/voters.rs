@@ -2,29 +2,31 @@
 //! of Raft's membership. The result has an odd number of voters, since one more tolerates no more failures. A
 //! learner that waits for a vote is added if that makes the number odd.
 //!
-//! The wanted roles are stored first. If the leader fails after that, the next one promotes the same nodes.
+//! This file decides whether a change is safe. Its durable steps are in `voter_steps`.
+
+pub use crate::voter_intent::VoterChange;
 
 use crate::{
-    cluster::{CALL_TIMEOUT, Cluster, Departure, within},
-    member_records::{Admitted, NodeRow, Tombstone},
+    cluster::{Cluster, Departure, within},
+    member_records::{self, Admitted},
     members::MemberChangeError,
     probes::{self, REPEAT_FOR},
     token::Role,
+    voter_intent::Intent,
 };
 use futures_util::future::join_all;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use troop_health::Exclusion;
 use troop_proto::peer::{self as wire, register_reply::Result as Reply};
-use troop_raft_store::{MemberInfo, MembershipError};
-use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, ProposeError};
+use troop_raft_store::MemberInfo;
+use troop_store::read;
 
 /// A learner has caught up when it is at most this many entries behind: less than one append message.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 250;
 /// More voters only make writes slower; further nodes stay learners.
 pub const VOTERS_MAX: usize = 7;
-/// Longest a change may take: a transfer of leadership, an election, two membership entries.
+/// Longest a change may take: a transfer of leadership, an election, five log entries.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Within this time all members have pinged one that is back, and have told the leader.
 const MEASURING_TIME: Duration = Duration::from_secs(3);
@@ -32,23 +34,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Changes that this node has begun. The leader makes one at a time, so those without a caller must not pile up.
 static CHANGES: Semaphore = Semaphore::const_new(8);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VoterChange {
-    /// Learners that become voters.
-    pub promote: BTreeSet<u64>,
-    /// Voters that become learners.
-    pub demote: BTreeSet<u64>,
-    /// Those that are demoted leave the cluster for good instead.
-    pub remove: bool,
-}
-
 /// What the leader knows of a member.
 #[derive(Clone, Debug)]
 struct MemberState {
     id: u64,
     votes: bool,
     responds: bool,
-    entries_behind: u64,
+    /// None until the member has confirmed an entry to this leader.
+    entries_behind: Option<u64>,
     /// Why this learner should not vote: it is too far away, or a link is cut.
     obstacle: Option<String>,
     /// It gets a vote as soon as the number of voters stays odd.
@@ -57,7 +50,11 @@ struct MemberState {
 
 impl MemberState {
     fn may_vote(&self) -> bool {
-        self.responds && self.obstacle.is_none() && self.entries_behind <= CAUGHT_UP_ENTRIES
+        self.responds
+            && self.obstacle.is_none()
+            && self
+                .entries_behind
+                .is_some_and(|entries| entries <= CAUGHT_UP_ENTRIES)
     }
 }
 
@@ -98,6 +95,11 @@ impl VoterChange {
             if let Some(obstacle) = &member.obstacle {
                 return refused(obstacle.clone());
             }
+            let Some(entries_behind) = entries_behind else {
+                return refused(format!(
+                    "node {id} has not confirmed any log entry to the leader yet: wait until `troop node list` shows a lag near 0"
+                ));
+            };
             if !member.may_vote() {
                 return refused(format!(
                     "node {id} is {entries_behind} log entries behind: wait until `troop node list` shows a lag near 0"
@@ -107,11 +109,14 @@ impl VoterChange {
         self.with_odd_result(members)?.with_quorum(members)
     }
 
-    /// Whether it is refused, and would not be if the silent members responded and had caught up.
+    /// Whether it is refused, and would not be if the members that are silent, or have confirmed nothing, had caught up.
     fn lacks_only_replies(&self, members: &[MemberState]) -> bool {
         let mut responding = members.to_vec();
-        for member in responding.iter_mut().filter(|member| !member.responds) {
-            (member.responds, member.entries_behind) = (true, 0);
+        for member in responding
+            .iter_mut()
+            .filter(|member| !member.responds || member.entries_behind.is_none())
+        {
+            (member.responds, member.entries_behind) = (true, Some(0));
         }
         self.clone().checked(members).is_err() && self.clone().checked(&responding).is_ok()
     }
@@ -142,6 +147,15 @@ impl VoterChange {
         }))
     }
 
+    /// Of the voters that stay and respond, the one with the longest log.
+    fn successor(&self, members: &[MemberState]) -> Option<u64> {
+        let stays =
+            |member: &&MemberState| member.votes && member.responds && !self.demote.contains(&member.id);
+        let staying = members.iter().filter(stays);
+        let best = staying.min_by_key(|member| member.entries_behind.unwrap_or(u64::MAX));
+        best.map(|member| member.id)
+    }
+
     fn with_quorum(self, members: &[MemberState]) -> Result<Self, MemberChangeError> {
         let voters = members.iter().filter(|member| {
             self.promote.contains(&member.id) || (member.votes && !self.demote.contains(&member.id))
@@ -166,7 +180,7 @@ impl VoterChange {
 impl Cluster {
     /// Changes who votes. Works on any node. If all is as wanted already, nothing happens.
     ///
-    /// It goes on if the caller stops waiting: nobody else completes a demotion, and there may be two voters until then.
+    /// It goes on if the caller stops waiting, because a change that needs another leader is only begun there.
     pub async fn change_voters(self: &Arc<Self>, change: VoterChange) -> Result<(), MemberChangeError> {
         let (cluster, permit) = (Arc::clone(self), CHANGES.acquire().await);
         let changing = tokio::spawn(async move {
@@ -268,38 +282,103 @@ impl Cluster {
         exclusion: Option<Exclusion>,
     ) -> Result<(), MemberChangeError> {
         let _turn = self.changing_voters.lock().await;
-        let status = self.store.status();
-        if status.leader != Some(self.node_id()) {
-            return Err(MemberChangeError::NotLeader(status.leader));
-        }
-        let members = self.store.members();
-        let admitted = self
-            .admitted()
-            .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
+        self.take_over_changes().await?;
         // The removal of dead nodes is repeated anyway, and must not hold up the leader's other work.
         let limit = if exclusion.is_some() {
             Duration::ZERO
         } else {
             REPEAT_FOR
         };
-        let probe = || self.member_states(&members, &admitted, status.last_log_index);
-        let states: Vec<MemberState> =
-            probes::repeat(limit, probe, |states| !change.lacks_only_replies(states)).await;
+        let states = self
+            .probe_members(limit, |states| !change.lacks_only_replies(states))
+            .await?;
         let change = change.checked(&states)?;
         if change.is_empty() {
             return Ok(());
         }
-        if change.demote.contains(&self.node_id()) {
-            return self.pass_leadership_on(&change, &states, &admitted).await;
+        self.begin_change(change, exclusion, &states).await
+    }
+
+    /// Fails unless this node leads and no earlier change is left. The caller holds `changing_voters`.
+    pub(crate) async fn take_over_changes(&self) -> Result<(), MemberChangeError> {
+        match self.store.status().leader {
+            Some(leader) if leader == self.node_id() => self.settle_change().await,
+            leader => Err(MemberChangeError::NotLeader(leader)),
         }
-        self.write_roles(&change, &admitted, exclusion).await?;
-        self.change_membership(&change).await?;
-        tracing::info!(promoted = ?change.promote, demoted = ?change.demote, removed = change.remove, "changed who votes");
-        if change.remove && exclusion.is_none() {
-            let removed = members.iter().filter(|member| change.demote.contains(&member.id));
-            join_all(removed.map(|member| self.notify_removed(member.id, &member.address))).await;
+    }
+
+    /// Takes the votes of nodes that have a tombstone, which release 0.2.0 writes first. A learner that waits takes the
+    /// place of such a node, and nothing happens while the result would have no quorum. The caller holds `changing_voters`.
+    pub(crate) async fn remove_voters_with_tombstone(
+        &self,
+        ids: BTreeSet<u64>,
+    ) -> Result<(), MemberChangeError> {
+        let first = ids.first().copied().unwrap_or_default();
+        let tombstone = read(&*self.store, |view| member_records::tombstone(view, first));
+        let tombstone = tombstone.map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
+        let removal = VoterChange {
+            demote: ids,
+            remove: true,
+            ..VoterChange::default()
+        };
+        let states = self
+            .probe_members(REPEAT_FOR, |states| !removal.lacks_only_replies(states))
+            .await?;
+        let change = removal.clone().checked(&states);
+        let change = change.or_else(|_| removal.with_quorum(&states))?;
+        let exclusion = tombstone.and_then(|tombstone| tombstone.exclusion);
+        self.begin_change(change, exclusion, &states).await
+    }
+
+    /// A voter that can lead after the change. Refuses a change after which no majority would respond.
+    pub(crate) async fn successor_after(&self, change: &VoterChange) -> Result<u64, MemberChangeError> {
+        let has_quorum = |states: &[MemberState]| change.clone().with_quorum(states);
+        let states = self
+            .probe_members(REPEAT_FOR, |states| has_quorum(states).is_ok())
+            .await?;
+        has_quorum(&states)?.successor(&states).ok_or_else(no_successor)
+    }
+
+    /// A leader cannot take its own vote: the next leader continues. If no voter stays, a new one votes first.
+    async fn begin_change(
+        &self,
+        change: VoterChange,
+        exclusion: Option<Exclusion>,
+        members: &[MemberState],
+    ) -> Result<(), MemberChangeError> {
+        let intent = Intent {
+            change,
+            is_for_absence: exclusion.is_some(),
+        };
+        if !intent.change.demote.contains(&self.node_id()) {
+            return self.carry_out(&intent).await;
         }
-        Ok(())
+        let successor = match (intent.change.successor(members), intent.change.promote.first()) {
+            (Some(successor), _) => successor,
+            (None, None) => return Err(no_successor()),
+            (None, Some(first)) => {
+                self.promote_first(&intent).await?;
+                *first
+            }
+        };
+        Err(self.hand_change_to(Some(successor)).await)
+    }
+
+    /// Asks all members until the result is final, for at most `limit`.
+    async fn probe_members(
+        &self,
+        limit: Duration,
+        is_final: impl Fn(&[MemberState]) -> bool,
+    ) -> Result<Vec<MemberState>, MemberChangeError> {
+        let admitted = self
+            .admitted()
+            .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
+        let probe = || async {
+            let last_log_index = self.store.status().last_log_index;
+            self.member_states(&self.store.members(), &admitted, last_log_index)
+                .await
+        };
+        Ok(probes::repeat(limit, probe, |states| is_final(states)).await)
     }
 
     async fn member_states(
@@ -321,7 +400,7 @@ impl Cluster {
                 id: member.id,
                 votes: member.voter,
                 responds,
-                entries_behind: matched.map_or(u64::MAX, |matched| last_log_index.saturating_sub(matched)),
+                entries_behind: matched.map(|matched| last_log_index.saturating_sub(matched)),
                 obstacle: if member.voter || !responds {
                     None
                 } else {
@@ -344,96 +423,10 @@ impl Cluster {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
+}
 
-    /// A leader cannot take its own vote: the next leader continues. If no voter stays, a new one votes first.
-    async fn pass_leadership_on(
-        &self,
-        change: &VoterChange,
-        members: &[MemberState],
-        admitted: &[Admitted],
-    ) -> Result<(), MemberChangeError> {
-        let stays =
-            |member: &&MemberState| member.votes && member.responds && !change.demote.contains(&member.id);
-        let successor = members
-            .iter()
-            .filter(stays)
-            .min_by_key(|member| member.entries_behind);
-        let successor = match (successor, change.promote.first()) {
-            (Some(member), _) => member.id,
-            (None, None) => return Err(MemberChangeError::Refused("no other voter can lead".into())),
-            (None, Some(first)) => {
-                let promotion = VoterChange {
-                    promote: change.promote.clone(),
-                    ..VoterChange::default()
-                };
-                self.write_roles(&promotion, admitted, None).await?;
-                self.change_membership(&promotion).await?;
-                *first
-            }
-        };
-        self.transfer_as_leader(Some(successor))
-            .await
-            .map_err(|error| MemberChangeError::Unconfirmed(error.to_string()))?;
-        Err(MemberChangeError::NotLeader(self.store.status().leader))
-    }
-
-    /// Stores the wanted roles, and marks the nodes that leave as removed.
-    async fn write_roles(
-        &self,
-        change: &VoterChange,
-        admitted: &[Admitted],
-        exclusion: Option<Exclusion>,
-    ) -> Result<(), MemberChangeError> {
-        let (mut guards, mut ops) = (Vec::new(), Vec::new());
-        for Admitted { id, key, row } in admitted {
-            let role = match (change.promote.contains(id), change.demote.contains(id)) {
-                (true, _) => Role::Voter,
-                (false, true) => Role::Learner,
-                (false, false) => continue,
-            };
-            guards.push(Guard::Present(key.clone()));
-            if change.remove && role == Role::Learner {
-                ops.push(Op::Delete { key: key.clone() });
-                continue;
-            }
-            let row = NodeRow { role, ..row.clone() };
-            let value = row
-                .to_bytes()
-                .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
-            ops.push(Op::Put {
-                key: key.clone(),
-                value,
-            });
-        }
-        let leaving = change.demote.iter().filter(|_| change.remove);
-        ops.extend(leaving.map(|id| Tombstone::new(now_ms(), exclusion).put(*id)));
-        match self.writer.write(guards, ops).await {
-            Ok(Outcome::Applied(_)) => Ok(()),
-            Ok(Outcome::Refused { .. }) => Err(MemberChangeError::Unconfirmed(
-                "a member was removed meanwhile".into(),
-            )),
-            Err(ProposeError::Unknown { reason, .. }) => Err(MemberChangeError::Unconfirmed(reason)),
-            Err(error) => Err(MemberChangeError::Unavailable(error.to_string())),
-        }
-    }
-
-    async fn change_membership(&self, change: &VoterChange) -> Result<(), MemberChangeError> {
-        let until = Instant::now() + CALL_TIMEOUT;
-        loop {
-            let (promote, demote) = (change.promote.clone(), change.demote.clone());
-            match self.store.change_voters(promote, demote, !change.remove).await {
-                Ok(()) => return Ok(()),
-                Err(MembershipError::NotLeader { leader }) => {
-                    return Err(MemberChangeError::NotLeader(leader));
-                }
-                // Another membership change is in progress.
-                Err(MembershipError::Refused(_)) if Instant::now() < until => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                Err(error) => return Err(MemberChangeError::Unconfirmed(error.to_string())),
-            }
-        }
-    }
+fn no_successor() -> MemberChangeError {
+    MemberChangeError::Refused("no other voter can lead".into())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use super::*;
 use crate::{
     authority::Authority, cluster::ClusterAddresses, connect::PeerConnector, data_dir::DataDir, testing,
-    voters::VoterChange,
 };
 use futures_util::FutureExt as _;
 use std::{net::TcpListener, path::Path, sync::Arc};

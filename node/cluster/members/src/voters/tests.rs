@@ -3,13 +3,14 @@
 use super::*;
 
 /// `V` votes, `w` waits for a vote, `l` is a learner for good. A lower-case `v` votes and does not respond, `d`
-/// is a learner that does not respond, `b` one that is behind, `f` one that is far away. Ids count from 1.
+/// is a learner that does not respond, `b` one that is behind, `f` one that is far away, `n` one that has confirmed
+/// nothing. Ids count from 1.
 fn members(text: &str) -> Vec<MemberState> {
     let state = |(at, letter): (usize, char)| MemberState {
         id: at as u64 + 1,
         votes: matches!(letter, 'V' | 'v'),
         responds: !matches!(letter, 'v' | 'd'),
-        entries_behind: if letter == 'b' { CAUGHT_UP_ENTRIES + 1 } else { 0 },
+        entries_behind: (letter != 'n').then_some(if letter == 'b' { CAUGHT_UP_ENTRIES + 1 } else { 0 }),
         obstacle: (letter == 'f').then(|| "too far away".to_owned()),
         waits: letter == 'w',
     };
@@ -68,6 +69,12 @@ fn only_a_node_that_responds_and_has_caught_up_is_promoted() {
         change(&[3], &[], false),
         Err("node 3 is 251 log entries behind"),
     );
+    check(
+        "VVn",
+        change(&[3], &[], false),
+        Err("node 3 has not confirmed any log entry"),
+    );
+    assert!(change(&[3], &[], false).lacks_only_replies(&members("VVn")));
     check("VV", change(&[3], &[], false), Err("there is no node 3"));
 }
 

@@ -1,0 +1,167 @@
+//! A change of the voters keeps the quorum and ends whole, whichever node dies after whichever log entry.
+
+use super::{TestCluster, has, record, until};
+use crate::{
+    member_records::{self, Tombstone},
+    token::Role,
+    voters::VoterChange,
+};
+use std::{
+    collections::BTreeSet,
+    fmt::Debug,
+    sync::{Arc, mpsc},
+};
+use troop_raft_store::failpoints::{Failpoint, Timing};
+use troop_store::Op;
+
+const SPARE: u64 = 9;
+
+fn with_spare(voters: u64, role: Role) -> TestCluster {
+    let mut cluster = TestCluster::of(voters);
+    cluster.add_machine(SPARE, role);
+    cluster.join(SPARE, role);
+    until("the spare may vote", || {
+        let store = &cluster.leader().cluster.store;
+        store.obstacle_to_vote(SPARE).is_none().then_some(())
+    });
+    cluster
+}
+
+/// The leader, and another voter.
+fn leader_and_follower(cluster: &TestCluster) -> (u64, u64) {
+    let leader = cluster.leader().cluster.node_id();
+    (leader, if leader == 2 { 3 } else { 2 })
+}
+
+fn replacement(old: u64) -> VoterChange {
+    VoterChange {
+        promote: BTreeSet::from([SPARE]),
+        demote: BTreeSet::from([old]),
+        remove: true,
+    }
+}
+
+/// Runs `work` on the leader, and kills `victim` when it has appended to its log that often and is about to do it again.
+fn kill_after<F: Future<Output: Debug + Send> + Send + 'static>(
+    cluster: &mut TestCluster,
+    victim: u64,
+    appends: u32,
+    work: F,
+) {
+    let failpoint = Failpoint::Append.error_name(Timing::Before, &cluster.options(victim).data_dir);
+    fail::cfg(&failpoint, &format!("{appends}*off->return")).unwrap();
+    let (outcome, ended) = mpsc::channel();
+    cluster
+        .leader()
+        .runtime
+        .spawn(async move { outcome.send(format!("{:?}", work.await)) });
+    until("the node dies", || {
+        let refusal = ended
+            .try_recv()
+            .ok()
+            .filter(|outcome| outcome.contains("Refused"));
+        assert_eq!(refusal, None);
+        cluster.node(victim).store.status().stopped
+    });
+    cluster.kill(victim);
+    fail::remove(&failpoint);
+}
+
+/// Waits until `old` is either a voter as before, or gone with the voters `after`. Returns whether it is gone.
+#[track_caller]
+fn wait_whole(cluster: &TestCluster, old: u64, before: &BTreeSet<u64>, after: &BTreeSet<u64>) -> bool {
+    cluster.write(record("the quorum works"), Vec::new());
+    until("the change is finished or abandoned", || {
+        let leader = cluster.leader();
+        let is_removed = has(&leader.cluster, &member_records::tombstone_key(old));
+        let is_member = leader.cluster.store.address_of(old).is_some();
+        let is_admitted = leader
+            .cluster
+            .admitted()
+            .unwrap()
+            .iter()
+            .any(|node| node.id == old);
+        let voters = if is_removed { after } else { before };
+        let is_whole = leader.voters() == *voters && [is_member, is_admitted] == [!is_removed; 2];
+        is_whole.then_some(is_removed)
+    })
+}
+
+/// `victim` chooses from the leader, the voter that is replaced, and the spare.
+fn check_replacement(victim: fn([u64; 3]) -> u64, appends: u32) -> bool {
+    let mut cluster = with_spare(3, Role::Learner);
+    let (leader, old) = leader_and_follower(&cluster);
+    let node = Arc::clone(cluster.node(leader));
+    let replacing = async move { node.change_voters(replacement(old)).await };
+    kill_after(&mut cluster, victim([leader, old, SPARE]), appends, replacing);
+    let before = BTreeSet::from([1, 2, 3]);
+    wait_whole(&cluster, old, &before, &(&before ^ &BTreeSet::from([old, SPARE])))
+}
+
+#[test]
+fn a_replacement_keeps_the_quorum_when_the_leader_dies_after_its_first_entry() {
+    check_replacement(|[leader, ..]| leader, 1);
+}
+
+#[test]
+fn a_replacement_is_finished_when_the_leader_dies_after_a_later_entry() {
+    for appends in 2..=4 {
+        assert!(check_replacement(|[leader, ..]| leader, appends), "{appends}");
+    }
+}
+
+#[test]
+fn a_replacement_is_finished_when_the_old_or_the_new_voter_dies() {
+    check_replacement(|[_, old, _]| old, 1);
+    check_replacement(|[.., spare]| spare, 1);
+}
+
+#[test]
+fn a_removal_keeps_the_quorum_when_the_leader_dies() {
+    for appends in 1..=2 {
+        let mut cluster = TestCluster::of(4);
+        let (leader, old) = leader_and_follower(&cluster);
+        let node = Arc::clone(cluster.node(leader));
+        kill_after(
+            &mut cluster,
+            leader,
+            appends,
+            async move { node.remove(old).await },
+        );
+        let before = BTreeSet::from([1, 2, 3, 4]);
+        wait_whole(&cluster, old, &before, &(&before - &BTreeSet::from([old])));
+    }
+}
+
+#[test]
+fn the_replacement_of_the_only_voter_goes_on_after_its_restart() {
+    let mut cluster = with_spare(1, Role::Learner);
+    let node = Arc::clone(cluster.node(1));
+    kill_after(&mut cluster, 1, 2, async move {
+        node.change_voters(replacement(1)).await
+    });
+    cluster.start(1);
+    assert!(wait_whole(
+        &cluster,
+        1,
+        &BTreeSet::from([1]),
+        &BTreeSet::from([SPARE])
+    ));
+}
+
+/// Release 0.2.0 begins a replacement with the tombstone.
+#[test]
+fn a_replacement_that_an_earlier_release_began_is_finished_with_the_spare() {
+    let mut cluster = with_spare(3, Role::Voter);
+    let (leader, old) = leader_and_follower(&cluster);
+    let node = Arc::clone(cluster.node(leader));
+    let admitted = node.admitted().unwrap();
+    let key = admitted.into_iter().find(|node| node.id == old).unwrap().key;
+    let ops = vec![Op::Delete { key }, Tombstone::new(0, None).put(old)];
+    kill_after(&mut cluster, leader, 1, async move {
+        node.writer.write(Vec::new(), ops).await
+    });
+    let before = BTreeSet::from([1, 2, 3]);
+    let after = &before ^ &BTreeSet::from([old, SPARE]);
+    assert!(wait_whole(&cluster, old, &before, &after));
+}
