@@ -19,6 +19,7 @@
 pub mod flusher;
 pub mod layout;
 pub mod log;
+mod log_sizes;
 mod log_tail;
 mod log_writer;
 pub mod snapshot;

@@ -284,6 +284,7 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
+        self.feed.holds.disconnected(self.edge);
         if self.feed.followers.fetch_sub(1, Ordering::Relaxed) == 1 {
             self.feed.recent().clear();
         }

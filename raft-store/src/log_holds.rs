@@ -20,6 +20,8 @@ pub struct LogHolds {
     time: Duration,
     /// By the id of the node.
     holds: Mutex<HashMap<u64, Hold>>,
+    /// The last entry that each connected edge was sent. Few entries can have many bytes, so any distance counts here.
+    edges: Mutex<HashMap<u64, u64>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +37,7 @@ impl LogHolds {
             log_keep,
             time,
             holds: Mutex::default(),
+            edges: Mutex::default(),
         }
     }
 
@@ -46,11 +49,24 @@ impl LogHolds {
 
     /// An edge has got the entries up to this one, and the last one here is `last`. A short distance needs no hold.
     pub(crate) fn followed(&self, node_id: u64, upto: u64, last: u64) {
+        self.edges().insert(node_id, upto);
         if last > upto.saturating_add(self.log_keep) {
             self.renew(node_id, upto);
         } else {
             self.holds().remove(&node_id);
         }
+    }
+
+    pub(crate) fn disconnected(&self, edge: u64) {
+        self.edges().remove(&edge);
+    }
+
+    /// The entries after this one are needed by a connected edge, or by a node that gets a snapshot.
+    pub(crate) fn needed_after(&self) -> Option<u64> {
+        let of_edges = self.edges().values().copied().min();
+        let holds = self.holds();
+        let current = holds.values().filter(|hold| hold.renewed.elapsed() < self.time);
+        current.map(|hold| hold.after).chain(of_edges).min()
     }
 
     /// A member has this entry. If that is one after its snapshot, openraft keeps what it still needs.
@@ -76,6 +92,10 @@ impl LogHolds {
             );
         }
         is_too_long
+    }
+
+    fn edges(&self) -> MutexGuard<'_, HashMap<u64, u64>> {
+        self.edges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn holds(&self) -> MutexGuard<'_, HashMap<u64, Hold>> {
@@ -104,6 +124,16 @@ mod tests {
         assert!(!holds.allow_snapshot(2_101, 0), "its snapshot has not arrived");
         holds.replicated(8, 2_000);
         assert!(holds.allow_snapshot(2_101, 0));
+    }
+
+    #[test]
+    fn an_edge_needs_the_log_at_any_distance_while_it_is_connected() {
+        let holds = LogHolds::new(100, LOG_HOLD_TIME);
+        holds.followed(7, 10, 11);
+        holds.renew(8, 20);
+        assert_eq!(holds.needed_after(), Some(10));
+        holds.disconnected(7);
+        assert_eq!(holds.needed_after(), Some(20));
     }
 
     #[test]

@@ -21,6 +21,11 @@ pub const LOG_KEEP_MIN: u64 = 50_000;
 /// Fewer entries than this are accepted, for tests that force snapshots, with a warning: a node that was away
 /// for a moment, or that applies slowly, would be sent the whole state.
 pub const LOG_KEEP_LOW: u64 = 5_000;
+/// Bytes of the log that a purge keeps, if [`Options::log_keep_entries`] would be more: as many entries of 1.3 KB, which
+/// is more than most changes of one entity have. The log is purged when it has twice as much.
+pub const LOG_KEEP_BYTES: usize = 64 << 20;
+/// The same while the disk is short: one append message.
+pub const LOG_KEEP_SHORT_BYTES: usize = 4 << 20;
 /// Entries per append message; with [`APPEND_MAX_BYTES`] whichever comes first.
 pub const APPEND_MAX_ENTRIES: u64 = 512;
 /// Bytes of entries per append message: at 100 Mbit/s a third of a second, well below an election.
@@ -93,6 +98,8 @@ pub struct Options {
     pub snapshot_every_entries: u64,
     /// Keep this many entries behind a snapshot. Below [`LOG_KEEP_MIN`] only in tests that force snapshots.
     pub log_keep_entries: u64,
+    /// Keep at most about this many bytes of entries. Below [`LOG_KEEP_BYTES`] only in tests.
+    pub log_keep_bytes: usize,
     /// Keep the log for this long for a node that makes no progress. Shorter than [`LOG_HOLD_TIME`] only in tests that
     /// force snapshots.
     pub log_hold_time: Duration,
@@ -111,6 +118,7 @@ impl Options {
             node_id,
             snapshot_every_entries: 10_000,
             log_keep_entries: LOG_KEEP_MIN,
+            log_keep_bytes: LOG_KEEP_BYTES,
             log_hold_time: LOG_HOLD_TIME,
             disk_reserve_bytes: DISK_RESERVE_BYTES,
             is_edge: false,

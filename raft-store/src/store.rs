@@ -9,6 +9,7 @@ pub(crate) mod leader;
 mod leading;
 mod measuring;
 mod read_index;
+mod reclaiming;
 mod restart;
 mod turns;
 
@@ -194,6 +195,7 @@ impl RaftStore {
             loading: Arc::default(),
         });
         store.watch_disk(layout.raft());
+        store.reclaim_space();
         if store.is_edge() {
             store.apply_own_log().await.map_err(OpenError::Start)?;
         } else {

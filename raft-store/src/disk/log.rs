@@ -7,6 +7,7 @@
 use super::{
     flusher::Flusher,
     layout::{self, DiskError, Layout, database},
+    log_sizes::LogSizes,
     log_tail::{Frame, LogTail, weight},
     log_writer::{COMMITTED, LOG, LogWriter, META, family, key_of},
     state::StateDb,
@@ -49,6 +50,8 @@ const META_BUFFER_BYTES: usize = 1 << 20;
 /// Cache of uncompressed blocks: entries are read twice, once to send and once to apply, mostly before they
 /// leave the buffer.
 const BLOCK_CACHE_BYTES: usize = 4 << 20;
+/// Longest write-ahead log: two buffers of entries. The marks hardly fill their buffer, and would keep old files of it.
+const WAL_MAX_BYTES: u64 = 2 * LOG_BUFFER_BYTES as u64;
 
 #[derive(Clone)]
 pub struct LogStore {
@@ -56,6 +59,7 @@ pub struct LogStore {
     root: PathBuf,
     path: PathBuf,
     tail: Arc<Mutex<LogTail>>,
+    sizes: Arc<Mutex<LogSizes>>,
     writer: Arc<LogWriter>,
     flusher: Flusher,
     syncer: Arc<Syncer>,
@@ -69,6 +73,7 @@ impl LogStore {
         let mut options = rocksdb::Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
+        options.set_max_total_wal_size(WAL_MAX_BYTES);
         layout::bound_own_log(&mut options);
         // A torn record at the very end is an append that was never acknowledged. Any other damage is an
         // error.
@@ -91,6 +96,7 @@ impl LogStore {
             root: layout.root().to_owned(),
             path,
             tail: Arc::default(),
+            sizes: Arc::default(),
             writer,
             flusher,
             syncer,
@@ -179,6 +185,11 @@ impl LogStore {
 
     /// Makes entries readable, and leaves their write to the sync thread unless too much waits for it.
     fn enqueue(&self, frames: Vec<Frame>) -> Result<(), DiskError> {
+        let mut sizes = self.sizes();
+        frames
+            .iter()
+            .for_each(|frame| sizes.push(frame.index, frame.bytes.len()));
+        drop(sizes);
         // The queue first: what is no longer in the tail is looked for there.
         let is_full = self.writer.enqueue(frames.clone());
         let mut tail = self.tail();
@@ -195,7 +206,28 @@ impl LogStore {
         self.write(|batch| {
             batch.put_cf(self.family(META), PURGED, purged);
             batch.delete_range_cf(self.family(LOG), key_of(0), key_of(log_id.index + 1));
-        })
+        })?;
+        self.sizes().remove_upto(log_id.index);
+        Ok(())
+    }
+
+    /// Frees the space of the purged entries, which RocksDB would keep until more is written. Waits for the disk.
+    pub(crate) fn compact(&self) -> Result<(), DiskError> {
+        let Some(purged) = self.purged()? else {
+            return Ok(());
+        };
+        // A file of the write-ahead log is deleted when no family has a write in it that is not flushed.
+        for name in [META, LOG] {
+            let flushed = self.db.flush_cf(self.family(name));
+            flushed.map_err(database("flush", &self.path))?;
+        }
+        self.db
+            .compact_range_cf(self.family(LOG), Some(key_of(0)), Some(key_of(purged.index)));
+        Ok(())
+    }
+
+    pub(crate) fn sizes(&self) -> MutexGuard<'_, LogSizes> {
+        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lets an empty log begin after a position that the state has, and syncs it.
@@ -218,6 +250,7 @@ impl LogStore {
     pub(crate) fn clear(&self) -> Result<(), DiskError> {
         self.state.sync()?;
         self.tail().keep(0..0);
+        self.sizes().remove_upto(u64::MAX);
         self.write(|batch| {
             batch.delete_range_cf(self.family(LOG), key_of(0), key_of(u64::MAX));
             batch.delete_cf(self.family(META), PURGED);
@@ -247,7 +280,7 @@ impl LogStore {
         Ok(self.mark::<StoredVote>(VOTE)?.map(Into::into))
     }
 
-    /// Checks that every entry decodes and follows the one before it.
+    /// Checks that every entry decodes and follows the one before it, and counts their bytes.
     fn check(&self) -> Result<(), DiskError> {
         let mut expected = self.purged()?.map(|id| id.index + 1);
         for pair in self.db.iterator_cf(self.family(LOG), IteratorMode::Start) {
@@ -257,6 +290,7 @@ impl LogStore {
                 return Err(self.missing(index));
             }
             expected = Some(entry.log_id.index + 1);
+            self.sizes().push(entry.log_id.index, bytes.len());
         }
         Ok(())
     }
@@ -392,6 +426,7 @@ impl RaftLogStorage<Types> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
         self.tail().keep(0..from);
+        self.sizes().remove_from(from);
         let (log, end) = (self.family(LOG), key_of(u64::MAX));
         Ok(self.write(|batch| batch.delete_range_cf(log, key_of(from), end))?)
     }

@@ -5,6 +5,8 @@
 //! A received snapshot replaces the whole instance. Readers of the old one keep a reference to it; its
 //! directory is removed with the last reference.
 
+mod compaction;
+
 use super::{
     layout::{DiskError, Layout, bound_own_log, database, file, with_default_family},
     snapshot::SnapshotDir,

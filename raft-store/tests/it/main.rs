@@ -8,6 +8,7 @@ mod chaos;
 mod cluster;
 mod connector;
 mod damage;
+mod disk_space;
 mod edge_content;
 mod edges;
 mod failover;
