@@ -44,18 +44,18 @@ pub const RECENT_EVENTS_BYTES: usize = 1 << 20;
 pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// Blocks read ahead of the network.
 pub const SNAPSHOT_BLOCKS_AHEAD: usize = 4;
-/// Longest one snapshot may take to send: a history of the default size and as much configuration, 2 GB, at 2.5 Mbit/s.
+/// Longest one snapshot may take to send: a history of the default size and as much configuration, 2 GB, at 256 kbit/s.
 /// A shorter one would begin it again and again. That a sender or receiver is gone shows much sooner.
-pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
-/// Longest wait for the next part of a snapshot: a block at 128 kbit/s. A sender that is gone must not block
-/// the next one.
-pub const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(20);
+pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+/// Longest wait for the next part of a snapshot: a block that ends with the largest row, 4 MiB, at 256 kbit/s. The
+/// connection of a sender that is gone is closed much sooner.
+pub const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(180);
 /// Longest a received snapshot waits for entries that are still being applied here; the sender tries again.
 /// Several write batches.
 pub const INSTALL_WAIT: Duration = Duration::from_secs(2);
 /// How long the log is kept for a node that makes no progress with a snapshot or with the entries after it: it may
-/// have to install the snapshot and to connect again.
-pub const LOG_HOLD_TIME: Duration = Duration::from_secs(60);
+/// have to read 2 MiB that are on their way at 256 kbit/s, to install the snapshot and to connect again.
+pub const LOG_HOLD_TIME: Duration = Duration::from_secs(150);
 /// Bytes of entries since the last snapshot up to which the log is kept for such nodes: a thousand changes of a
 /// kilobyte each second for eight minutes, or a hundred for longer than most snapshots take.
 pub const LOG_HELD_MAX_BYTES: usize = 512 << 20;

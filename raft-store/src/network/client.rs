@@ -28,8 +28,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 use troop_proto::peer::{self as wire, peer_client::PeerClient, snapshot_part};
 
-/// Longest wait for replies after the last entries of a stream: over three times what 4 MiB take at 1 Mbit/s.
-const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest wait for replies after the last entries of a stream: the largest message and the data before it, 6 MiB, at
+/// 256 kbit/s.
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Each class of traffic to a member has a connection of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -29,7 +29,8 @@ pub(crate) fn reasons(seen: &Observations) -> Vec<Reason> {
             continue;
         }
         let name = &node.name;
-        if node.id != seen.me && has_quorum && report.own.has_quorum == Some(false) {
+        let lacks_leader = report.own.has_quorum == Some(false) && !node.says(Code::NodeBehind);
+        if node.id != seen.me && has_quorum && lacks_leader {
             let message = format!("{name} has no contact with the leader, and gets no changes");
             let fix = "Check the network between them; its log names the members that it cannot reach";
             reasons.push(reason(Code::NoLeader, message, fix).about(node.id));

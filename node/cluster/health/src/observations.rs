@@ -175,6 +175,8 @@ pub struct OwnState {
     pub has_abandoned: bool,
     pub freshness: Freshness,
     pub is_loading_snapshot: bool,
+    /// An edge that hears nothing of the leader, because earlier entries are still arriving.
+    pub waits_for_backlog: bool,
     pub disk_space: Option<DiskSpace>,
     /// How long a sync usually takes.
     pub sync: Option<Duration>,

@@ -26,6 +26,11 @@ pub fn own_reasons(own: &OwnState) -> Vec<Reason> {
         let fix = "Use the Admin API of another node meanwhile";
         reasons.push(reason(Code::LoadingSnapshot, message, fix).failing(&[Writable]));
     }
+    if own.waits_for_backlog {
+        let message = "this edge is behind: changes are still arriving over a slow link";
+        let fix = "Wait, and use the Admin API of another node meanwhile";
+        reasons.push(reason(Code::NodeBehind, message, fix).failing(&[Writable]));
+    }
     if let Some(error) = &own.records_error {
         let message = format!("this node cannot read the list of nodes, so it shows no edges: {error}");
         reasons.push(reason(Code::NodeWarning, message, "Check its disk"));

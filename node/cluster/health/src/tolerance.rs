@@ -77,8 +77,9 @@ pub(crate) fn two_voters(seen: &Observations) -> Option<Reason> {
 /// What keeps a write through this node from being committed, apart from its own state.
 pub(crate) fn not_writable(seen: &Observations, tolerance: Option<Tolerance>) -> Option<Reason> {
     let me = seen.node(seen.me);
-    // An edge hears nothing of the leader while it loads a snapshot.
-    if me.is_some_and(|me| is_broken(me) || seen.is_edge && me.says(Code::LoadingSnapshot)) {
+    // An edge hears nothing of the leader while it loads a snapshot or a backlog.
+    let is_loading = |me: &Node| me.says(Code::LoadingSnapshot) || me.says(Code::NodeBehind);
+    if me.is_some_and(|me| is_broken(me) || seen.is_edge && is_loading(me)) {
         return None;
     }
     // A node whose disk hangs may still answer heartbeats.

@@ -9,12 +9,13 @@ use crate::{
     cluster::{Cluster, Departure, within},
     connect,
     identity::NodeIdentity,
+    liveness::Arrivals,
     process::{Duplicate, Process},
     require_member::says_removed,
     tls,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -268,7 +269,7 @@ async fn call(
     request: wire::AnnounceRequest,
     limit: Duration,
 ) -> Result<wire::AnnounceReply, tonic::Status> {
-    let channel = any_node(identity, runtime, address, limit);
+    let channel = any_node(identity, runtime, address, limit, Arc::default());
     call_over(identity, channel, request, limit).await
 }
 
@@ -278,10 +279,11 @@ pub(crate) fn any_node(
     runtime: &Handle,
     address: &str,
     connect_timeout: Duration,
+    arrivals: Arc<Arrivals>,
 ) -> Channel {
     let config =
         tls::member_config(identity).expect("invariant: a saved identity was checked for use in TLS");
-    connect::channel(runtime, address, config, connect_timeout)
+    connect::counted_channel(runtime, address, config, connect_timeout, arrivals)
 }
 
 /// Sends an announcement over a channel of [`any_node`].

@@ -2,9 +2,14 @@
 //! when it broke.
 //!
 //! HTTP/2 pings detect a peer that disappeared without closing the connection, within [`PING_INTERVAL`] plus
-//! [`PING_TIMEOUT`].
+//! [`PING_TIMEOUT`]. [`Watched`] keeps these times, and extends them for a node that answers and has a slow link.
 
-use crate::{current_identity::CurrentIdentity, identity::NodeIdentity, peer_names, refusals, tls};
+use crate::{
+    current_identity::CurrentIdentity,
+    identity::NodeIdentity,
+    liveness::{Arrivals, PING_REPLY_MAX, Pings, Watched},
+    peer_names, refusals, tls,
+};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use std::{
@@ -25,9 +30,9 @@ use troop_raft_store::{Backoff, Connector, TrafficClass, store::forward::NotConn
 /// No election waits for it, since the voters are asked at the same time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The connection is closed when a ping takes longer than this.
+/// The connection is closed when nothing arrives for this long after a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same while a snapshot is sent: the ping waits behind up to a megabyte of it, 8 seconds at 1 Mbit/s.
+/// The same on the connection for snapshots, because a snapshot that is interrupted must be sent again whole.
 const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections kept. Beyond it (addresses of nodes long gone) all are dropped and made again.
 const CHANNELS_MAX: usize = 256;
@@ -37,6 +42,8 @@ pub struct PeerConnector {
     runtime: Handle,
     channels: Mutex<HashMap<(u64, String, TrafficClass), Channel>>,
     backoffs: Mutex<HashMap<u64, Arc<Backoff>>>,
+    /// By the id and the address of the node.
+    arrivals: Mutex<HashMap<(u64, String), Arc<Arrivals>>>,
 }
 
 impl PeerConnector {
@@ -47,6 +54,7 @@ impl PeerConnector {
             runtime,
             channels: Mutex::default(),
             backoffs: Mutex::default(),
+            arrivals: Mutex::default(),
         }
     }
 
@@ -59,6 +67,12 @@ impl PeerConnector {
     pub(crate) fn reconnect(&self) {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels.clear();
+    }
+
+    fn arrivals(&self, node_id: u64, address: &str) -> Arc<Arrivals> {
+        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        arrivals.retain(|_, of_node| Arc::strong_count(of_node) > 1);
+        Arc::clone(arrivals.entry((node_id, address.to_owned())).or_default())
     }
 
     /// A channel for a single call to an edge.
@@ -84,12 +98,13 @@ impl Connector for PeerConnector {
                     node_id,
                     backoff: self.backoff(node_id),
                 }),
+                ping_timeout: match class {
+                    TrafficClass::Snapshot => SNAPSHOT_PING_TIMEOUT,
+                    TrafficClass::Log | TrafficClass::Heartbeat | TrafficClass::Control => PING_TIMEOUT,
+                },
+                arrivals: self.arrivals(node_id, address),
             };
-            let ping_timeout = match class {
-                TrafficClass::Snapshot => SNAPSHOT_PING_TIMEOUT,
-                TrafficClass::Log | TrafficClass::Heartbeat | TrafficClass::Control => PING_TIMEOUT,
-            };
-            lazy(&self.runtime, connector, ping_timeout)
+            lazy(&self.runtime, connector)
         };
         channels
             .entry((node_id, address.to_owned(), class))
@@ -121,20 +136,33 @@ pub fn channel(
     config: Arc<rustls::ClientConfig>,
     connect_timeout: Duration,
 ) -> Channel {
+    counted_channel(runtime, address, config, connect_timeout, Arc::default())
+}
+
+/// A [`channel`] that counts what it reads in `arrivals`.
+pub(crate) fn counted_channel(
+    runtime: &Handle,
+    address: &str,
+    config: Arc<rustls::ClientConfig>,
+    connect_timeout: Duration,
+    arrivals: Arc<Arrivals>,
+) -> Channel {
     let connector = ChannelConnector {
         address: address.to_owned(),
         tls: Arc::new(move || Arc::clone(&config)),
         timeout: connect_timeout,
         member: None,
+        ping_timeout: PING_TIMEOUT,
+        arrivals,
     };
-    lazy(runtime, connector, PING_TIMEOUT)
+    lazy(runtime, connector)
 }
 
-fn lazy(runtime: &Handle, connector: ChannelConnector, ping_timeout: Duration) -> Channel {
+fn lazy(runtime: &Handle, connector: ChannelConnector) -> Channel {
     // The endpoint's name is never resolved: the connector knows the address and has its own timeout.
     let endpoint = Endpoint::from_static("http://node.troop.internal")
         .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(ping_timeout)
+        .keep_alive_timeout(PING_REPLY_MAX)
         .keep_alive_while_idle(true);
     let _driven_by = runtime.enter();
     endpoint.connect_with_connector_lazy(connector)
@@ -149,6 +177,8 @@ struct ChannelConnector {
     tls: ClientTls,
     timeout: Duration,
     member: Option<Member>,
+    ping_timeout: Duration,
+    arrivals: Arc<Arrivals>,
 }
 
 /// A member that is called repeatedly, with backoff while it does not respond.
@@ -177,7 +207,7 @@ impl Member {
     }
 }
 
-type Connected = TokioIo<refusals::Outgoing<TlsStream<TcpStream>>>;
+type Connected = TokioIo<refusals::Outgoing<Watched<TlsStream<TcpStream>>>>;
 
 impl tower_service::Service<http::Uri> for ChannelConnector {
     type Response = Connected;
@@ -194,6 +224,8 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
             tls,
             timeout,
             member,
+            ping_timeout,
+            arrivals,
         } = self.clone();
         Box::pin(async move {
             if let Some(member) = &member
@@ -209,6 +241,11 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
                     if let Some(member) = &member {
                         member.was_reached(&address);
                     }
+                    let pings = Pings {
+                        interval: PING_INTERVAL,
+                        timeout: ping_timeout,
+                    };
+                    let stream = Watched::new(stream, pings, Some(arrivals));
                     Ok(TokioIo::new(refusals::Outgoing::new(stream, address)))
                 }
                 Err(error) => {

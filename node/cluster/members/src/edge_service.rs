@@ -12,6 +12,7 @@ use futures_util::{
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
+    task::JoinSet,
     time::{Interval, interval, timeout},
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
@@ -149,15 +150,17 @@ impl edges_server::Edges for EdgeService {
         let mut awaited = self.cluster.edges.awaited();
         // Somebody may wait already.
         awaited.mark_changed();
+        let lease = Lease {
+            cluster: Arc::clone(&self.cluster),
+            edge: caller,
+            stream: rand::random(),
+        };
         let following = Following {
-            lease: Lease {
-                cluster: Arc::clone(&self.cluster),
-                edge: caller,
-                stream: rand::random(),
-            },
+            cluster: Arc::clone(&self.cluster),
+            edge: caller,
             connection,
             cluster_check: Arc::clone(&self.cluster_check),
-            requests,
+            reading: JoinSet::from_iter([read_reports(lease, requests)]),
             follower,
             awaited,
             status_due: interval(STATUS_INTERVAL),
@@ -165,7 +168,7 @@ impl edges_server::Edges for EdgeService {
         let replies = stream::unfold(Some(following), move |following| async move {
             let mut following = following?;
             let next = following.next_part().await;
-            if following.lease.cluster.store.generation() != generation {
+            if following.cluster.store.generation() != generation {
                 return Some((Err(Status::unavailable("this edge has replaced its state")), None));
             }
             match next {
@@ -227,13 +230,39 @@ impl Drop for Lease {
     }
 }
 
+/// Reads until the edge closes the stream. The replies may wait for a slow link, and the edge must not count as silent
+/// meanwhile.
+async fn read_reports(lease: Lease, mut requests: Streaming<wire::FollowRequest>) -> Result<(), Status> {
+    let cluster = &lease.cluster;
+    while let Some(request) = requests.message().await? {
+        match request.part {
+            Some(follow_request::Part::Reports(reports)) => {
+                cluster.edges.record(lease.edge, lease.stream, reports.edges)
+            }
+            Some(follow_request::Part::Content(mark)) => {
+                // Who is right is decided when it connects again.
+                if cluster.store.content_marks().matches(mark) == Some(false) {
+                    return Err(Status::unavailable(format!(
+                        "the states differ after entry {}",
+                        mark.index
+                    )));
+                }
+            }
+            _ => return Err(Status::invalid_argument("a later message has no reports")),
+        }
+    }
+    Ok(())
+}
+
 /// One open stream to an edge.
 struct Following {
-    lease: Lease,
+    cluster: Arc<Cluster>,
+    edge: u64,
     /// Has the certificate of the edge.
     connection: Extensions,
     cluster_check: Arc<dyn ClusterCheck>,
-    requests: Streaming<wire::FollowRequest>,
+    /// The task that reads the reports. It ends with this stream.
+    reading: JoinSet<Result<(), Status>>,
     follower: Follower,
     awaited: watch::Receiver<u64>,
     status_due: Interval,
@@ -242,52 +271,40 @@ struct Following {
 impl Following {
     /// The next message, as soon as there is one; none when the edge has closed the stream.
     async fn next_part(&mut self) -> Result<Option<follow_reply::Part>, Status> {
-        let cluster = &self.lease.cluster;
-        loop {
-            tokio::select! {
-                request = self.requests.message() => match request?.map(|request| request.part) {
-                    None => return Ok(None),
-                    Some(Some(follow_request::Part::Reports(reports))) => {
-                        cluster.edges.record(self.lease.edge, self.lease.stream, reports.edges);
-                    }
-                    Some(Some(follow_request::Part::Content(mark))) => {
-                        // Who is right is decided when it connects again.
-                        if cluster.store.content_marks().matches(mark) == Some(false) {
-                            return Err(Status::unavailable(format!("the states differ after entry {}", mark.index)));
-                        }
-                    }
-                    Some(_) => return Err(Status::invalid_argument("a later message has no reports")),
-                },
-                _ = self.status_due.tick() => {
-                    self.status_due.reset_at(beat::last_within(STATUS_INTERVAL, STATUS_STEP));
-                    // What was true when the stream was opened may have changed.
-                    self.cluster_check.authenticate(&self.connection)?;
-                    let raft = cluster.store.status();
-                    if let Some(reason) = raft.stopped {
-                        return Err(Status::unavailable(format!("the store has stopped here: {reason}")));
-                    }
-                    return Ok(Some(follow_reply::Part::Status(wire::SourceStatus {
-                        path: cluster.source_path(),
-                        duplicates: cluster.edges.duplicates_for(self.lease.edge),
-                        // The edge takes the index for that of the cluster.
-                        has_quorum: raft.quorum && cluster.has_started() && !cluster.store.is_loading_snapshot(),
-                        applied_index: raft.applied_index,
-                        compares_content: true,
-                        has_endpoints: cluster.endpoints.is_expected(),
-                        idle_topics: cluster.channel().idle_topics(),
-                    })));
-                }
-                changed = self.awaited.changed() => {
-                    changed.map_err(|_| Status::unavailable("this node stops"))?;
-                    let revision = *self.awaited.borrow_and_update();
-                    return Ok(Some(follow_reply::Part::AwaitedRevision(revision)));
-                }
-                entries = self.follower.next() => return match entries {
-                    Ok(entries) => Ok(Some(follow_reply::Part::Entries(entries))),
-                    Err(FeedError::Purged(_)) => Ok(Some(follow_reply::Part::Purged(wire::Empty {}))),
-                    Err(error) => Err(refusal(&error)),
-                },
+        let cluster = &self.cluster;
+        tokio::select! {
+            Some(ended) = self.reading.join_next() => {
+                ended.map_err(|error| Status::internal(error.to_string()))?.map(|()| None)
             }
+            _ = self.status_due.tick() => {
+                self.status_due.reset_at(beat::last_within(STATUS_INTERVAL, STATUS_STEP));
+                // What was true when the stream was opened may have changed.
+                self.cluster_check.authenticate(&self.connection)?;
+                let raft = cluster.store.status();
+                if let Some(reason) = raft.stopped {
+                    return Err(Status::unavailable(format!("the store has stopped here: {reason}")));
+                }
+                Ok(Some(follow_reply::Part::Status(wire::SourceStatus {
+                    path: cluster.source_path(),
+                    duplicates: cluster.edges.duplicates_for(self.edge),
+                    // The edge takes the index for that of the cluster.
+                    has_quorum: raft.quorum && cluster.has_started() && !cluster.store.is_loading_snapshot(),
+                    applied_index: raft.applied_index,
+                    compares_content: true,
+                    has_endpoints: cluster.endpoints.is_expected(),
+                    idle_topics: cluster.channel().idle_topics(),
+                })))
+            }
+            changed = self.awaited.changed() => {
+                changed.map_err(|_| Status::unavailable("this node stops"))?;
+                let revision = *self.awaited.borrow_and_update();
+                Ok(Some(follow_reply::Part::AwaitedRevision(revision)))
+            }
+            entries = self.follower.next() => match entries {
+                Ok(entries) => Ok(Some(follow_reply::Part::Entries(entries))),
+                Err(FeedError::Purged(_)) => Ok(Some(follow_reply::Part::Purged(wire::Empty {}))),
+                Err(error) => Err(refusal(&error)),
+            },
         }
     }
 }

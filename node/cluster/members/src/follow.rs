@@ -10,14 +10,15 @@ use crate::{
     cluster::{Cluster, ClusterPeer, within},
     cluster_time::TIME,
     edges::{EdgesPeer, RELAYS_MAX},
+    liveness::Arrivals,
     source::{News, Source},
     start_anew,
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
+    time::{Instant, MissedTickBehavior, interval, sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -31,8 +32,6 @@ use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 
 /// For a connection, and for the reply to the first message. An edge may be far from the members.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest silence of a source, which sends its status several times a second.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Reports wait here while the source does not read them; more are dropped, because the next one replaces them.
 const REPORTS_AHEAD: usize = 8;
 /// How often an edge reports; the lease of a report is five times as long.
@@ -256,7 +255,8 @@ impl Cluster {
         let (has_quorum, watched) = watch::channel(true);
         let mut searching = pin!(self.find_better(source, watched, others));
         let authority = self.identity.load().ca_fingerprint();
-        let (node_id, mut client, asking) = self.open(&source.address).await?;
+        let arrivals = Arc::default();
+        let (node_id, mut client, asking) = self.open(&source.address, Arc::clone(&arrivals)).await?;
         let mut comparing = pin!(self.compare_clocks());
         let (reports, requests) = mpsc::channel(REPORTS_AHEAD);
         let send = |part| {
@@ -266,9 +266,8 @@ impl Cluster {
         let start = self.store.follow_start().map_err(|e| e.to_string())?;
         send(follow_request::Part::Start(start));
         let opened = within(OPEN_TIMEOUT, client.follow(ReceiverStream::new(requests))).await;
-        let mut incoming = Source::new(opened.map_err(|status| self.lost_by(&status))?);
+        let mut incoming = Source::new(opened.map_err(|status| self.lost_by(&status))?, arrivals);
         self.freshness.source.send_replace(Some(asking));
-        let mut heard_at = Instant::now();
         let mut had_path_at = Instant::now();
         let mut report_due = interval(REPORT_INTERVAL);
         report_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -277,8 +276,7 @@ impl Cluster {
         let mut compares_content = false;
         loop {
             tokio::select! {
-                news = timeout_at(heard_at + SILENCE_MAX, incoming.next()) => {
-                    let news = news.map_err(|_| format!("silent for {SILENCE_MAX:?}"))?;
+                news = incoming.next() => {
                     match news.map_err(|status| self.lost_by(&status))? {
                         News::Entries(entries) => {
                             self.store.append_committed(entries).await?;
@@ -300,12 +298,12 @@ impl Cluster {
                             awaited = revision.max(awaited);
                             self.edges.await_revision(revision);
                         }
+                        News::Arriving => self.freshness.record_slow_transfer(),
                         News::Purged => {
                             self.fetch(&mut client).await?;
                             return Err(Lost::Replaced);
                         }
                     }
-                    heard_at = Instant::now();
                     continue;
                 }
                 better = &mut searching => return Err(Lost::Outdated(better)),
@@ -357,9 +355,13 @@ impl Cluster {
 
     /// A connection of its own: the log must not wait behind other calls. Behind a load balancer, each connection may
     /// lead to another node, so the one that answers is asked for its id first.
-    async fn open(&self, address: &str) -> Result<(u64, EdgesPeer, ClusterPeer), Lost> {
+    async fn open(
+        &self,
+        address: &str,
+        arrivals: Arc<Arrivals>,
+    ) -> Result<(u64, EdgesPeer, ClusterPeer), Lost> {
         let identity = self.identity.load();
-        let channel = announce::any_node(&identity, &self.runtime, address, OPEN_TIMEOUT);
+        let channel = announce::any_node(&identity, &self.runtime, address, OPEN_TIMEOUT, arrivals);
         let request = wire::AnnounceRequest {
             address: self.advertise.clone(),
             process: None,
@@ -460,7 +462,7 @@ impl Cluster {
                 "this edge has changes that the cluster has lost, by `troop recover` or with restored disks"
             );
         }
-        let Ok((_, client, _)) = self.open(&source.address).await else {
+        let Ok((_, client, _)) = self.open(&source.address, Arc::default()).await else {
             return false;
         };
         let Err(status) = self.replace_state(client).await else {

@@ -201,7 +201,8 @@ impl Cluster {
         while heard_at.elapsed() < ALONE_AFTER {
             sleep(LOOK_PAUSE).await;
             let status = self.store.status();
-            if status.quorum || status.applied_index > applied || self.store.is_loading_snapshot() {
+            let is_receiving = self.store.is_loading_snapshot() || self.freshness.has_slow_transfer();
+            if status.quorum || status.applied_index > applied || is_receiving {
                 (heard_at, applied) = (Instant::now(), status.applied_index);
             }
         }

@@ -10,6 +10,9 @@ use troop_proto::peer::cluster_client::ClusterClient;
 use troop_raft_store::network::CallMetadata;
 use troop_store::Revision;
 
+/// A slow transfer is recorded once a second, and two messages may meet between two records.
+const SLOW_TRANSFER_RECENT: Duration = Duration::from_secs(3);
+
 type SourceClient = ClusterClient<InterceptedService<Channel, CallMetadata>>;
 
 #[derive(Default)]
@@ -22,9 +25,26 @@ pub(crate) struct Freshness {
     confirmed_at: Mutex<Option<Instant>>,
     /// Of an edge: the connection to the node that it follows or tries to follow.
     pub(crate) source: watch::Sender<Option<SourceClient>>,
+    /// Of an edge: when it last got a part of a message that takes long.
+    slow_transfer_at: Mutex<Option<Instant>>,
 }
 
 impl Freshness {
+    pub(crate) fn record_slow_transfer(&self) {
+        *self
+            .slow_transfer_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(crate) fn has_slow_transfer(&self) -> bool {
+        let at = *self
+            .slow_transfer_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        at.is_some_and(|at| at.elapsed() < SLOW_TRANSFER_RECENT)
+    }
+
     pub(crate) fn confirmed_at(&self) -> MutexGuard<'_, Option<Instant>> {
         self.confirmed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }

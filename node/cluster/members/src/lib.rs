@@ -60,6 +60,7 @@ mod freshness_marks;
 pub mod identity;
 pub mod leadership;
 pub mod listen;
+mod liveness;
 pub mod maintenance;
 pub mod member_records;
 pub mod members;

@@ -3,6 +3,7 @@
 
 use crate::{
     current_identity::CallerCertificate,
+    liveness::{Pings, Watched},
     peer::{PeerIdentity, peer_identity},
 };
 use std::{
@@ -39,6 +40,11 @@ const JOIN_USUAL: Duration = Duration::from_secs(10);
 pub(crate) const ANONYMOUS_MESSAGE_MAX_BYTES: usize = 8 << 10;
 /// Pause after a failed accept (out of file descriptors), instead of spinning.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Callers ping more often themselves, so these times only free what a caller that has disappeared still holds.
+pub(crate) const PINGS: Pings = Pings {
+    interval: Duration::from_secs(5),
+    timeout: Duration::from_secs(5),
+};
 /// That all places are taken is logged this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -163,7 +169,7 @@ async fn handshake(
         }
     };
     Ok(PeerStream {
-        stream,
+        stream: Watched::new(stream, PINGS, None),
         connection,
         place,
     })
@@ -258,7 +264,7 @@ fn network(address: IpAddr) -> IpAddr {
 
 /// An accepted connection after its handshake.
 pub struct PeerStream {
-    stream: TlsStream<TcpStream>,
+    stream: Watched<TlsStream<TcpStream>>,
     connection: Connection,
     /// Of a connection without a certificate.
     place: Option<Place>,

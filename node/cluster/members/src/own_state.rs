@@ -96,6 +96,7 @@ impl Cluster {
             has_abandoned: self.has_abandoned(),
             freshness: self.freshness(),
             is_loading_snapshot: self.store.is_loading_snapshot(),
+            waits_for_backlog: self.freshness.has_slow_transfer() && !self.store.status().quorum,
             disk_space,
             sync: measured.disk.sync,
             disk_hangs_for: measured.disk.hangs().then_some(measured.disk.pending_for),

@@ -5,12 +5,13 @@ use crate::{
     cluster::Cluster,
     edge_service::EdgeService,
     listen,
+    liveness::PING_REPLY_MAX,
     require_member::{RequireMember, require_certificate},
     service::ClusterService,
     tls::{self, TlsError},
 };
 use futures_util::future::BoxFuture;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use tokio::net::TcpListener;
 use tonic::{
     Request, Status,
@@ -19,10 +20,6 @@ use tonic::{
 };
 use troop_raft_store::{ClusterCheck, PeerService};
 
-/// Idle connections are pinged this often.
-const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// They are closed when the reply takes longer than this.
-const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Concurrent calls per connection: proposals of a whole node.
 const CALLS_MAX: u32 = 4_096;
 
@@ -54,8 +51,8 @@ fn services(cluster: &Arc<Cluster>) -> Router {
     let cluster_check: Arc<dyn ClusterCheck> =
         Arc::new(RequireMember::new(store, Arc::clone(&cluster.identity)));
     Server::builder()
-        .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT))
+        .http2_keepalive_interval(Some(listen::PINGS.interval))
+        .http2_keepalive_timeout(Some(PING_REPLY_MAX))
         .max_concurrent_streams(CALLS_MAX)
         .add_service(with_certificate(PeerService::server(
             Arc::clone(&cluster.store),

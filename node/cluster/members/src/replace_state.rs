@@ -14,6 +14,8 @@ use troop_store::Store;
 
 /// An attempt may write the whole state. Shorter than an incident is held.
 const SAVE_PAUSE: Duration = Duration::from_secs(3);
+/// Longest wait until the proxy has compiled the new state: far more than the largest configuration needs.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 
 impl Cluster {
     /// Has the states that this edge has given up, as snapshot files.
@@ -39,7 +41,7 @@ impl Cluster {
         tracing::warn!(%revision, "replaced the state of this edge by that of the cluster");
         // A lost revision in a report would end waits for the change that has its number now.
         if let Some(mut served) = self.served().cloned() {
-            let is_late = timeout(SNAPSHOT_TIMEOUT, served.wait_for(|served| *served <= revision))
+            let is_late = timeout(SERVE_TIMEOUT, served.wait_for(|served| *served <= revision))
                 .await
                 .is_err();
             if is_late {

@@ -1,6 +1,7 @@
 //! Clusters in this process. Each node has its own runtime, peer port and directory, so that it can be killed.
 
 mod interrupted_changes;
+mod slow_links;
 
 use crate::{
     authority::{Authority, NodeKey},
