@@ -7,10 +7,10 @@
 use crate::{
     content_marks::ContentMarks,
     disk::{DiskError, Snapshot, SnapshotDir, state::OpenState, stream},
+    epoch::is_after_recovery,
     log_feed::{FeedError, Follower},
     network::{client::read_parts, convert},
     options::INSTALL_WAIT,
-    recover::TERMS_SKIPPED,
     service,
     state_machine::{StateMachine, lacks_latest_event, open_checked},
     store::RaftStore,
@@ -305,11 +305,6 @@ impl RaftStore {
         });
         taken.await.map_err(|e| e.to_string())?
     }
-}
-
-/// Whether the edge has followed a recovered node, and the source is of those that were left out.
-fn is_after_recovery(edge_term: u64, source_term: u64) -> bool {
-    edge_term.saturating_sub(source_term) > TERMS_SKIPPED / 2
 }
 
 fn vote_of(last: LogId) -> Vote {

@@ -12,6 +12,7 @@
 //! | [`log_holds`] | keeps the log for nodes that are catching up |
 //! | [`membership`] | bootstrap, learners, promotion, removal, transfer of leadership |
 //! | [`backup`], [`restore`], [`recover`] | snapshot files, and clusters of one from them or from a survivor |
+//! | [`epoch`] | keeps the nodes from before a recovery out of Raft |
 //! | [`failpoints`] | error injection for tests |
 //!
 //! openraft's types do not leave this crate. Which nodes may join, and certificates, are the business of the
@@ -22,6 +23,7 @@ pub mod backup;
 pub mod content_marks;
 pub mod disk;
 pub mod edge;
+pub mod epoch;
 pub mod failpoints;
 mod fitness;
 pub mod log_feed;

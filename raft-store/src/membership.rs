@@ -169,6 +169,11 @@ impl RaftStore {
         }
     }
 
+    /// Whether a member has said that `troop recover` has continued the cluster without this node.
+    pub fn is_superseded(&self) -> bool {
+        self.network().is_superseded()
+    }
+
     /// Members as this node knows them, ordered by id.
     pub fn members(&self) -> Vec<MemberInfo> {
         let metrics = self.raft().metrics();

@@ -1,31 +1,33 @@
 //! Disaster recovery: makes a stopped node the only voter of its cluster after the other members are lost for
 //! good.
 //!
-//! Entries with the new membership, in a term that no node has seen, are appended to the log. At its next
+//! Entries with the new membership, in a term that no node has seen, are appended to the log in one write. At its next
 //! start the node elects itself and commits its whole log. Writes that only the lost members had are gone;
 //! entries that were never committed become committed.
 
 use crate::{
     disk::{DiskError, Layout, LogStore, StateDb},
-    options::Options,
+    epoch::TERMS_SKIPPED,
+    options::{APPLY_MAX_BYTES, Options},
     state_machine::{self, StateMachine},
     types::{CommittedLeaderId, Entry, LogId, Membership, Packed, Payload, Peer, Vote},
 };
 use bytes::Bytes;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    iter,
+    io, iter,
 };
 use troop_stdx::clock;
-use troop_store::{Op, RequestId, Revision, Txn, codec, state_machine::RESTORED_CHANNEL};
+use troop_store::{
+    Op, Overlay, ReadView, RequestId, Revision, Txn, codec,
+    memory::RevisionView,
+    state_machine::{RESTORED_CHANNEL, apply},
+};
 
 /// Empty entries that follow the new membership. The lost members may have acknowledged changes up to there, and no
 /// revision must mean two states: clients compare records by it. It is more than the others write while a node is
 /// away for a moment, and takes a second to write and to apply.
 const REVISIONS_SKIPPED: usize = 100_000;
-/// The lost members may have elected leaders while this node was away, and edges take the later of two terms for
-/// that of the cluster. This is more than an election per second for a week.
-pub(crate) const TERMS_SKIPPED: u64 = 1_000_000;
 
 #[derive(Clone, Debug)]
 pub struct StoppedNode {
@@ -39,20 +41,26 @@ pub fn inspect(options: &Options) -> Result<StoppedNode, DiskError> {
     let layout = Layout::open(&options.data_dir)?;
     let state = StateDb::open(&layout)?;
     let (members, revision) = state_machine::members_and_revision(&state.current())?;
-    let members = members.nodes().map(|(id, peer)| (*id, peer.address.clone()));
     Ok(StoppedNode {
-        members: members.collect(),
+        members: addresses(&members),
         revision,
     })
 }
 
 /// Makes this node the only voter of its cluster, from its next start on. Fails without any change when the
 /// node is running.
-pub fn force_new_cluster(options: &Options, address: &str) -> Result<(), DiskError> {
+///
+/// `records` gets the state and the addresses of the members as they are at the end of the log. The operations that it
+/// returns are part of the same write, so a crash leaves all of the recovery or none of it.
+pub fn force_new_cluster<E: From<DiskError>>(
+    options: &Options,
+    address: &str,
+    records: impl FnOnce(&dyn ReadView, &BTreeMap<u64, String>) -> Result<Vec<Op>, E>,
+) -> Result<(), E> {
     let layout = Layout::open(&options.data_dir)?;
     let state = StateDb::open(&layout)?;
     let log = LogStore::open(&layout, state.clone())?;
-    let applied = StateMachine::open(state)?.applied()?;
+    let applied = StateMachine::open(state.clone())?.applied()?;
     log.check_continuity(applied)?;
     if let Some(applied) = applied
         && log.last_log_id()? < Some(applied)
@@ -62,6 +70,13 @@ pub fn force_new_cluster(options: &Options, address: &str) -> Result<(), DiskErr
         log.remove_upto(applied)?;
     }
     let last = log.last_log_id()?;
+    let current = state.current();
+    let mut at_end = Overlay::new(&*current);
+    let (applied_members, _) = state_machine::members_and_revision(&current)?;
+    let later_members = apply_rest(&log, applied, &mut at_end);
+    let later_members = later_members.map_err(|error| current.damaged(error.to_string()))?;
+    let members = addresses(&later_members.unwrap_or(applied_members));
+    let ops = records(&RevisionView::of(&at_end), &members)?;
     let voted = log.vote()?.map_or(0, |vote| vote.leader_id.term);
     let term = last.map_or(0, |last| last.leader_id.term).max(voted) + TERMS_SKIPPED;
     let node_id = options.node_id;
@@ -72,7 +87,7 @@ pub fn force_new_cluster(options: &Options, address: &str) -> Result<(), DiskErr
     let only = only.expect("invariant: the only voter is among the members");
     let payloads = iter::once(Payload::Membership(only))
         .chain(iter::repeat_n(Payload::Blank, REVISIONS_SKIPPED))
-        .chain([Payload::Normal(announcement())]);
+        .chain([Payload::Normal(announcement(ops))]);
     let leader = CommittedLeaderId { term, node_id };
     let entries = payloads
         .zip(last.map_or(0, |last| last.index + 1)..)
@@ -80,11 +95,50 @@ pub fn force_new_cluster(options: &Options, address: &str) -> Result<(), DiskErr
             log_id: LogId::new(leader, index),
             payload,
         });
-    log.write_offline(entries, &Vote::new(term, node_id))
+    Ok(log.write_offline(entries, &Vote::new(term, node_id))?)
+}
+
+/// Applies the entries after `applied` in memory. Returns the last membership among them.
+fn apply_rest(
+    log: &LogStore,
+    applied: Option<LogId>,
+    state: &mut Overlay<'_>,
+) -> io::Result<Option<Membership>> {
+    let (log, mut membership) = (log.reader(), None);
+    let mut next = applied.map_or(0, |applied| applied.index + 1);
+    loop {
+        let entries = log.entries(next..u64::MAX, APPLY_MAX_BYTES)?;
+        if entries.is_empty() {
+            return Ok(membership);
+        }
+        for Entry { log_id, payload } in entries {
+            next = log_id.index + 1;
+            match payload {
+                Payload::Blank => {}
+                Payload::Membership(members) => membership = Some(members),
+                Payload::Normal(packed) => {
+                    let txn = codec::unpack(&packed.0).map_err(io::Error::other)?;
+                    apply(state, log_id.index, &txn).map_err(io::Error::other)?;
+                }
+            }
+        }
+    }
+}
+
+fn addresses(members: &Membership) -> BTreeMap<u64, String> {
+    members
+        .nodes()
+        .map(|(id, peer)| (*id, peer.address.clone()))
+        .collect()
 }
 
 /// An event after all revisions of the lost members. A client that knows one of those sees that something changed.
-fn announcement() -> Packed {
+fn announcement(mut ops: Vec<Op>) -> Packed {
+    ops.push(Op::Emit {
+        channel: RESTORED_CHANNEL.to_owned(),
+        data: Bytes::new(),
+        not_before_ms: None,
+    });
     let since_1970 = clock::since_1970();
     let txn = Txn {
         request: RequestId {
@@ -92,11 +146,7 @@ fn announcement() -> Packed {
             sequence: 0,
         },
         guards: Vec::new(),
-        ops: vec![Op::Emit {
-            channel: RESTORED_CHANNEL.to_owned(),
-            data: Bytes::new(),
-            not_before_ms: None,
-        }],
+        ops,
         ensures: Vec::new(),
         stamped_at_ms: since_1970.as_millis() as u64,
         actor: "troop recover".to_owned(),

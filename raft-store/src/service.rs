@@ -2,18 +2,24 @@
 
 use crate::{
     disk::{Snapshot, StateDb, stream},
+    epoch,
     network::{admission, convert},
     options::{BATCH_MAX_PROPOSALS, INSTALL_WAIT, MESSAGE_MAX_BYTES, SNAPSHOT_PART_TIMEOUT},
     store::{Raft, RaftStore, leader::LocalWrite},
-    types::{LogId, Types},
+    types::{LogId, Types, Vote},
 };
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, future};
+use futures_util::{Stream, StreamExt, future, stream::once};
 use openraft::{
     RaftState,
     raft::{AppendEntriesRequest, AppendError},
 };
-use std::{fmt::Display, iter, pin::Pin, sync::Arc};
+use std::{
+    fmt::Display,
+    iter,
+    pin::Pin,
+    sync::{Arc, OnceLock},
+};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 use troop_proto::peer::{
@@ -27,6 +33,8 @@ pub struct PeerService {
     cluster_check: Arc<dyn admission::ClusterCheck>,
     /// One snapshot at a time: a second one would only fill the disk.
     receiving: Semaphore,
+    /// It tells the epoch, because only a stopped node can be recovered.
+    term_at_start: u64,
 }
 
 impl PeerService {
@@ -35,7 +43,10 @@ impl PeerService {
         cluster_check: Arc<dyn admission::ClusterCheck>,
     ) -> peer_server::PeerServer<Self> {
         let receiving = Semaphore::new(1);
+        // A log whose vote cannot be read stops Raft.
+        let term_at_start = store.stored_vote().map_or(0, |vote| vote.term);
         peer_server::PeerServer::new(PeerService {
+            term_at_start,
             store,
             cluster_check,
             receiving,
@@ -79,6 +90,10 @@ impl PeerService {
         let cluster_check = Arc::clone(&self.cluster_check);
         let is_accepted = move || cluster_check.authenticate(&connection).map(drop);
         Ok((message, is_accepted))
+    }
+
+    fn check_epoch(&self, caller: &Vote) -> Result<(), Status> {
+        epoch::check(self.term_at_start, caller.leader_id.term)
     }
 
     fn raft(&self) -> Raft {
@@ -140,12 +155,17 @@ impl peer_server::Peer for PeerService {
     ) -> Result<Response<Replies>, Status> {
         let (requests, is_accepted) = self.admit_stream(request)?;
         let store = Arc::clone(&self.store);
+        let (own_term, fenced) = (self.term_at_start, Arc::new(OnceLock::new()));
+        let refusal = Arc::clone(&fenced);
         // A stream ends here when it breaks, carries an invalid message, or is no longer accepted. The leader opens
         // another, with its present certificate.
         let requests = requests
             .map(move |request| {
                 is_accepted()?;
-                convert::append_in(request?)
+                let request = convert::append_in(request?)?;
+                let checked = epoch::check(own_term, request.vote.leader_id.term);
+                checked.map_err(|status| fenced.get_or_init(|| status).clone())?;
+                Ok::<_, Status>(request)
             })
             .then(move |request| {
                 let store = Arc::clone(&store);
@@ -169,7 +189,9 @@ impl peer_server::Peer for PeerService {
             }
             Err(fatal) => Err(stopped(fatal)),
         });
-        Ok(Response::new(Box::pin(replies)))
+        // A leader of an earlier epoch is told why its stream has ended.
+        let refusal = once(async move { refusal.get().cloned().map(Err) }).filter_map(future::ready);
+        Ok(Response::new(Box::pin(replies.chain(refusal))))
     }
 
     async fn append_once(
@@ -177,6 +199,7 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::AppendRequest>,
     ) -> Result<Response<wire::AppendOnceReply>, Status> {
         let request = convert::append_in(self.admit_member(request)?)?;
+        self.check_epoch(&request.vote)?;
         let request = checked(&self.store, request).await?;
         let response = self.raft().append_entries(request).await.map_err(stopped)?;
         if !matches!(response, Err(AppendError::HigherVote(_))) {
@@ -192,6 +215,7 @@ impl peer_server::Peer for PeerService {
         let request = self.admit_member(request)?;
         let is_transfer = request.leadership_transfer;
         let request = convert::vote_request_in(request)?;
+        self.check_epoch(&request.vote)?;
         let response = self.store.handle_vote(request, is_transfer).await?;
         Ok(Response::new(convert::vote_reply_out(&response)))
     }
@@ -201,6 +225,7 @@ impl peer_server::Peer for PeerService {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteReply>, Status> {
         let request = convert::vote_request_in(self.admit_member(request)?)?;
+        self.check_epoch(&request.vote)?;
         let response = self.store.handle_pre_vote(request).await?;
         Ok(Response::new(convert::vote_reply_out(&response)))
     }
@@ -232,6 +257,7 @@ impl peer_server::Peer for PeerService {
         self.wait_until_applied().await?;
         is_accepted()?;
         let vote = convert::vote_in(header.vote)?;
+        self.check_epoch(&vote)?;
         let response = self
             .raft()
             .install_full_snapshot(vote, snapshot)

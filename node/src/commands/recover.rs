@@ -1,8 +1,6 @@
-//! `troop recover`: makes the last node of a cluster a cluster of one. The node must be stopped. Its log gets
-//! a membership with this node only, Raft runs without a peer port to commit it, and the other members are
-//! marked as removed.
-//!
-//! Each step can be repeated after a crash.
+//! `troop recover`: makes the last node of a cluster a cluster of one. The node must be stopped. One write gives its log
+//! a membership with this node only and the removal of the other members. Raft then runs without a peer port to apply
+//! the log, which the next start would do, too.
 
 use crate::{
     options::part_options,
@@ -22,11 +20,11 @@ use troop_cluster::{
     connect::PeerConnector,
     data_dir::DataDir,
     identity::NodeIdentity,
-    recover::{find_quorum, remove_other_members},
+    recover::{begin_epoch, find_quorum},
 };
 use troop_raft_store::{
     RaftStore,
-    recover::{StoppedNode, force_new_cluster, inspect},
+    recover::{StoppedNode, inspect},
 };
 use troop_settings::Settings;
 use troop_store::Store;
@@ -75,11 +73,9 @@ async fn recover_with(settings: &Settings, yes: bool, raft: &Runtime) -> Result<
     if !yes && !is_confirmed(&identity, &stopped)? {
         bail!("nothing was changed");
     }
-    force_new_cluster(&options, &address)?;
+    let removed = begin_epoch(&options, &address)?;
     let connector = Arc::new(PeerConnector::new(identity.clone(), raft.handle().clone()));
     let store = RaftStore::open(options, identity.cluster_id().to_string(), connector).await?;
-    store.linearize(ELECTION_TIMEOUT).await?;
-    let removed = remove_other_members(&identity, &stopped, store.clone()).await?;
     let revision = store.linearize(ELECTION_TIMEOUT).await?;
     store.stop().await;
     print(&format!(

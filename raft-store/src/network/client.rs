@@ -3,12 +3,13 @@
 use super::{addresses::Addresses, admission::CallMetadata, backoff::Backoff, convert};
 use crate::{
     disk::{Snapshot, SnapshotDir, layout::file, stream},
+    epoch,
     failpoints::{self, Failpoint, Timing},
     log_holds::LogHolds,
     options::{MESSAGE_MAX_BYTES, REPLY_TIMEOUT, SNAPSHOT_BLOCKS_AHEAD},
     types::{Peer, Types, Vote},
 };
-use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -20,7 +21,10 @@ use openraft::{
 };
 use std::{
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -67,6 +71,8 @@ pub struct Network {
     me: u64,
     addresses: Arc<Mutex<Addresses>>,
     holds: Arc<LogHolds>,
+    /// A member has refused a call because it was recovered.
+    is_superseded: Arc<AtomicBool>,
 }
 
 impl Network {
@@ -77,6 +83,7 @@ impl Network {
             me,
             addresses: Arc::default(),
             holds,
+            is_superseded: Arc::default(),
         }
     }
 
@@ -112,6 +119,15 @@ impl Network {
     /// See [`Connector::is_refused`].
     pub(crate) async fn is_refused(&self, node_id: u64, address: &str) -> bool {
         self.connector.is_refused(node_id, address).await
+    }
+
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.is_superseded.load(Ordering::Relaxed)
+    }
+
+    fn record_refusal(&self, refusal: &Status) {
+        self.is_superseded
+            .fetch_or(epoch::has_ended(refusal), Ordering::Relaxed);
     }
 
     fn addresses(&self) -> MutexGuard<'_, Addresses> {
@@ -208,6 +224,7 @@ impl RaftNetworkV2<Types> for Connection {
             }
             let replies = opened?.take_until(overdue);
             let replies = replies.map(|reply| {
+                let reply = reply.inspect_err(|status| self.network.record_refusal(status));
                 let reply = reply.and_then(convert::append_reply_in).map_err(failed)?;
                 if let Ok(Some(upto)) = &reply {
                     self.network.holds.replicated(self.target, upto.index);
@@ -240,7 +257,9 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let reply = within(
             option.soft_ttl(),
-            self.election_client().pre_vote(convert::vote_request_out(&rpc)),
+            self.election_client()
+                .pre_vote(convert::vote_request_out(&rpc))
+                .inspect_err(|status| self.network.record_refusal(status)),
         )
         .await?;
         convert::vote_reply_in(reply).map_err(failed)

@@ -1,18 +1,26 @@
 //! A cluster that is continued by its last node.
 
 use crate::{
-    cluster::{Cluster, FIRST_EDGE, TRANSFER_DEADLINE, put, txn, value_of, write},
+    cluster::{
+        CLUSTER, Cluster, FIRST_EDGE, SHORT_DEADLINE, TRANSFER_DEADLINE, key, put, txn, value_of, write,
+    },
     until::{DEADLINE, until},
 };
 use futures_util::StreamExt;
 use tokio_stream::iter;
+use troop_proto::peer as wire;
 use troop_raft_store::{
     FeedError, Options,
+    disk::DiskError,
     edge::EdgeError,
     failpoints::{Failpoint, Timing},
     recover::force_new_cluster,
 };
 use troop_store::{Guard, Outcome, Store};
+
+fn recover(options: &Options, address: &str) -> Option<()> {
+    force_new_cluster::<DiskError>(options, address, |_, _| Ok(Vec::new())).ok()
+}
 
 fn with_short_log(options: &mut Options) {
     options.snapshot_every_entries = 20;
@@ -51,10 +59,7 @@ async fn nothing_that_the_lost_members_knew_is_taken_for_current() {
     cluster.kill(3).await;
 
     let options = cluster.options(1);
-    until("the directory is free", async || {
-        force_new_cluster(&options, "node-1").ok()
-    })
-    .await;
+    until("the directory is free", async || recover(&options, "node-1")).await;
     cluster.start(1).await;
     assert_eq!(cluster.leader().await, 1);
     let store = cluster.store(1);
@@ -110,15 +115,71 @@ async fn a_node_whose_state_is_ahead_of_its_log_continues_the_cluster() {
     fail::remove(&*purge);
 
     let (options, address) = (cluster.options(last), format!("node-{last}"));
-    until("the directory is free", async || {
-        force_new_cluster(&options, &address).ok()
-    })
-    .await;
+    until("the directory is free", async || recover(&options, &address)).await;
     cluster.start(last).await;
     assert_eq!(cluster.leader().await, last);
     let store = cluster.store(last);
     store.linearize(DEADLINE).await.unwrap();
     assert_eq!(store.members().len(), 1);
     assert_eq!(value_of(store, "kept"), Some("1".into()));
+    cluster.end().await;
+}
+
+/// The lost members would adopt a term that they are told, and elect a leader in the next one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_node_does_not_tell_its_term_to_the_lost_members() {
+    let mut cluster = Cluster::of(1).await;
+    cluster.stop(1).await;
+    let options = cluster.options(1);
+    until("the directory is free", async || recover(&options, "node-1")).await;
+    cluster.start(1).await;
+    cluster.leader().await;
+    let vote = Some(wire::Vote {
+        term: 7,
+        node_id: 2,
+        committed: true,
+    });
+    let append = wire::AppendRequest {
+        vote,
+        ..wire::AppendRequest::default()
+    };
+    let election = wire::VoteRequest {
+        vote,
+        ..wire::VoteRequest::default()
+    };
+    let mut client = cluster.client(CLUSTER, 2, 1);
+    client.append_once(append.clone()).await.unwrap_err();
+    client.pre_vote(election).await.unwrap_err();
+    client.request_vote(election).await.unwrap_err();
+    let mut replies = client.append(iter([append])).await.unwrap().into_inner();
+    replies.message().await.unwrap_err();
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_records_of_a_recovery_see_the_whole_log_and_need_no_second_write() {
+    let mut cluster = Cluster::of(1).await;
+    let apply = Failpoint::Apply.error_name(Timing::Before, &cluster.dir(1));
+    fail::cfg(&*apply, "return").unwrap();
+    let unapplied = txn(1, Vec::new(), vec![put("unapplied", "1")]);
+    let _ = cluster.store(1).propose(unapplied, SHORT_DEADLINE).await;
+    until("the store stops", async || cluster.store(1).status().stopped).await;
+    cluster.kill(1).await;
+    fail::remove(&*apply);
+
+    let options = cluster.options(1);
+    until("the directory is free", async || {
+        let recovered = force_new_cluster::<DiskError>(&options, "node-1", |view, _| {
+            Ok(vec![put(
+                "copy",
+                view.get(&key("unapplied")).unwrap().unwrap().value,
+            )])
+        });
+        recovered.ok()
+    })
+    .await;
+    cluster.start(1).await;
+    cluster.store(1).linearize(DEADLINE).await.unwrap();
+    assert_eq!(value_of(cluster.store(1), "copy"), Some("1".into()));
     cluster.end().await;
 }

@@ -286,6 +286,9 @@ impl Cluster {
 
     /// The message of a refusal. If it says that this node was removed, this node leaves the cluster.
     pub(crate) fn check_refusal(&self, status: &tonic::Status) -> String {
+        if crate::require_member::is_of_earlier_epoch(status, self.store.status().term) {
+            return "it was left out by `troop recover`".to_owned();
+        }
         if let Some(exclusion) = crate::require_member::exclusion_in(status) {
             self.exclude(exclusion);
         } else if crate::require_member::says_removed(status) {

@@ -49,6 +49,7 @@ mod endpoint_feed;
 pub mod endpoint_file;
 mod endpoint_relay;
 mod ephemeral;
+mod epoch;
 mod exclusion;
 pub mod feature_levels;
 pub mod fingerprint;

@@ -1,6 +1,6 @@
 //! Disaster recovery of the last node of a cluster: membership records. The lost members get tombstones like
-//! removed nodes. If one of them comes back it is refused. If enough of them have formed the old majority again
-//! before, they stop taking changes, see [`crate::former_members`].
+//! removed nodes. Any earlier member that comes back is refused, see [`crate::epoch`].
+//! If enough of them have formed the old majority again before, they stop taking changes, see [`crate::former_members`].
 
 use crate::{
     announce::{self, Found},
@@ -8,15 +8,18 @@ use crate::{
     identity::NodeIdentity,
     member_records::{self, MemberRecordsError, Recovery, Tombstone},
     token::Role,
-    writer::Writer,
 };
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
 use tokio::runtime::Handle;
 use troop_health::Exclusion;
-use troop_raft_store::recover::StoppedNode;
+use troop_raft_store::{
+    Options,
+    disk::DiskError,
+    recover::{StoppedNode, force_new_cluster},
+};
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, ProposeError, Store, codec, read};
+use troop_store::{Op, ReadView, codec};
 
 #[derive(Debug, Error)]
 pub enum RecoverError {
@@ -30,7 +33,7 @@ pub enum RecoverError {
     #[error(transparent)]
     MemberRecords(#[from] MemberRecordsError),
     #[error(transparent)]
-    Write(#[from] ProposeError),
+    Disk(#[from] DiskError),
 }
 
 /// The address of a member that has contact with a quorum. If there is one, the cluster works and must not be
@@ -54,14 +57,25 @@ pub async fn find_quorum(
     }
 }
 
-/// Writes tombstones for all other members. Returns their number.
-pub async fn remove_other_members(
-    identity: &NodeIdentity,
-    stopped: &StoppedNode,
-    store: Arc<dyn Store>,
-) -> Result<usize, RecoverError> {
-    let me = identity.node_id();
-    let admitted = read(&*store, |view| member_records::nodes(view))?;
+/// Makes a stopped node the only member of its cluster, in one write to its log. Returns the number of other members
+/// that are removed.
+pub fn begin_epoch(options: &Options, address: &str) -> Result<usize, RecoverError> {
+    let mut removed = 0;
+    force_new_cluster(options, address, |view, members| {
+        let (ops, count) = removal_of_others(view, options.node_id, members)?;
+        removed = count;
+        Ok::<_, RecoverError>(ops)
+    })?;
+    Ok(removed)
+}
+
+/// The records of a recovery, and the number of members that they remove.
+fn removal_of_others(
+    view: &dyn ReadView,
+    me: u64,
+    members: &BTreeMap<u64, String>,
+) -> Result<(Vec<Op>, usize), MemberRecordsError> {
+    let admitted = member_records::nodes(view)?;
     // Edges go on with the recovered node.
     let others = admitted
         .iter()
@@ -69,17 +83,17 @@ pub async fn remove_other_members(
     let gone: BTreeSet<u64> = others
         .clone()
         .map(|node| node.id)
-        .chain(stopped.members.keys().copied().filter(|id| *id != me))
+        .chain(members.keys().copied().filter(|id| *id != me))
         .collect();
     let tombstone = |id: &u64| {
         let tombstone = Tombstone {
-            address: stopped.members.get(id).cloned().unwrap_or_default(),
+            address: members.get(id).cloned().unwrap_or_default(),
             ..Tombstone::new(now_ms(), Some(Exclusion::Recovery))
         };
         tombstone.put(*id)
     };
     // A repeated run finds no members, and those of the first one must still be told.
-    let mut removed = read(&*store, |view| member_records::former_members(view))?;
+    let mut removed = member_records::former_members(view)?;
     removed.retain(|(_, tombstone)| former_members::is_to_be_told(tombstone));
     let recovery = Recovery {
         line: rand::random(),
@@ -91,13 +105,11 @@ pub async fn remove_other_members(
     };
     let record = Op::Put {
         key: member_records::recovery_key(),
-        value: codec::pack(&recovery).map_err(MemberRecordsError::from)?.into(),
+        value: codec::pack(&recovery)?.into(),
     };
     let rows = others.map(|node| Op::Delete {
         key: node.key.clone(),
     });
     let ops: Vec<Op> = gone.iter().map(tombstone).chain(rows).chain([record]).collect();
-    let writer = Writer::new(store, format!("recovery of node {me}"));
-    writer.write(Vec::new(), ops).await?;
-    Ok(gone.len())
+    Ok((ops, gone.len()))
 }

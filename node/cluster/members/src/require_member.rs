@@ -2,6 +2,7 @@
 
 use crate::{
     current_identity::{CallerCertificate, CurrentIdentity},
+    epoch::{self, Epoch},
     listen::Connection,
     member_records,
     peer::PeerIdentity,
@@ -9,7 +10,7 @@ use crate::{
 use std::sync::Arc;
 use tonic::{Code, Extensions, Request, Status, metadata::MetadataValue};
 use troop_health::Exclusion;
-use troop_raft_store::{AuthenticatedPeer, ClusterCheck, RaftStore};
+use troop_raft_store::{AuthenticatedPeer, ClusterCheck, RaftStore, epoch::is_after_recovery};
 use troop_store::read;
 
 /// Reply to a removed node. The node compares the text, so it must not change.
@@ -18,6 +19,9 @@ pub const REMOVED: &str = "this node was removed from the cluster";
 /// Metadata of that reply: why, unless an operator has removed this very node.
 const EXCLUSION: &str = "troop-exclusion";
 
+/// Metadata of that reply: the term of the node that refuses.
+const TERM: &str = "troop-term";
+
 fn word_of(exclusion: Exclusion) -> &'static str {
     match exclusion {
         Exclusion::Absence => "absence",
@@ -25,8 +29,9 @@ fn word_of(exclusion: Exclusion) -> &'static str {
     }
 }
 
-fn removal(exclusion: Option<Exclusion>) -> Status {
+fn removal(exclusion: Option<Exclusion>, term: u64) -> Status {
     let mut refusal = Status::permission_denied(REMOVED);
+    refusal.metadata_mut().insert(TERM, term.into());
     if let Some(exclusion) = exclusion {
         refusal
             .metadata_mut()
@@ -44,6 +49,16 @@ pub(crate) fn exclusion_in(refusal: &Status) -> Option<Exclusion> {
     [Exclusion::Absence, Exclusion::Recovery]
         .into_iter()
         .find(|known| word == word_of(*known))
+}
+
+/// Whether a refusal comes from a node that a recovery has left behind. That of an earlier release does not say so.
+pub(crate) fn is_of_earlier_epoch(refusal: &Status, own_term: u64) -> bool {
+    let term = refusal
+        .metadata()
+        .get(TERM)
+        .and_then(|term| term.to_str().ok()?.parse().ok());
+    // Raft reports term 0 in the first moments of a process.
+    term.is_some_and(|term| term > 0 && is_after_recovery(own_term, term))
 }
 
 /// Whether a refusal says that the caller was removed.
@@ -65,7 +80,8 @@ fn caller(connection: &Extensions) -> Result<(PeerIdentity, &CallerCertificate),
     caller.ok_or_else(|| Status::unauthenticated("this call needs a node's certificate"))
 }
 
-/// Accepts every node with a certificate of the cluster's authority and without a tombstone.
+/// Accepts every node with a certificate of the cluster's authority and without a tombstone, except the members from
+/// before a recovery.
 ///
 /// It does not require a record of the node: a member that was away has old records, and must accept the new
 /// leader to get newer ones.
@@ -77,6 +93,14 @@ pub struct RequireMember {
 impl RequireMember {
     pub fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>) -> Self {
         RequireMember { store, me }
+    }
+
+    fn is_fenced(&self, caller: PeerIdentity) -> Result<bool, Status> {
+        if caller.is_edge {
+            return Ok(false);
+        }
+        let epoch = epoch::of_member(&self.store, caller.node_id);
+        Ok(epoch.map_err(|error| Status::unavailable(error.to_string()))? == Epoch::Earlier)
     }
 }
 
@@ -93,6 +117,7 @@ impl ClusterCheck for RequireMember {
                 "{identity} does not belong to this cluster"
             )));
         }
+        let refusal = |exclusion| removal(exclusion, self.store.status().term);
         let removed = read(&*self.store, |view| {
             member_records::tombstone(view, identity.node_id)
         });
@@ -104,11 +129,12 @@ impl ClusterCheck for RequireMember {
                 .any(|member| member.id == identity.node_id && member.voter)
         };
         match removed.map(|tombstone| tombstone.filter(|_| !votes())) {
+            Ok(None) if self.is_fenced(identity)? => Err(refusal(Some(Exclusion::Recovery))),
             Ok(None) => Ok(AuthenticatedPeer {
                 node_id: identity.node_id,
                 is_edge: identity.is_edge,
             }),
-            Ok(Some(tombstone)) => Err(removal(tombstone.exclusion)),
+            Ok(Some(tombstone)) => Err(refusal(tombstone.exclusion)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }

@@ -1,8 +1,13 @@
 //! The gRPC service for cluster management calls between members.
 
 use crate::{
-    cluster::Cluster, endpoint_feed, former_members::RECOVERED, leadership::TransferError,
-    members::MemberChangeError, voters::VoterChange,
+    cluster::Cluster,
+    endpoint_feed,
+    epoch::{self, Epoch},
+    former_members::RECOVERED,
+    leadership::TransferError,
+    members::MemberChangeError,
+    voters::VoterChange,
 };
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
@@ -38,6 +43,21 @@ impl ClusterService {
             me.node_id,
             request,
         )
+    }
+
+    /// Like [`ClusterService::admit`], and refuses a member that may be from before a recovery.
+    fn admit_for_change<T>(&self, request: &Request<T>) -> Result<AuthenticatedPeer, Status> {
+        let peer = self.admit(request)?;
+        if peer.is_edge {
+            return Ok(peer);
+        }
+        match epoch::of_member(&self.cluster.store, peer.node_id) {
+            Ok(Epoch::Present) => Ok(peer),
+            Ok(Epoch::Earlier | Epoch::Unknown) => Err(Status::unavailable(
+                "the cluster was recovered, and this node has no record that the caller has joined it since",
+            )),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
     }
 
     /// The reply to a change of the membership.
@@ -79,7 +99,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<wire::RegisterRequest>,
     ) -> Result<Response<wire::RegisterReply>, Status> {
-        let peer = self.admit(&request)?;
+        let peer = self.admit_for_change(&request)?;
         if peer.is_edge {
             let reason =
                 "an edge cannot become a member: remove it, and join with a token for a voter or a learner";
@@ -98,7 +118,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<wire::RemoveRequest>,
     ) -> Result<Response<wire::RegisterReply>, Status> {
-        self.admit(&request)?;
+        self.admit_for_change(&request)?;
         let removed = self.cluster.remove_as_leader(request.into_inner().node_id).await;
         self.changed(removed)
     }
@@ -107,7 +127,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<wire::ChangeVotersRequest>,
     ) -> Result<Response<wire::RegisterReply>, Status> {
-        self.admit(&request)?;
+        self.admit_for_change(&request)?;
         let request = request.into_inner();
         let change = VoterChange {
             promote: request.promote.into_iter().collect(),
@@ -132,7 +152,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<wire::HandOverRequest>,
     ) -> Result<Response<wire::RegisterReply>, Status> {
-        self.admit(&request)?;
+        self.admit_for_change(&request)?;
         let to = Some(request.into_inner().to).filter(|id| *id != 0);
         let result = match self.cluster.transfer_as_leader(to).await {
             Ok(()) => Reply::Done(wire::Empty {}),
@@ -145,7 +165,7 @@ impl cluster_server::Cluster for ClusterService {
     }
 
     async fn leave(&self, request: Request<wire::LeaveNotice>) -> Result<Response<wire::Empty>, Status> {
-        self.admit(&request)?;
+        self.admit_for_change(&request)?;
         match request.get_ref().reason.as_str() {
             RECOVERED => self.cluster.exclude(Exclusion::Recovery),
             reason => self.cluster.leave(reason),

@@ -35,6 +35,9 @@ pub(crate) async fn run(cluster: &Cluster) {
 
 impl Cluster {
     async fn ask_members(&self) {
+        if self.store.is_superseded() {
+            self.exclude(Exclusion::Recovery);
+        }
         let members = self.store.members();
         let ask = async |member: &MemberInfo| {
             let reply = self.timed_report_of(member).await;
