@@ -89,6 +89,16 @@ fn silent(seen: &Observations, node: &Node) -> Option<Reason> {
             remove,
         ),
         _ if answers_others(seen, node) => return None,
+        _ if seen.empty_members.contains(&id) => (
+            Code::MemberUnreachable,
+            format!("{name} has started with an empty data directory"),
+            if seen.anybody_has_quorum() {
+                "Wait: it joins as a new node and takes the place of this member"
+            } else {
+                "Start it with its former data directory. If that is lost, stop a member that has its data, run `troop recover` there and start it again; the empty nodes then join by themselves"
+            }
+            .to_owned(),
+        ),
         _ if is_refused(seen, node) => (
             Code::MemberUnreachable,
             format!("{name} responds, but the TLS handshake at its address fails"),

@@ -19,6 +19,8 @@ pub struct Observations {
     pub commits_stalled_for: Duration,
     /// All members and edges. This node is among them, with its report.
     pub nodes: Vec<Node>,
+    /// Members at whose address a node answers that has the cluster secret and no cluster.
+    pub empty_members: Vec<NodeId>,
     /// An entry that some member had applied [`Observations::SETTLED_AFTER`] ago.
     pub settled_index: u64,
     /// The last revision for which this node has completed a wait for all nodes, before it asked for the reports.

@@ -136,6 +136,11 @@ impl Discovery<'_> {
         tokio::time::timeout(limit, search).await.ok()?
     }
 
+    /// Whether a node with the cluster secret and without a cluster answers at an address.
+    pub(crate) async fn is_empty_at(&self, address: &str) -> bool {
+        matches!(self.probe_address(address).await, Answer::Empty(_))
+    }
+
     async fn probe_name(&self, name: &str) -> NameAnswers {
         let single = |answer| NameAnswers {
             name: name.to_owned(),

@@ -44,6 +44,7 @@ pub mod durable;
 mod edge_leases;
 mod edge_service;
 pub mod edges;
+mod empty_members;
 mod empty_node;
 mod endpoint_feed;
 pub mod endpoint_file;

@@ -255,6 +255,7 @@ impl Cluster {
             leader_reply: reply.or_else(earlier),
             commits_stalled_for: self.store.observations().commit.stalled_for,
             nodes,
+            empty_members: self.sightings.empty_members(),
             settled_index: self.sightings.settled_index(),
             completed_revision: self.sightings.completed_revision(),
             feature_level: level.level,

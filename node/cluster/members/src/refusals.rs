@@ -32,6 +32,16 @@ pub(crate) fn outgoing(address: &str, error: &io::Error) {
     record(&format!("to {address}"), error, Instant::now());
 }
 
+/// The verdict has a better reason for the refusals at this address. They are not named while this is repeated every second.
+pub(crate) fn excuse(address: &str) {
+    let subject = format!("to {address}");
+    RECENT
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .remove(&subject);
+    incident::resolve(HandshakeRefused, subject.as_str());
+}
+
 fn record(subject: &str, error: &io::Error, now: Instant) {
     let Some(cause) = tls::explain(error).filter(|_| tls::is_refusal(error)) else {
         return;

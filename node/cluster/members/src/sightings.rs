@@ -28,6 +28,7 @@ struct Seen {
     leader_failure: Option<(Instant, String)>,
     /// Ids and addresses of those that still run.
     former_members: Vec<(u64, String)>,
+    empty_members: Vec<u64>,
 }
 
 impl Sightings {
@@ -105,6 +106,14 @@ impl Sightings {
 
     pub(crate) fn former_members(&self) -> Vec<(u64, String)> {
         self.seen().former_members.clone()
+    }
+
+    pub(crate) fn set_empty_members(&self, ids: Vec<u64>) {
+        self.seen().empty_members = ids;
+    }
+
+    pub(crate) fn empty_members(&self) -> Vec<u64> {
+        self.seen().empty_members.clone()
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {

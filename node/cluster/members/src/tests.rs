@@ -1,5 +1,6 @@
 //! Clusters in this process. Each node has its own runtime, peer port and directory, so that it can be killed.
 
+mod empty_members;
 mod epochs;
 mod interrupted_changes;
 mod slow_links;

@@ -121,7 +121,7 @@ fn explain_certificate(wrong: &CertificateError) -> String {
             format!("the other side's certificate was not signed by this cluster's authority: {MISSED_ROTATION}")
         }
         CertificateError::UnknownIssuer => {
-            "the other side's certificate was not signed by this cluster's authority: it belongs to another cluster, check the address".into()
+            "the other side's certificate was not signed by this cluster's authority: it has an empty data directory, or it belongs to another cluster, check the address".into()
         }
         CertificateError::NotValidYet
         | CertificateError::NotValidYetContext { .. }
