@@ -328,6 +328,7 @@ async fn checked(
     store: &Arc<RaftStore>,
     request: AppendEntriesRequest<Types>,
 ) -> Result<AppendEntriesRequest<Types>, Status> {
+    store.record_committed(request.leader_commit);
     let applied = *store.progress().applied.borrow();
     let is_covered = |id: &LogId| applied.is_some_and(|applied| id.index <= applied.index);
     let sent = request.entries.iter().map(|entry| entry.log_id);

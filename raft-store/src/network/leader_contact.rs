@@ -1,10 +1,14 @@
-//! When the last message of the leader arrived.
+//! When the last message of the leader arrived, and what leaders have called committed.
 //!
 //! Raft's own "current leader" is the last one that a majority elected: a follower whose leader died, or that
 //! is cut off, would keep reporting it.
 
+use crate::types::LogId;
 use std::{
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -16,6 +20,8 @@ pub(crate) struct LeaderContact {
     since: Instant,
     last_ms: AtomicU64,
     is_given_up: AtomicBool,
+    /// It may be beyond the end of the log of this node.
+    committed: Mutex<Option<LogId>>,
 }
 
 impl LeaderContact {
@@ -24,12 +30,22 @@ impl LeaderContact {
             since: Instant::now(),
             last_ms: AtomicU64::new(NEVER),
             is_given_up: AtomicBool::new(true),
+            committed: Mutex::default(),
         }
     }
 
     pub(crate) fn record(&self) {
         self.last_ms.store(self.now_ms(), Ordering::Relaxed);
         self.is_given_up.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn record_committed(&self, committed: Option<LogId>) {
+        let mut known = self.committed.lock().unwrap_or_else(PoisonError::into_inner);
+        *known = committed.max(*known);
+    }
+
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        *self.committed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Ends the lease of the leader, until its next message.

@@ -4,7 +4,7 @@
 use super::{RaftStore, is_followed, measuring::running};
 use crate::{
     timing::Timing,
-    types::{NOBODY, Types, Vote},
+    types::{LogId, NOBODY, Types, Vote},
 };
 use openraft::{
     ServerState,
@@ -76,6 +76,14 @@ impl RaftStore {
         let Some(vote) = vote.filter(|vote| vote.leader_id.term == term) else {
             return;
         };
+        // A candidate votes for itself.
+        if self
+            .log
+            .last_log_id()
+            .is_ok_and(|last| self.lacks_committed(last))
+        {
+            return;
+        }
         // openraft's own lease is longer than ours, and it ends one early only for a transfer of leadership. This one
         // is to nobody. Errors mean that Raft has stopped.
         let transfer = TransferLeaderRequest::<Types>::new(vote, NOBODY, None);
@@ -106,7 +114,7 @@ impl RaftStore {
         request: VoteRequest<Types>,
         is_transfer: bool,
     ) -> Result<VoteResponse<Types>, Status> {
-        if !is_transfer && self.holds_lease() {
+        if (!is_transfer && self.holds_lease()) || self.lacks_committed(request.last_log_id) {
             return self.own_position().await;
         }
         self.check_disk()?;
@@ -125,8 +133,20 @@ impl RaftStore {
     ) -> Result<VoteResponse<Types>, Status> {
         let mut response = self.own_position().await?;
         let is_current = request.last_log_id >= response.last_log_id && request.vote >= response.vote;
-        response.vote_granted = is_current && !self.holds_lease();
+        response.vote_granted =
+            is_current && !self.holds_lease() && !self.lacks_committed(request.last_log_id);
         Ok(response)
+    }
+
+    /// A leader has said that this entry is committed.
+    pub(crate) fn record_committed(&self, committed: Option<LogId>) {
+        self.leader_contact.record_committed(committed);
+    }
+
+    /// Whether a log that ends here lacks an entry that a leader has called committed. Raft's own rule compares with the
+    /// log of this node, which is too short if the disk was restored from an old image.
+    fn lacks_committed(&self, last: Option<LogId>) -> bool {
+        last < self.leader_contact.committed()
     }
 
     /// A refusal, with the vote and the end of the log of this node.

@@ -22,4 +22,5 @@ mod state_replacement;
 mod stopped;
 mod suite;
 mod until;
+mod votes;
 mod writes;
